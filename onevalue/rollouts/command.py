@@ -55,7 +55,7 @@ from onevalue.rollouts.plan import (
 from onevalue.rollouts.writes import RolloutWrites
 from onevalue.store.holding import Holding
 from onevalue.store.json_parts import patched
-from onevalue.store.json_values import Value, canonical
+from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.rollout import TAKEN_BACK, Stage, staged
 
 STAGES_DEFAULT = "10%,50%,100%"
@@ -176,7 +176,7 @@ def _new_value(texts: Sequence[str], assignments: Sequence[Assignment], old: Val
         new = whole_value(texts, err)
     if not isinstance(new, dict) or not isinstance(old, dict):
         raise UsageError("only an object can be rolled out in stages. Write the value with `onevalue set`")
-    if canonical(new) == canonical(old):
+    if is_same(new, old):
         raise CommandError("the value is like this already")
     return new
 
@@ -396,7 +396,7 @@ class _Rolling:
 
     def _overtaken(self, current: Reading) -> int:
         """Say who has written instead. Return the exit status."""
-        if current.state.message.startswith(TAKEN_BACK) and canonical(current.value) == canonical(self.old):
+        if current.state.message.startswith(TAKEN_BACK) and is_same(current.value, self.old):
             self._say(f"The old value is back on all hosts: {current.state.message.removeprefix(TAKEN_BACK)}")
             return Exit.ERROR
         self._say(f"The rollout has ended, as somebody else has written: {credit(current.state)}")

@@ -11,7 +11,7 @@ from shlex import quote
 from typing import TypeAlias
 
 from onevalue.common.errors import OneValueError
-from onevalue.store.json_values import Value, canonical
+from onevalue.store.json_values import Value, canonical, is_same
 
 Path: TypeAlias = tuple[str, ...]
 """Names of members, or indices of elements as texts, from the outermost in."""
@@ -227,7 +227,7 @@ def differences(
                     yield (*path, name), {"old": old[name]} if name in old else {"new": new[name]}
         case list(), list() if in_lists:
             yield from differences(*_without_equal_ends(old, new), path)
-        case _ if canonical(old) != canonical(new):  # 1 is neither 1.0 nor true
+        case _ if not is_same(old, new):
             yield path, {"old": old, "new": new}
 
 

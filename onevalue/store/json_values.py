@@ -6,6 +6,7 @@ NaN and infinities, numbers beyond 64 bits, halves of surrogate pairs (RFC 8259,
 
 import hashlib
 import json
+import marshal
 import re
 from collections.abc import Mapping
 from contextlib import suppress
@@ -52,6 +53,12 @@ _ONE_KIND = bytes.maketrans(b"{}", b"[]")
 def canonical(value: Value) -> bytes:
     """Return the canonical JSON of a value: sorted keys, no white space, UTF-8."""
     return _ENCODER.encode(value).encode()
+
+
+def is_same(one: Value, other: Value) -> bool:
+    """Return whether two values have the same canonical JSON. For Python's `==`, 0 is 0.0 and false, too."""
+    # marshal takes a fifth of the time of `canonical`, but minds the order of members.
+    return one == other and (marshal.dumps(one, 2) == marshal.dumps(other, 2) or canonical(one) == canonical(other))
 
 
 def object_text(members: Mapping[str, bytes]) -> bytes:

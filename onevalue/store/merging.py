@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from onevalue.common.types import Generation
 from onevalue.store.json_parts import Path
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical
+from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, is_same
 from onevalue.store.past import DEPTH_MAX, LOST_SIZE_MAX, Lost, Mark, Past
 from onevalue.store.rollout import ROLLOUT
 from onevalue.store.state import GENERATION_MAX, STAGE_PATH, State
@@ -95,8 +95,8 @@ def joined(current: State, state: State) -> State:
         )
         return _with_past(big, past)
     merged, past = _merged(small, big)
-    is_same = merged.text == big.without_stage.text and not _has_ended_rollout(small, big)
-    if is_same or big.generation >= GENERATION_MAX:
+    lacks_nothing = merged.text == big.without_stage.text and not _has_ended_rollout(small, big)
+    if lacks_nothing or big.generation >= GENERATION_MAX:
         return _with_past(big, past)
     newest = _newest(past.marks.values())
     told = next((side for side in (big, small) if tells_of(side, newest)), None)
@@ -199,7 +199,7 @@ def is_doubtful(one: State, other: State, result: State) -> bool:
 def changed_parts(old: State, new: State) -> Iterator[Path]:
     """Yield the parts that differ. With an object that is new or gone, all its members differ too."""
     yield from _differences(old.value, new.value)
-    if _rollout(old) != _rollout(new):
+    if not is_same(_rollout(old), _rollout(new)):
         yield STAGE_PATH
 
 
@@ -342,28 +342,18 @@ def _overlaps(path: Path, changed: Iterable[Path]) -> bool:
 
 
 def _differences(old: Any, new: Any, path: Path = ()) -> list[Path]:
-    """Return the parts that differ, and all that stand in an object that is new or gone.
-
-    1 is neither 1.0 nor true. But within a part they count as equal: to tell them apart there would take longer than
-    all else of a large write, and matters only if another host changes the same part at the same moment.
-    """
-    is_inner = len(path) < DEPTH_MAX
-    here, there = (side if is_inner and isinstance(side, dict) else None for side in (old, new))
-    if here is None and there is None:
-        return [] if old == new and type(old) is type(new) else [path]
-    found = [path] if here is None or there is None else []  # else only members differ
-    here, there = here or {}, there or {}
-    may_divide = len(path) + 1 < DEPTH_MAX
-    for name, one in here.items():
-        other = there.get(name, _ABSENT)
-        if one is other:
-            continue
-        if may_divide and (type(one) is dict or type(other) is dict):
-            found += _differences(one, other, (*path, name))
-        elif one != other or type(one) is not type(other):
-            found.append((*path, name))
-    for name in there.keys() - here.keys():
-        found += _differences(_ABSENT, there[name], (*path, name))
+    """Return the parts that differ, and all that stand in an object that is new or gone."""
+    if is_same(old, new):
+        return []
+    if len(path) == DEPTH_MAX or not (isinstance(old, dict) or isinstance(new, dict)):
+        return [path]
+    here, there = (old if isinstance(old, dict) else {}), (new if isinstance(new, dict) else {})
+    found = [] if here is old and there is new else [path]  # of two objects only members differ
+    names = here | there
+    unequal = {name: None for name in names if here.get(name, _ABSENT) != there.get(name, _ABSENT)}
+    # `!=` misses a change from 0 to false. One look at all other members rules that out sooner than one at each.
+    for name in unequal if is_same(here | unequal, there | unequal) else names:
+        found += _differences(here.get(name, _ABSENT), there.get(name, _ABSENT), (*path, name))
     return found
 
 

@@ -83,7 +83,7 @@ PURE = (
 STANDARD = (
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools", "hashlib", "heapq"),
     *("hmac", "ipaddress", "itertools", "json", "math", "operator", "re", "struct", "types", "typing", "zlib"),
-    *("array", "base64", "binascii", "codecs", "difflib", "shlex", "string", "unicodedata"),
+    *("array", "base64", "binascii", "codecs", "difflib", "marshal", "shlex", "string", "unicodedata"),
 )
 """Modules of the standard library that pure code may import."""
 

@@ -8,7 +8,7 @@ from onevalue.client.answers import Reading
 from onevalue.client.command.text import Style, indented, styled
 from onevalue.client.command.verb import json_text, printable, shortened, utc
 from onevalue.store.json_parts import PartError, Path, changed_paths, part_of, path_of, path_text
-from onevalue.store.json_values import Value, canonical
+from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.reports import step_between
 from onevalue.store.state import State
 
@@ -24,7 +24,7 @@ def changes(old: Value, new: Value, others: Mapping[Path, str] | None = None) ->
 
     `others` says who has changed some parts, if that was not the author of the state: `by ann on web-1`.
     """
-    if canonical(old) == canonical(new):
+    if is_same(old, new):
         return []
 
     def who(path: Path) -> str:

@@ -23,7 +23,7 @@ from onevalue.client.command.verb import CommandError, Exit, UsageError, Verb, a
 from onevalue.client.command.writing import add_message_option, carry_out, present, replacement
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.store.json_parts import MergeConflictError, PartError, Path, merged, part_of, path_text, with_part
-from onevalue.store.json_values import Value, canonical
+from onevalue.store.json_values import Value, is_same
 
 WAITS = {
     **dict.fromkeys(("code", "codium", "cursor", "zed", "subl", "atom", "mate", "gedit"), "--wait"),
@@ -64,7 +64,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     part_in(base.value, path)
     with _file(err) as file:
         value = _edited(file, base.value, path, err)
-        while canonical(value) != canonical(base.value):
+        while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
             tell_cautions(value, "nodes take this", err, before=base.value)
             answer = ask("Write this? [y]es, [n]o, [e]dit again:", err)

@@ -24,7 +24,7 @@ from onevalue.client.hearing import Heard, Silence, hear
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError
 from onevalue.store.json_parts import differences, path_text, with_part_of
-from onevalue.store.json_values import Value, canonical
+from onevalue.store.json_values import Value, is_same
 from onevalue.store.state import State
 
 LIMIT_MIN = 8
@@ -82,7 +82,7 @@ class News:
         if before is not None and others:
             old, new = self._sides()
             # If this write seems to have changed nothing else, what the node knows is better than nothing.
-            before = State(before.generation, old) if canonical(old) != canonical(new) else before
+            before = State(before.generation, old) if not is_same(old, new) else before
         found = changes_by(state, before, others)
         return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in found)
 

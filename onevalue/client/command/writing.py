@@ -23,7 +23,7 @@ from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.store.json_parts import changed_paths
-from onevalue.store.json_values import Value, canonical
+from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 
 TRIES_MAX = 5
@@ -157,7 +157,7 @@ def carry_out(
     else:
         out.write(written.tag + "\n")
     if write.for_s is not None:
-        as_before = before is not None and before.value == written.value
+        as_before = before is not None and is_same(before.value, written.value)
         how = "it was so already, so nothing goes back" if as_before else f"it goes back in {span(write.for_s)}"
         err.write(f"onevalue: {how}\n")
     if fleet is not None and fleet.is_alone:

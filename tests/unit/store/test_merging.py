@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.store.json_values import Value, canonical
 from onevalue.store.merging import built, changes_of_others, credits_between, joined, overruled, past_of, rooted, stands
 from onevalue.store.state import ERA_SIZE, State
 from tests.support.strategies import LAW
@@ -38,6 +38,21 @@ class JoinedTests(SynchronousTestCase):
         assert both.is_merged
         assert (both.origin, both.author, both.time) == ("n2", "n2's", 2.0), "the newest change"
         assert overruled(both) == []
+
+    def test_what_python_calls_equal_is_a_change(self) -> None:
+        """From 0 to false, say, however deep in a part."""
+        for old, new in [({"on": 0}, {"on": False}), ([1], [True]), ([{"n": 1}], [{"n": 1.0}]), (0.0, -0.0)]:
+            base = write(FIRST, "n1", {"a": 0, "b": {"x": old}})
+            ann = write(base, "n1", {"a": 0, "b": {"x": new}})
+            bob = write(write(base, "n2", {"a": 1, "b": {"x": old}}), "n2", {"a": 2, "b": {"x": old}})
+            assert joined(ann, bob).text == canonical({"a": 2, "b": {"x": new}})
+
+    def test_another_order_of_members_is_no_change(self) -> None:
+        """So a document that somebody's editor has sorted takes nothing from the other side."""
+        base = write(FIRST, "n1", {"a": 0, "b": {"x": {"on": True, "for": 5}}})
+        ann = write(base, "n1", {"a": 0, "b": {"x": {"on": False, "for": 5}}})
+        bob = write(base, "n2", {"b": {"x": {"for": 5, "on": True}}, "a": 1}, 2.0)
+        assert joined(ann, bob).text == b'{"a":1,"b":{"x":{"for":5,"on":false}}}'
 
     def test_the_later_change_stands(self) -> None:
         """Name the other, also one that was removed."""
