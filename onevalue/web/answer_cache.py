@@ -14,7 +14,6 @@ changes that such answers show.
 from collections.abc import Callable
 
 from twisted.internet.address import IPv4Address, IPv6Address
-from twisted.internet.interfaces import ISSLTransport
 from twisted.web.iweb import IRequest
 from twisted.web.server import Request
 
@@ -137,7 +136,7 @@ class CachingChannel(LimitedChannel):
         """Note whether this connection can use the cache."""
         super().connectionMade()
         address = self.getHost()
-        if isinstance(address, IPv4Address | IPv6Address) and not ISSLTransport.providedBy(self.transport):
+        if isinstance(address, IPv4Address | IPv6Address) and not self.isSecure():
             self._host = address.host
             self._between = True
 
@@ -214,7 +213,7 @@ class CachingChannel(LimitedChannel):
 
     def requestDone(self, request: Request) -> None:
         """Add the answer to the cache if it may be given again."""
-        self._between = self._host is not None and not self._buffer and not any(self._dataBuffer)
+        self._between = self._host is not None and not self._has_more
         if self._host is not None and self._whole is not None and self._between and self._may_cache(request):
             self.site.answer_cache.add(self._host, self._whole, b"".join(self._written))
         self._whole = None

@@ -13,7 +13,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_to_bytes
 
-from twisted.internet.interfaces import IHalfCloseableProtocol, ISSLTransport, ITCPTransport
+from twisted.internet.interfaces import IAddress, IHalfCloseableProtocol, ITCPTransport
 from twisted.python.failure import Failure
 from twisted.web.http import HTTPChannel
 from twisted.web.http_headers import Headers
@@ -101,8 +101,18 @@ class LimitedChannel(HTTPChannel):
     def connectionMade(self) -> None:
         """Register the connection with the server."""
         super().connectionMade()
+        self._address: IAddress = super().getHost()
+        self._is_secure: bool = super().isSecure()
         self._enter(Phase.IDLE, IDLE_TIME_MAX_S)
         self.site.channel_opened(self)
+
+    def getHost(self) -> IAddress:
+        """Return the address that the client has connected to. Twisted would ask the system for each request."""
+        return self._address
+
+    def isSecure(self) -> bool:
+        """Return whether the connection has TLS."""
+        return self._is_secure
 
     def connectionLost(self, reason: Failure) -> None:  # type: ignore[override]  # Twisted's has a default, which nobody uses
         """Release all that the connection holds."""
@@ -218,6 +228,11 @@ class LimitedChannel(HTTPChannel):
 
     # Requests that wait ---------------------------------------------------------------------------------------------
 
+    @property
+    def _has_more(self) -> bool:
+        """Whether bytes of a further request have come. Behind each body Twisted keeps the rest, even an empty one."""
+        return bool(self._buffer) or any(self._dataBuffer)
+
     def wait_for_turn(self) -> None:
         """Keep the requests that have come for a later turn of the reactor, and read no more until then."""
         if not self._waits:
@@ -275,7 +290,7 @@ class LimitedChannel(HTTPChannel):
 
     def send(self, data: bytes) -> None:
         """Send a part of an answer."""
-        if self._buffer or self._dataBuffer:  # the transport puts the answers to many requests into one packet
+        if self._has_more:  # the transport puts the answers to many requests into one packet
             self.transport.write(data)
         else:
             send_now(self.transport, data)
@@ -355,7 +370,7 @@ class LimitedChannel(HTTPChannel):
         self._enter(Phase.CLOSING, LINGER_TIME_MAX_S)
         self.clearLineBuffer()
         self.transport.write(head + (b"" if getattr(self, "_command", b"") == b"HEAD" else body))
-        if ITCPTransport.providedBy(self.transport) and not ISSLTransport.providedBy(self.transport):
+        if ITCPTransport.providedBy(self.transport) and not self.isSecure():
             self.transport.loseWriteConnection()
 
 

@@ -1,5 +1,6 @@
 """One HTTP request, as Klein's routes get it, and the headers of each answer."""
 
+from functools import lru_cache
 from io import BytesIO
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
@@ -32,10 +33,12 @@ SERVER = b"onevalue"
 ANY_PATH = b"*"
 """The target of OPTIONS for the server as a whole (RFC 9112, 3.2.4)."""
 
+_date_of = lru_cache(1)(datetimeToString)
+
 
 def usual_headers(site: "LimitedSite") -> dict[bytes, bytes]:
     """Return the headers of every answer. What a cache may keep, its route says itself."""
-    return {b"Server": SERVER, b"Date": datetimeToString(site.wall_clock()), b"Cache-Control": b"no-store"}
+    return {b"Server": SERVER, b"Date": _date_of(int(site.wall_clock())), b"Cache-Control": b"no-store"}
 
 
 class LimitedRequest(Request):
@@ -74,7 +77,7 @@ class LimitedRequest(Request):
         self.content.seek(0)
         self.method, self.uri, self.clientproto = command, path, version
         self.path, _, query = path.partition(b"?")
-        self.args = parse_qs(query, True)
+        self.args = parse_qs(query, True) if query else {}
         if self.held_size >= LARGE_BODY_SIZE:
             self.channel.site.large_requests.begin(self._process_late)
         else:

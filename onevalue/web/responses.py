@@ -41,6 +41,8 @@ if TYPE_CHECKING:
 TEXT = b"text/plain; charset=utf-8"
 JSON = b"application/json"
 
+_SORTED = json.JSONEncoder(allow_nan=False, sort_keys=True)  # as the value of a state: people compare the two by lines
+
 
 def answer_text(request: IRequest, body: bytes) -> bytes:
     """Answer with a text."""
@@ -81,8 +83,8 @@ def _text(value: object) -> bytes:
             return state_text(value)
         case [State(), *_]:
             return b"[" + b", ".join(map(_text, value)) + b"]"
-        case _:  # sorted like the value of a state, because people compare the two by lines
-            return json.dumps(value, allow_nan=False, sort_keys=True).encode()
+        case _:
+            return _SORTED.encode(value).encode()
 
 
 def facts_of(state: State) -> dict[str, object]:

@@ -130,6 +130,12 @@ class SendingTests(SynchronousTestCase):
             assert self.client.recv(4096) == self.answers[request]
         assert (self.count, self.turns.writers) == (3, [])
 
+    def test_so_is_the_answer_to_a_request_with_a_body(self) -> None:
+        """Writes and the calls of other nodes have one."""
+        self.channel.dataReceived(b"PUT /none HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\n7")
+        assert self.turns.writers == []
+        assert self.client.recv(4096) == self.answers[NONE]
+
     def test_nothing_overtakes_what_waits(self) -> None:
         """Send an ordinary answer that waits before a cached one."""
         self.channel.dataReceived(NONE)
