@@ -20,6 +20,7 @@ from onevalue.store.json_parts import (
     merged,
     part_of,
     path_text,
+    text_at,
     with_json,
     with_part_of,
 )
@@ -208,7 +209,7 @@ def state_before(history: Sequence[State], write: str) -> State | None:
 
 def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:
     """Return the earlier values of the parts that a write has changed and that stand as it left them, by path."""
-    stands = [path for path in changed_paths(before, written) if _part(current, path) == _part(written, path)]
+    stands = [path for path in changed_paths(before, written) if text_at(path, current) == text_at(path, written)]
     return {path_text(path): _part(before, path) for path in stands}
 
 

@@ -183,6 +183,14 @@ def merged(base: Value, ours: Value, theirs: Value) -> Value:
     return _merged({"": base}, {"": ours}, {"": theirs}, ())[""]
 
 
+def text_at(path: Path, value: Value) -> bytes | None:
+    """Return the JSON of a part of a value; None if there is no such part."""
+    try:
+        return canonical(part_of(value, path))
+    except PartError:
+        return None
+
+
 def changed_paths(old: Value, new: Value) -> Iterator[Path]:
     """Yield where two values differ: the parts that a write can set, so a list is one part."""
     return (path for path, _ in differences(old, new, in_lists=False))

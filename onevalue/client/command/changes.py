@@ -7,8 +7,8 @@ from typing import TextIO
 from onevalue.client.answers import Reading
 from onevalue.client.command.text import Style, indented, styled
 from onevalue.client.command.verb import json_text, printable, shortened, utc
-from onevalue.store.json_parts import PartError, Path, changed_paths, part_of, path_of, path_text
-from onevalue.store.json_values import Value, canonical, is_same
+from onevalue.store.json_parts import PartError, Path, changed_paths, part_of, path_of, path_text, text_at
+from onevalue.store.json_values import Value, is_same
 from onevalue.store.reports import step_between
 from onevalue.store.state import State
 
@@ -84,14 +84,6 @@ def changed_at(path: Path, state: State, before: State | None) -> bool:
     if before is None:
         return text_at(path, state.value) is not None
     return not path or text_at(path, state.value) != text_at(path, before.value)
-
-
-def text_at(path: Path, value: Value) -> bytes | None:
-    """Return the JSON of a part of a value; None if there is no such part."""
-    try:
-        return canonical(part_of(value, path))
-    except PartError:
-        return None
 
 
 def credit(state: State) -> str:

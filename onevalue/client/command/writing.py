@@ -13,7 +13,7 @@ from typing import TextIO
 from onevalue.client.answers import Reading, document_of, reading, reading_of
 from onevalue.client.command.asking import ask
 from onevalue.client.command.cautions import tell_cautions
-from onevalue.client.command.changes import brief, changes, text_at
+from onevalue.client.command.changes import brief, changes
 from onevalue.client.command.fleet import ANSWERS_TIME_S, FleetAnswer, fleet_after, fleet_of, tell_troubles
 from onevalue.client.command.text import span, write_json
 from onevalue.client.command.verb import CommandError, printable
@@ -22,7 +22,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.store.json_parts import changed_paths
+from onevalue.store.json_parts import changed_paths, text_at
 from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 

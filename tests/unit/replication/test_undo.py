@@ -113,6 +113,12 @@ class UndoTests(SynchronousTestCase):
         self.make(state(1, before), state(2, written), state(3, {**written, "a": 3}))
         assert self.refusal(state(2, written).tag).parts == {".b.c": True, ".d": None}
 
+    def test_what_looks_alike_was_changed_again(self) -> None:
+        """False is not 0, and a part that is gone is not null."""
+        written = state(2, {"a": 0, "b": None, "c": 2})
+        self.make(state(1, {"a": 1, "b": 1, "c": 1}), written, state(3, {"a": False, "c": 2}))
+        assert self.refusal(written.tag).parts == {".c": 1}
+
     def test_a_write_whose_change_is_gone_cannot_be_taken_back(self) -> None:
         """Say so, instead of writing the present value again."""
         self.make(state(1, 43), state(2, 42))
