@@ -19,8 +19,8 @@ from twisted.logger import Logger
 from onevalue.common.errors import ConfigError, JournalError
 from onevalue.common.key_text import fingerprint
 from onevalue.common.secret_files import KeyFile, TokenFile
-from onevalue.common.types import Reactor
 from onevalue.gossip.wire.encryption import Envelope, Keyring
+from onevalue.lib.types import Reactor
 from onevalue.node import process
 from onevalue.node.assembly import Parts, World, assemble, make_engine, make_envelope, make_journal
 from onevalue.node.config import NodeConfig

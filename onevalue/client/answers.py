@@ -17,8 +17,8 @@ from onevalue.common.errors import (
     RemoteProtocolError,
     UnconfirmedError,
 )
-from onevalue.common.letters import blanked
 from onevalue.common.types import Generation
+from onevalue.lib.letters import blanked
 from onevalue.store.json_values import Value
 from onevalue.store.state import GENERATION_MAX, State
 

@@ -17,7 +17,7 @@ from twisted.web.iweb import IResponse
 from onevalue.client.answers import Place, Reading
 from onevalue.client.event_stream import SILENCE_MAX_S, Backoff, Following
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.types import Rng
+from onevalue.lib.types import Rng
 from onevalue.store.json_values import Value
 
 CLOSE_TIME_MAX_S = 2.0

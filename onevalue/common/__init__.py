@@ -1,1 +1,1 @@
-"""What all parts share: errors, types, members, addresses, limits, logs, secrets."""
+"""What all parts of OneValue share: errors, types, members, addresses, limits, secrets."""

@@ -18,7 +18,8 @@ from typing import NamedTuple
 
 from onevalue.common.errors import ConfigError
 from onevalue.common.members import UNREACHABLE
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, port_number
+from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.lib.types import Address, host_port, port_number
 
 LOOPBACK = "127.0.0.1"
 
@@ -257,11 +258,6 @@ def _source(host: str, port: int) -> str:
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((host, port))  # sends nothing, but asks the routing table
         return str(probe.getsockname()[0])
-
-
-def host_port(host: str, port: int) -> str:
-    """Join host and port to one text, with brackets around IPv6."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
+from onevalue.lib.logs import reason
 
 LOCK_NAME = "lock"
 FOLDER_MODE = 0o700

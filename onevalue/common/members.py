@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final
 
-from onevalue.common.types import Address
+from onevalue.lib.types import Address
 
 HTTP_TAG = "http"
 """Name of the Serf tag that says where a member serves HTTP: `http:8080`, for example."""

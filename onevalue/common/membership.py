@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from onevalue.common.members import Happening, KeyResult, Member, QueryRequest, QueryResult, Status, UserEvent
-from onevalue.common.metrics import Histogram
+from onevalue.lib.metrics import Histogram
 
 __all__ = [
     "EngineFigures",

@@ -21,9 +21,9 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 
-from onevalue.common.logs import reason
-from onevalue.common.turns import cancel
-from onevalue.common.types import Reactor
+from onevalue.lib.logs import reason
+from onevalue.lib.turns import cancel
+from onevalue.lib.types import Reactor
 from onevalue.node.copy_paths import end_of_link
 from onevalue.store.state import State
 from onevalue.store.storage import DaemonThread

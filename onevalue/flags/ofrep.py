@@ -21,9 +21,9 @@ from twisted.logger import Logger
 
 from onevalue.client.flag_documents import flag_warnings
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right
 from onevalue.flags.evaluation import Flag, flags_of, in_limited_time, refusal
+from onevalue.lib.logs import LimitedLog
 from onevalue.store.json_values import Value, parse_json
 from onevalue.store.state import State
 from onevalue.store.store import Store

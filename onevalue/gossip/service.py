@@ -21,12 +21,9 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
-from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME, KeyResult, Member, QueryRequest, QueryResult, Status
 from onevalue.common.membership import EngineFigures, IEngine
 from onevalue.common.observers import MemberNotifier, Observed, Observers
-from onevalue.common.turns import cancel
-from onevalue.common.types import Address, Reactor
 from onevalue.gossip.absence import absent, short
 from onevalue.gossip.joining import Joiner
 from onevalue.gossip.queries import Inquiries, Keep
@@ -40,6 +37,9 @@ from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
+from onevalue.lib.logs import LimitedLog
+from onevalue.lib.turns import cancel
+from onevalue.lib.types import Address, Reactor
 
 LEAVE_TIME_MAX_S = 10.0
 """The ports close after so many seconds at the latest. A leave normally takes up to 7 s."""

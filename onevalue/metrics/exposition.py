@@ -13,7 +13,7 @@ from prometheus_client.registry import Collector
 
 from onevalue.common.members import count_by_status
 from onevalue.common.membership import EngineFigures
-from onevalue.common.metrics import ClientFigures, Histogram, LagFigures
+from onevalue.lib.metrics import ClientFigures, Histogram, LagFigures
 from onevalue.metrics.arrivals import Arrivals
 from onevalue.store.merging import past_of
 from onevalue.store.reports import fails_on

@@ -16,15 +16,14 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.endpoints import HostnameEndpoint
 from twisted.internet.error import ConnectError
 
-from onevalue.common.addresses import host_port, split_host_port
+from onevalue.common.addresses import split_host_port
 from onevalue.common.data_folder import close_to_writers
 from onevalue.common.errors import ConfigError
 from onevalue.common.members import EVENT_NAME, HTTP_TAG
 from onevalue.common.membership import IEngine
-from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.common.secret_files import KeyringFile, choose_keys
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, Generation, LamportTime, Reactor, Rng
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, Generation, LamportTime
 from onevalue.gossip.queries import Keep
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -34,6 +33,8 @@ from onevalue.gossip.streams import TakeCall
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.gossip.transport import Sockets, Transport
 from onevalue.gossip.wire.encryption import Envelope, Keyring
+from onevalue.lib.metrics import Histogram, LagFigures
+from onevalue.lib.types import Reactor, Rng, host_port
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.node.copied import copied_folder, home_of
 from onevalue.node.self_report import exposure, renamed, warn

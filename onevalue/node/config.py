@@ -12,13 +12,14 @@ from pathlib import Path
 
 from twisted.internet.ssl import Certificate
 
-from onevalue.common.addresses import LOOPBACK, HttpPlace, advertised_address, host_port, own_address, split_host_port
-from onevalue.common.option_text import BYTES, SECONDS
+from onevalue.common.addresses import LOOPBACK, HttpPlace, advertised_address, own_address, split_host_port
 from onevalue.common.secret_files import AuthFile, KeyFile, TokenFile, auth_file, key_file, token_file
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Address
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
+from onevalue.lib.option_text import BYTES, SECONDS
+from onevalue.lib.types import Address, host_port
 from onevalue.node.copy_paths import check_folder, check_path
 from onevalue.node.http_place import everywhere, read_http
 from onevalue.node.option import (

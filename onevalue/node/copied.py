@@ -12,8 +12,8 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from onevalue.common.logs import shown
 from onevalue.common.types import Generation
+from onevalue.lib.logs import shown
 from onevalue.node.config import NodeConfig
 from onevalue.replication.broadcaster import ExchangeStates
 from onevalue.replication.statements import Exchange, Statement

@@ -18,7 +18,8 @@ from twisted.internet.interfaces import IStreamServerEndpoint
 from twisted.internet.ssl import Certificate
 
 from onevalue.common.addresses import EVERYWHERE, LOOPBACK, HttpPlace, http_at, split_host_port
-from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
+from onevalue.common.types import HTTP_PORT_DEFAULT
+from onevalue.lib.types import port_number
 
 _SCHEMES = {"tcp": "http", "tcp6": "http", "ssl": "https"}
 _INHERITED = "systemd:"

@@ -14,11 +14,11 @@ from typing import Any, Generic, TypeVar
 from onevalue.common.addresses import is_numeric, split_host_port
 from onevalue.common.errors import ConfigError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG
-from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in
 from onevalue.common.secret_files import SecretFile, named
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
+from onevalue.lib.option_text import QUOTES, bare, in_units, items, variable_in
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.store.schema import SCHEMA_SIZE_MAX, Schema
 

@@ -9,12 +9,13 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from onevalue import __version__
-from onevalue.common.addresses import host_port, is_loopback
+from onevalue.common.addresses import is_loopback
 from onevalue.common.data_folder import left_beside
-from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
-from onevalue.common.services import RepeatingService
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.lib.logs import LimitedLog, shown
+from onevalue.lib.services import RepeatingService
+from onevalue.lib.types import host_port
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import default_name
 from onevalue.store.json_parts import PartError, Path, changed_paths, command_for, part_of, path_text

@@ -14,8 +14,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.services import ListeningService
 from onevalue.gossip.service import LEAVE_TIME_MAX_S
+from onevalue.lib.services import ListeningService
 from onevalue.node.assembly import Parts, World
 from onevalue.node.systemd import Notices
 from onevalue.store.journal import CLOSE_TIMEOUT_S

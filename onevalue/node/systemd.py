@@ -14,8 +14,8 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
-from onevalue.common.logs import shown
-from onevalue.common.services import RepeatingService
+from onevalue.lib.logs import shown
+from onevalue.lib.services import RepeatingService
 from onevalue.node.assembly import Parts
 
 READY_TIME_MAX_S = 30.0

@@ -16,7 +16,7 @@ from twisted.internet.task import LoopingCall, deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.turns import cancel
+from onevalue.lib.turns import cancel
 from onevalue.page.facts import HISTORY_TOLD_MAX, Happenings, LiveTopics, RecentStates, node_told
 from onevalue.page.survey import Survey
 from onevalue.replication.fleet import ALL_ASKED_MAX

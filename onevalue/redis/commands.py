@@ -11,9 +11,9 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, OneValueError
-from onevalue.common.logs import shown
 from onevalue.common.secret_files import Right, digest_of
-from onevalue.common.turns import next_turn
+from onevalue.lib.logs import shown
+from onevalue.lib.turns import next_turn
 from onevalue.redis.database import KEYS, Database, RefusalError
 from onevalue.redis.listener import NAMES_MAX, Listener
 from onevalue.redis.patterns import key_of

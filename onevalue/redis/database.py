@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.secret_files import Tokens
-from onevalue.common.turns import Turns
+from onevalue.lib.turns import Turns
 from onevalue.redis.resp import Reply
 from onevalue.store.json_values import bare_text
 from onevalue.store.state import State

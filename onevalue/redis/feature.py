@@ -3,9 +3,9 @@
 from functools import partial
 
 from onevalue import __version__
-from onevalue.common.addresses import host_port, is_loopback
-from onevalue.common.turns import Turns
-from onevalue.common.types import Address
+from onevalue.common.addresses import is_loopback
+from onevalue.lib.turns import Turns
+from onevalue.lib.types import Address, host_port
 from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
 from onevalue.redis.database import Database

@@ -15,13 +15,13 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import NotReadyError, OneValueError, RemoteProtocolError
-from onevalue.common.host_counts import HostCounts
-from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right, agree
-from onevalue.common.sending import send_now
-from onevalue.common.services import ClientsService
-from onevalue.common.turns import RequestTime, Rounds, cancel
-from onevalue.common.types import Address, Reactor
+from onevalue.lib.host_counts import HostCounts
+from onevalue.lib.logs import LimitedLog
+from onevalue.lib.sending import send_now
+from onevalue.lib.services import ClientsService
+from onevalue.lib.turns import RequestTime, Rounds, cancel
+from onevalue.lib.types import Address, Reactor
 from onevalue.redis.commands import Session
 from onevalue.redis.database import Database, RefusalError
 from onevalue.redis.resp import Reply, Requests, encode, encode_error

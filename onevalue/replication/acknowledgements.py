@@ -9,7 +9,8 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from onevalue.common.errors import BusyError
-from onevalue.common.types import Generation, Rng
+from onevalue.common.types import Generation
+from onevalue.lib.types import Rng
 from onevalue.replication.peers import Contact
 from onevalue.replication.statements import Statement
 from onevalue.store.merging import contains, stands

@@ -16,8 +16,9 @@ from math import inf
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Member, UserEvent
-from onevalue.common.types import Generation, Rng
+from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
+from onevalue.lib.types import Rng
 from onevalue.replication.acknowledgements import Confirmed, Confirming
 from onevalue.replication.admission import refuse_pulled, refuse_pushed
 from onevalue.replication.agenda import Agenda

@@ -29,8 +29,8 @@ from zope.interface import implementer
 
 from onevalue.common.errors import RemoteProtocolError, UndecipherableError
 from onevalue.common.http_client import quiet_pool, read_body
-from onevalue.common.logs import shown
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, Envelope
+from onevalue.lib.logs import shown
 from onevalue.replication import Spread
 from onevalue.replication.certificates import Authorities
 from onevalue.replication.peers import Contact

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import EVENT_NAME, QueryRequest, QueryResult
 from onevalue.common.membership import IMembership
-from onevalue.common.types import Rng
+from onevalue.lib.types import Rng
 from onevalue.replication.fleet import ALL_ASKED_MAX, Fleet
 from onevalue.store.holding import TROUBLE_NAME, decode_holding
 from onevalue.store.store import Store

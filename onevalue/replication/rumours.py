@@ -17,8 +17,9 @@ from dataclasses import dataclass, replace
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import Member
-from onevalue.common.types import Generation, Rng
+from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
+from onevalue.lib.types import Rng
 from onevalue.replication.bases import Bases, Basis, basis_from_json, basis_texts
 from onevalue.replication.statements import load_json
 from onevalue.store.json_values import canonical, object_text

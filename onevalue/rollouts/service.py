@@ -7,7 +7,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
-from onevalue.common.turns import cancel
+from onevalue.lib.turns import cancel
 from onevalue.replication.applied import Applied
 from onevalue.store.reports import Report, has_failed
 from onevalue.store.rollout import TAKEN_BACK, NoRolloutError

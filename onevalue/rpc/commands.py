@@ -17,9 +17,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import decode_key
-from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME
-from onevalue.common.turns import Turns, cancel, next_turn
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.serf.keys import KeyAction
@@ -27,6 +25,8 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import Question
 from onevalue.gossip.serf_tools import Joined, QueryNews, SerfSide
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
+from onevalue.lib.logs import LimitedLog
+from onevalue.lib.turns import Turns, cancel, next_turn
 from onevalue.rpc.log_monitor import Monitor, level_of
 from onevalue.rpc.sessions import EventFilter, MemberFilter, Session, Subscriptions, rpc_member
 from onevalue.serf_agent import rpc

@@ -4,8 +4,8 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from onevalue import __version__
-from onevalue.common.addresses import host_port, is_loopback
-from onevalue.common.types import Address
+from onevalue.common.addresses import is_loopback
+from onevalue.lib.types import Address, host_port
 from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
 from onevalue.node.process import stop

@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.types import Reactor
+from onevalue.lib.types import Reactor
 
 LINES_MAX: Final = 512
 """Lines that are remembered."""

@@ -24,11 +24,11 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import LocalProtocolError, OneValueError, RemoteProtocolError
-from onevalue.common.logs import LimitedLog
-from onevalue.common.services import ClientsService
-from onevalue.common.turns import Turns, cancel, next_turn
-from onevalue.common.types import Address, Reactor
 from onevalue.gossip.serf_tools import SerfSide
+from onevalue.lib.logs import LimitedLog
+from onevalue.lib.services import ClientsService
+from onevalue.lib.turns import Turns, cancel, next_turn
+from onevalue.lib.types import Address, Reactor
 from onevalue.rpc.commands import Commands, HangUpError, Reply, refusal
 from onevalue.rpc.log_monitor import Monitor
 from onevalue.rpc.sessions import Session

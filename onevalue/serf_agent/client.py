@@ -24,8 +24,8 @@ from onevalue.common.errors import (
     OneValueError,
     RemoteProtocolError,
 )
-from onevalue.common.turns import Worker
-from onevalue.common.types import Reactor
+from onevalue.lib.turns import Worker
+from onevalue.lib.types import Reactor
 from onevalue.serf_agent import rpc
 from onevalue.serf_agent.flow import Incoming
 

@@ -17,9 +17,8 @@ from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from onevalue.common.addresses import host_port, is_loopback
+from onevalue.common.addresses import is_loopback
 from onevalue.common.errors import AgentError, AwayError, LocalProtocolError
-from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.members import (
     EVENT_NAME,
     HTTP_TAG,
@@ -31,7 +30,8 @@ from onevalue.common.members import (
 from onevalue.common.membership import EngineFigures, IEngine
 from onevalue.common.observers import MemberNotifier, Observed, Observers
 from onevalue.common.secret_files import AuthFile
-from onevalue.common.types import Reactor, Rng
+from onevalue.lib.logs import LimitedLog, shown
+from onevalue.lib.types import Reactor, Rng, host_port
 from onevalue.serf_agent import rpc
 from onevalue.serf_agent.client import AgentConnection, AgentLink
 from onevalue.serf_agent.own_tag import OwnTag

@@ -12,8 +12,8 @@ from twisted.internet.error import ConnectionDone
 from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTime
 from zope.interface import implementer
 
-from onevalue.common.turns import cancel
 from onevalue.gossip.wire.msgpack_dialect import Splitter
+from onevalue.lib.turns import cancel
 
 UNSENT_SIZE_MAX = 8 << 20
 """Bytes of records that may wait for a client that does not read. With more the client is cut off.

@@ -4,12 +4,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
-from onevalue.common.addresses import host_port
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.logs import shown
 from onevalue.common.members import HTTP_TAG, UNREACHABLE, Happening, Member, Status, count_by_status
-from onevalue.common.types import Rng
 from onevalue.gossip.swim.members import is_addr, to_address
+from onevalue.lib.logs import shown
+from onevalue.lib.types import Rng, host_port
 from onevalue.serf_agent.rpc import MEMBER_EVENTS, RpcMember, StreamRecord
 
 REJOIN_AFTER_S: Final = 10.0

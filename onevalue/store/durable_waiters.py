@@ -5,7 +5,7 @@ from typing import NoReturn
 from twisted.internet.defer import Deferred, fail
 
 from onevalue.common.errors import JournalError
-from onevalue.common.types import Reactor
+from onevalue.lib.types import Reactor
 from onevalue.store.state import State
 
 DURABLE_WAITERS_MAX = 4096

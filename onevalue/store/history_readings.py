@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred, fail
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
-from onevalue.common.types import Reactor
+from onevalue.lib.logs import reason
+from onevalue.lib.types import Reactor
 from onevalue.store.storage import Storage
 
 T = TypeVar("T")

@@ -21,10 +21,10 @@ from twisted.python.failure import Failure
 
 from onevalue.common.data_folder import lock_folder
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
-from onevalue.common.metrics import Histogram
-from onevalue.common.turns import cancel
-from onevalue.common.types import Reactor
+from onevalue.lib.logs import reason
+from onevalue.lib.metrics import Histogram
+from onevalue.lib.turns import cancel
+from onevalue.lib.types import Reactor
 from onevalue.store import sqlite_file
 from onevalue.store.backlog import Backlog
 from onevalue.store.durable_waiters import DurableWaiters

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from unicodedata import category, east_asian_width, normalize
 
 from onevalue.common.errors import NoJsonError
-from onevalue.common.letters import blanked, harmless
+from onevalue.lib.letters import blanked, harmless
 from onevalue.store.json_words import as_written, meanings
 
 SHOWN_MAX = 76

@@ -15,7 +15,7 @@ from math import isfinite
 from typing import NoReturn, TypeAlias, TypeGuard
 
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
-from onevalue.common.text_files import utf8_of
+from onevalue.lib.text_files import utf8_of
 
 Value: TypeAlias = "None | bool | int | float | str | list[Value] | dict[str, Value]"
 

@@ -16,7 +16,7 @@ from typing import Any
 
 from onevalue.common.data_folder import FILE_MODE, USABLE, sync_folder
 from onevalue.common.errors import JournalError
-from onevalue.common.logs import reason
+from onevalue.lib.logs import reason
 from onevalue.store.records import (
     HISTORY_MAX_DEFAULT,
     HISTORY_READ_SIZE_MAX,

@@ -14,7 +14,7 @@ from twisted.enterprise.adbapi import ConnectionPool
 from twisted.internet.defer import Deferred, execute, succeed
 from twisted.internet.threads import deferToThreadPool
 
-from onevalue.common.types import Reactor
+from onevalue.lib.types import Reactor
 from onevalue.store import sqlite_file
 from onevalue.store.records import Transaction
 

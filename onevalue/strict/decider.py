@@ -20,8 +20,8 @@ from onevalue.common.errors import (
     JournalError,
     NotReadyError,
 )
-from onevalue.common.turns import cancel
-from onevalue.common.types import Rng
+from onevalue.lib.turns import cancel
+from onevalue.lib.types import Rng
 from onevalue.store.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.errors import InDoubtError, NotReadyError
-from onevalue.common.turns import cancel
+from onevalue.lib.turns import cancel
 from onevalue.strict.messages import size_of
 from onevalue.strict.rounds import OPERATIONS_MAX, Operation, Outcome
 from onevalue.strict.voting import CALL_TIME_MAX_S

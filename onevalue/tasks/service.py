@@ -14,7 +14,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
-from onevalue.common.types import Generation, Rng
+from onevalue.common.types import Generation
+from onevalue.lib.types import Rng
 from onevalue.replication.statements import load_json
 from onevalue.store.journal import CLOSE_TIMEOUT_S, Journal
 from onevalue.store.json_values import Value, canonical

@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.membership import IMembership
-from onevalue.common.turns import cancel
+from onevalue.lib.turns import cancel
 from onevalue.store.merging import past_of
 from onevalue.store.past import Temporary
 from onevalue.store.store import Store

@@ -18,8 +18,8 @@ from twisted.web.iweb import IRequest
 from twisted.web.server import Request
 
 from onevalue.common.membership import IMembership
-from onevalue.common.sending import send_now
-from onevalue.common.turns import CACHED_TIME_S, HALF_TURN_S
+from onevalue.lib.sending import send_now
+from onevalue.lib.turns import CACHED_TIME_S, HALF_TURN_S
 from onevalue.web.connection import IDLE_TIME_MAX_S, LimitedChannel, Phase
 from onevalue.web.limited_request import LimitedRequest
 

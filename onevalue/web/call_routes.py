@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import MislabelledError, UndecipherableError
-from onevalue.common.logs import LimitedLog
+from onevalue.lib.logs import LimitedLog
 from onevalue.web.context import Context
 from onevalue.web.original_routes import OriginalRoutes
 from onevalue.web.responses import ProblemError

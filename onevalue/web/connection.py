@@ -20,7 +20,7 @@ from twisted.web.http_headers import Headers
 from twisted.web.server import Request
 from zope.interface import implementer
 
-from onevalue.common.sending import send_now
+from onevalue.lib.sending import send_now
 from onevalue.web.limited_request import ANY_PATH, BODY_SIZE_MAX, TOO_LARGE, LimitedRequest, usual_headers
 from onevalue.web.responses import ProblemError, problem_body
 

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue import __version__
 from onevalue.common.membership import IMembership
-from onevalue.common.metrics import LagFigures
+from onevalue.lib.metrics import LagFigures
 from onevalue.replication import Spread
 from onevalue.replication.applied import Applied
 from onevalue.replication.fleet import Fleet

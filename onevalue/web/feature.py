@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, succeed
 
-from onevalue.common.metrics import ClientFigures
+from onevalue.lib.metrics import ClientFigures
 from onevalue.store.json_values import Value
 
 if TYPE_CHECKING:

@@ -2,9 +2,9 @@
 
 from twisted.internet.task import deferLater
 
-from onevalue.common.addresses import host_port
 from onevalue.common.members import CALLS_TAG, HAS_LEFT, HTTP_TAG, VERSION_TAG, Member, version_told
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.lib.types import host_port
 from onevalue.replication.health import Health
 from onevalue.replication.hosts import Hosts
 from onevalue.replication.peers import http_url

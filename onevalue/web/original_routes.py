@@ -9,8 +9,8 @@ from twisted.logger import Logger
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import UndecipherableError
-from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.types import Generation
+from onevalue.lib.logs import LimitedLog, shown
 from onevalue.replication.http_exchange import answer_statement
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.json_values import VALUE_MAX, VALUE_MIN

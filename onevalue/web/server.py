@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IAddress, IDelayedCall, IReactorTime
 from twisted.web.resource import IResource
 from twisted.web.server import Request, Site
 
-from onevalue.common.host_counts import HostCounts
-from onevalue.common.turns import RequestTime, Turns
+from onevalue.lib.host_counts import HostCounts
+from onevalue.lib.turns import RequestTime, Turns
 from onevalue.web.answer_cache import AnswerCache, CachingChannel
 from onevalue.web.connection import LimitedChannel
 from onevalue.web.counters import Served, Traffic

@@ -15,8 +15,8 @@ from twisted.internet.interfaces import IAddress, IListeningPort, IReactorTime, 
 from twisted.logger import Logger
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from onevalue.common.addresses import host_port
-from onevalue.common.services import ListeningService
+from onevalue.lib.services import ListeningService
+from onevalue.lib.types import host_port
 from onevalue.web.answer_cache import AnswerCache, ShownContact
 from onevalue.web.call_routes import CallRoutes
 from onevalue.web.cluster_routes import ClusterRoutes

@@ -4,7 +4,7 @@ from klein import Klein
 from twisted.logger import Logger
 
 from onevalue.common.errors import JournalError, UndecipherableError
-from onevalue.common.logs import LimitedLog
+from onevalue.lib.logs import LimitedLog
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.context import Context
 from onevalue.web.feature import calls_of

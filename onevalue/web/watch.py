@@ -15,7 +15,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.turns import Rounds, cancel
+from onevalue.lib.turns import Rounds, cancel
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic

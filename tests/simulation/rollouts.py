@@ -10,7 +10,7 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, OneValueError, WriteRefusedError
 from onevalue.common.members import EVENT_NAME, QueryRequest, Status
-from onevalue.common.turns import cancel
+from onevalue.lib.turns import cancel
 from onevalue.rollouts.hosts import QUERY_TIME_S
 from onevalue.rollouts.plan import (
     ASK_PAUSE_S,

@@ -6,8 +6,8 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.secret_files import Tokens
-from onevalue.common.turns import TELL_PAUSE_PER_WATCHER_S, Turns
 from onevalue.common.types import Generation
+from onevalue.lib.turns import TELL_PAUSE_PER_WATCHER_S, Turns
 from onevalue.redis.database import Database
 from onevalue.redis.server import Connection, RedisService
 from onevalue.store.journal import Journal

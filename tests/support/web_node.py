@@ -18,11 +18,11 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from werkzeug.routing import Rule
 
-from onevalue.common.metrics import Histogram, LagFigures
-from onevalue.common.turns import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.lib.metrics import Histogram, LagFigures
+from onevalue.lib.turns import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
 from onevalue.node.assembly import features_of
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options

@@ -29,6 +29,7 @@ ROOMS = (
     ("replication", "client", "serf_agent"),
     ("store", "gossip"),
     ("common",),
+    ("lib",),
 )
 """A part may import itself and the parts of lower rows, and none beside it."""
 
@@ -39,14 +40,15 @@ PURE = (
     *(
         "common.errors",
         "common.types",
+        "lib.types",
         "common.limits",
-        "common.metrics",
+        "lib.metrics",
         "common.members",
         "common.key_text",
         "common.packages",
-        "common.text_files",
-        "common.letters",
-        "common.option_text",
+        "lib.text_files",
+        "lib.letters",
+        "lib.option_text",
     ),
     *(
         "store.json_values",

@@ -22,7 +22,7 @@ USED: dict[str, tuple[type, str]] = {
     "web/limited_request.py": (Request, "_disconnected"),
     "web/answer_cache.py": (HTTPChannel, "_buffer _dataBuffer"),
     "common/http_client.py": (HTTPConnectionPool, "_factory _HTTP11ClientFactory"),
-    "common/sending.py": (Server, "_tempDataBuffer"),
+    "lib/sending.py": (Server, "_tempDataBuffer"),
     "metrics/exposition.py": (ProcessCollector, "_boot_time"),
     "client/command/main.py": (ArgumentParser, "_negative_number_matcher"),
     "client/command/completion.py": (ArgumentParser, "_actions"),

@@ -29,7 +29,7 @@ from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolErro
 from onevalue.common.key_text import decode_key, encode_key
 from onevalue.common.limits import QUERY_TIME_MAX_S
 from onevalue.common.members import CALLS_TAG, VERSION_TAG, version_told
-from onevalue.common.text_files import text_of
+from onevalue.lib.text_files import text_of
 
 PAYLOAD_SIZE_MAX = 65536
 """Largest payload on standard input, in bytes. Nodes take less, and say how much."""

@@ -11,7 +11,7 @@ from typing import TextIO
 
 from onevalue.client.command.verb import CommandError, Exit, UsageError, Verb, path_in
 from onevalue.common.key_text import encode_key
-from onevalue.common.option_text import items
+from onevalue.lib.option_text import items
 
 KEY_SIZE = 32
 """Bytes of a new key, for AES-256."""

@@ -5,7 +5,7 @@ from typing import TextIO
 
 from onevalue.client.command.verb import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
-from onevalue.common.text_files import text_of
+from onevalue.lib.text_files import text_of
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, parse_value
 
 STANDARD_INPUT = "-"

@@ -9,7 +9,7 @@ from enum import StrEnum
 from typing import TextIO
 
 from onevalue.client.command.verb import json_text
-from onevalue.common.letters import harmless
+from onevalue.lib.letters import harmless
 
 
 class Style(StrEnum):

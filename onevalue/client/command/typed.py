@@ -10,7 +10,7 @@ from typing import TextIO
 from onevalue.client.command.sources import STANDARD_INPUT, tell_lost_digits, value_from
 from onevalue.client.command.verb import UsageError, path_in, printable, shortened
 from onevalue.common.errors import NoJsonError, RemoteProtocolError
-from onevalue.common.option_text import variable_in
+from onevalue.lib.option_text import variable_in
 from onevalue.store.json_values import AS_TEXT, VALUE_SIZE_MAX, Value, parse_value
 from onevalue.store.json_words import SPELLINGS, meanings
 

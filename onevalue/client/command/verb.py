@@ -17,9 +17,9 @@ from pathlib import Path as FilePath
 from typing import TextIO, TypeVar
 
 from onevalue.client.failover import TAG
-from onevalue.common.letters import harmless
 from onevalue.common.limits import ACK_WORDS, ACKS_MAX
-from onevalue.common.option_text import SECONDS, in_units
+from onevalue.lib.letters import harmless
+from onevalue.lib.option_text import SECONDS, in_units
 from onevalue.store.json_parts import PartError, Path, path_of
 
 _Number = TypeVar("_Number", int, float)

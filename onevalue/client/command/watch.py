@@ -36,7 +36,7 @@ from onevalue.client.event_stream import Following
 from onevalue.client.hearing import AFTER_FILES, EVENTS, Heard, Silence, hear
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import UnreachableError
-from onevalue.common.types import Rng
+from onevalue.lib.types import Rng
 from onevalue.store.state import State
 
 REPORT_PAUSE_S = 1.0

@@ -21,8 +21,8 @@ from itertools import islice
 from typing import Final
 
 from onevalue.common.errors import ConfigError
-from onevalue.common.types import Address
 from onevalue.gossip.settings import SerfSettings
+from onevalue.lib.types import Address
 
 TARGETS_MAX: Final = 1024
 """Different join addresses of one node."""

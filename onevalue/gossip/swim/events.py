@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from onevalue.common.types import Address
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import UserState
+from onevalue.lib.types import Address
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
-from onevalue.common.types import Address, Incarnation, Rng
+from onevalue.common.types import Incarnation
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
+from onevalue.lib.types import Address, Rng
 
 MEMBERS_MAX: Final = 16384
 """Members in any state; further names are refused.

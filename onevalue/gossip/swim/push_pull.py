@@ -10,7 +10,6 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import chain
 from typing import Final
 
-from onevalue.common.types import Address
 from onevalue.gossip.swim.common import Common, Delegate
 from onevalue.gossip.swim.events import PushPullDone, UserStateReceived
 from onevalue.gossip.swim.members import MemberRecord
@@ -20,6 +19,7 @@ from onevalue.gossip.swim.stream_requests import StreamFailed, StreamOutcome, St
 from onevalue.gossip.swim.timers import Backlog, Work
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, Err, NodeState, NodeStatus, PushPull, Suspect
 from onevalue.gossip.wire.streams import Outgoing
+from onevalue.lib.types import Address
 
 MANY_NODES: Final = 64
 """With more members than this, all who ask at about the same time get the same answer, as it takes long to encode."""

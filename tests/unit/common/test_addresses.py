@@ -13,13 +13,13 @@ from onevalue.common.addresses import (
     Place,
     advertised_address,
     has_address,
-    host_port,
     http_at,
     own_address,
     place,
     split_host_port,
 )
 from onevalue.common.errors import ConfigError
+from onevalue.lib.types import host_port
 
 SOURCE = "192.0.2.77"
 """What the routing table of these tests says."""

@@ -18,12 +18,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import alsoProvides
 
 from onevalue.common.membership import EngineFigures, Status
-from onevalue.common.metrics import Histogram
 from onevalue.common.types import Generation
 from onevalue.gossip.reports import figures_of
 from onevalue.gossip.serf.common import COUNTER_NAMES as SERF_COUNTERS
 from onevalue.gossip.settings import LAN
 from onevalue.gossip.swim.common import COUNTER_NAMES as SWIM_COUNTERS
+from onevalue.lib.metrics import Histogram
 from onevalue.metrics.exposition import OwnProcess
 from onevalue.redis.server import RedisService
 from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS

@@ -10,7 +10,8 @@ import pytest
 from twisted.internet.endpoints import AdoptedStreamServerEndpoint
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from onevalue.common.addresses import HttpPlace, host_port
+from onevalue.common.addresses import HttpPlace
+from onevalue.lib.types import host_port
 from onevalue.node.http_place import described, inherited, read_http
 
 TEXT = "systemd:domain=INET:name=http"

@@ -3,7 +3,7 @@
 from unittest.mock import patch
 
 from onevalue.common.secret_files import parse_tokens
-from onevalue.common.turns import TURN_TIME_S
+from onevalue.lib.turns import TURN_TIME_S
 from onevalue.redis import server
 from onevalue.redis.server import BEHIND_TIME_MAX_S, GREETING_TIME_MAX_S, REQUEST_TIME_MAX_S, STOP_GRACE_S
 from tests.support.journals import SlowJournal

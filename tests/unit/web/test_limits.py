@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
+from onevalue.lib.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
 from onevalue.store.json_values import VALUE_SIZE_MAX
 from onevalue.web import limited_request
 from onevalue.web.connection import (

@@ -6,8 +6,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.limits import WAIT_MAX_S
 from onevalue.common.members import EVENT_NAME, Status, UserEvent
-from onevalue.common.turns import DONE_PER_TURN
 from onevalue.common.types import Generation
+from onevalue.lib.turns import DONE_PER_TURN
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
 from onevalue.store.store import Source

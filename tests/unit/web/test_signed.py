@@ -9,9 +9,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import provider
 
 from onevalue.common.errors import UndecipherableError
-from onevalue.common.logs import LINES_MAX
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.lib.logs import LINES_MAX
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.statements import Statement, decode_statement, encode_statement
 from onevalue.store.state import State

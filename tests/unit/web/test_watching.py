@@ -5,8 +5,8 @@ import json
 import jsonschema_rs
 from twisted.internet.defer import Deferred, FirstError
 
-from onevalue.common.turns import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
+from onevalue.lib.turns import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.connection import RESPONSE_TIME_MAX_S

@@ -9,7 +9,7 @@ from typing import Any
 from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 
-from onevalue.common.letters import harmless
+from onevalue.lib.letters import harmless
 
 LINES_MAX = 200
 """Lines that are usually written in one period. The others are counted."""

@@ -1,4 +1,4 @@
-"""What a node measures for its metrics: histograms, how late its reactor is, and counters of clients beside HTTP."""
+"""What a server measures for its metrics: histograms, how late its reactor is, and counters of clients beside HTTP."""
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
@@ -44,12 +44,12 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class LagFigures:
-    """How late the reactor makes its delayed calls, since the start. node/process.py measures it.
+    """How late the reactor makes its delayed calls, since the start.
 
     Attributes:
         lag_s: the newest measurement.
         lag_max_s: the largest of the last minute.
-        stalls: number of measurements of at least `node.process.STALL_MIN_S`.
+        stalls: number of measurements that count as a stall.
         lags: all measurements.
     """
 

@@ -17,10 +17,9 @@ from twisted.internet.protocol import ServerFactory
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.addresses import host_port
-from onevalue.common.metrics import ClientFigures
-from onevalue.common.turns import cancel
-from onevalue.common.types import Address, Reactor
+from onevalue.lib.metrics import ClientFigures
+from onevalue.lib.turns import cancel
+from onevalue.lib.types import Address, Reactor, host_port
 
 
 class ListeningService(Service):

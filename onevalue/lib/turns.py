@@ -16,7 +16,7 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.types import Reactor
+from onevalue.lib.types import Reactor
 
 T = TypeVar("T")
 

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.turns import TURN_TIME_S, Turns
+from onevalue.lib.turns import TURN_TIME_S, Turns
 from tests.support.fakes import TURN_S, TurnClock
 
 

@@ -5,7 +5,7 @@ from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.logs import LINES_MAX, PERIOD_S, SHOWN_MAX, LimitedLog, shown
+from onevalue.lib.logs import LINES_MAX, PERIOD_S, SHOWN_MAX, LimitedLog, shown
 
 
 class LogLinesTests(SynchronousTestCase):

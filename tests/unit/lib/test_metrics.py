@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.metrics import Histogram
 from onevalue.common.types import Generation
+from onevalue.lib.metrics import Histogram
 from onevalue.metrics.arrivals import Arrivals
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store

@@ -3,7 +3,7 @@
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.text_files import text_of, utf8_of
+from onevalue.lib.text_files import text_of, utf8_of
 
 TEXT = '{"notice": "Café"}\n'
 

@@ -4,7 +4,7 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.letters import blanked, harmless
+from onevalue.lib.letters import blanked, harmless
 
 
 class LetterTests(SynchronousTestCase):

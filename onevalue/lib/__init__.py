@@ -1,0 +1,1 @@
+"""What knows nothing of OneValue: turns of the reactor, bases of services, bounded logs, text as people save it."""

@@ -1,0 +1,49 @@
+"""Small types: the reactor, an address with its text, and the source of chance."""
+
+from collections.abc import MutableSequence, Sequence
+from typing import Any, Protocol, TypeAlias, TypeVar
+
+Reactor: TypeAlias = Any  # Twisted's reactor provides many interfaces, and no single type has them all
+
+Address = tuple[str, int]  # numeric host as text (IPv4 or IPv6, never a name), port
+
+PORT_DIGITS_MAX = 5
+
+_T = TypeVar("_T")
+
+
+def port_number(text: str) -> int | None:
+    """Return the port from 0 to 65535 that a text of ASCII digits names; None for any other text."""
+    if not (text.isascii() and text.isdecimal() and len(text) <= PORT_DIGITS_MAX):
+        return None
+    port = int(text)
+    return port if port < 65536 else None
+
+
+def host_port(host: str, port: int) -> str:
+    """Join host and port to one text, with brackets around IPv6."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+class Rng(Protocol):
+    """The part of `random.Random` that this package uses. It is always passed in, so that a run can be repeated."""
+
+    def random(self) -> float:
+        """Return a float in [0, 1)."""
+        ...
+
+    def uniform(self, a: float, b: float) -> float:
+        """Return a float between a and b."""
+        ...
+
+    def randrange(self, stop: int, /) -> int:
+        """Return an integer in [0, stop)."""
+        ...
+
+    def sample(self, population: Sequence[_T], k: int) -> list[_T]:
+        """Return k different elements in random order. k is at most the length."""
+        ...
+
+    def shuffle(self, x: MutableSequence[_T]) -> None:
+        """Shuffle x in place."""
+        ...
