@@ -18,6 +18,9 @@ CALLS_TAG = "ov-calls"
 have none.
 """
 
+CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
+"""That tag with its value."""
+
 UNREACHABLE = "-"
 """Value of this tag if other members cannot reach its HTTP service."""
 

@@ -369,20 +369,20 @@ class Spread:
     def _take_told(self, told: Told, now: float, *, is_fresh: bool) -> bool:
         """Take the state of an event. Return whether it is the newest, or brings news: then others should have it.
 
-        An event that is not fresh comes from a member that this node meets, perhaps after a cut. Then nothing is taken
-        without its past: this node may have changes that the other side lacks.
+        A state without its past counts as containing all earlier writes, and so takes back changes on every host. Take
+        one only if the past may never come, and not from an event that is not fresh: that is of a meeting after a cut.
         """
         state, current = told.state, self._store.current
         if told.basis is not None and not state.is_strict:
             derived = self._bases.derived(state, told.basis)
             if derived is None and state <= current:
                 return state == current  # of two nodes, the one with the smaller state asks
-            if derived is None and is_fresh and self.is_present(told.holder) and not self.contact_of(told.holder):
-                self._take_whole(state)  # the holder takes no calls
-                return True
             if derived is None:
+                value = state if is_fresh and self._contacts.needs_http_port(told.holder) else None
+                if value is not None and self.is_present(told.holder) and not self.contact_of(told.holder):
+                    self._take_whole(value)  # the holder takes no calls
+                    return True
                 few = bool(told.basis.on)  # otherwise the past follows from no base, and all nodes ask
-                value = state if is_fresh else None
                 return self._hear_of(state.tag, [told.holder], Source.EVENT, now, value, at_once=few)
             state = derived
         return self._store.merge(state, Source.EVENT) or state == self._store.current

@@ -1,7 +1,7 @@
 """Fetching: get a state of which this node knows only the tag, because the value is too large for an event.
 
-Or it knows the value and not the past, because it lacks the base of the event (bases.py). If nobody tells it the past
-in time, the value counts without one.
+Or it knows the value and not the past, because it lacks the base of the event (bases.py). Where calls need an HTTP
+port, and nobody tells the past in time, the value counts without one.
 
 The node asks one member at a time: first the members that announced the state, then random ones. Any exchange of
 statements will do, because a member with a newer state answers with the whole of it. All nodes that hear an
@@ -28,7 +28,7 @@ WAIT_MAX_S = 1.0
 
 PATIENCE_S = 5.0
 """Seconds after the first question until a value counts without its past. Otherwise one lost event would freeze a node
-that cannot reach the others.
+whose calls a firewall stops.
 """
 
 LATE_S = 1.0

@@ -130,6 +130,14 @@ class Contacts:
         own = self._seen.get(self._name)
         return own is None or (contact_of if contact.sealed else programs_contact)(own) is not None
 
+    def needs_http_port(self, name: str) -> bool:
+        """Return whether this node and a member can call each other only at their HTTP ports, if at all.
+
+        Those may be closed for good. The port of gossip is open, or they would not have joined.
+        """
+        contacts = [self._contact_of(self._seen[each]) for each in (self._name, name) if each in self._seen]
+        return bool(contacts) and not any(contact and contact.sealed for contact in contacts)
+
     @property
     def originals(self) -> int:
         """Number of members that answer as the original program does."""

@@ -28,6 +28,7 @@ from onevalue.node.snapshot import Keeper
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.replication.bootstrap import Learning
 from onevalue.replication.core import Spread
+from onevalue.replication.peers import Contacts
 from onevalue.replication.statements import Statement
 from onevalue.rollouts import plan
 from onevalue.rollouts.service import RolloutReturn
@@ -164,6 +165,7 @@ BUGS: dict[str, Sequence[_Patch]] = {
         (Spread, "answer_to", _durable_if_asked),
     ],
     "the larger value wins whole": [(store, "joined", lambda one, other: max(rooted(other), one))],
+    "takes a value whole during a cut": [(Contacts, "needs_http_port", lambda _self, _name: True)],
     "writes without learning": [(Learning, "start", _nothing)],
     "does not journal what it learns": [(Journal, "learn", _nothing)],
     "suspicions never end": [(MemberStates, "_declare_dead", _nothing)],
@@ -197,6 +199,15 @@ NARROWED: dict[str, dict[str, Any]] = {
         "fault_pause_s": 4.0,
         "faults_s": 40.0,
         "write_pause_s": 1.0,
+        "rollouts": False,
+        "parts": True,
+    },
+    "takes a value whole during a cut": {
+        "nodes": 6,
+        "faults": ("one_way", "partition"),
+        "fault_pause_s": 4.0,
+        "faults_s": 60.0,
+        "write_pause_s": 2.0,
         "rollouts": False,
         "parts": True,
     },

@@ -22,7 +22,7 @@ KNOWN = {
     "joins once, and never reconnects": 8,
     "no anti-entropy": 2,
     "forgets that packets are sealed": 10,
-    "a leave and a join intent of one time": 35,
+    "a leave and a join intent of one time": 38,
     "lives by the wall clock": 1851,
     "a return is tried once": 11,
     "silence means yes": 100,
@@ -32,6 +32,7 @@ KNOWN = {
     "programs never hear of the end": 100,
     "a stage wins against a return": 12,
     "the larger value wins whole": 1,
+    "takes a value whole during a cut": 43,
 }
 PLAYED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py plays, without any bug."""

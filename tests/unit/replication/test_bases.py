@@ -5,11 +5,12 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.members import EVENT_NAME, UserEvent
+from onevalue.common.members import CALLS_AT_GOSSIP, EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.replication.bases import KNOWN_MAX, Bases, Basis
 from onevalue.replication.fetching import PATIENCE_S
 from onevalue.replication.rumours import Told, decode_event, encode_event
+from onevalue.replication.statements import Statement
 from onevalue.store.json_values import Value
 from onevalue.store.merging import built, rooted
 from onevalue.store.past import Mark
@@ -122,6 +123,25 @@ class EventTests(SynchronousTestCase):
             self.node.run(0.5)
         self.node.run(PATIENCE_S)
         assert (self.held.value, told) == (2, [self.other.current])
+
+    def test_at_the_port_of_gossip_silence_is_a_cut(self) -> None:
+        """If one of the two takes calls there, wait for the end of the cut, say what is missed, and lose nothing."""
+        for who, http in [("me", "http:8080"), ("b", "http:8080"), ("me", "-")]:
+            self.setUp()
+            both = {"b": member("b", http), "me": member("me")}
+            both[who] = replace(both[who], tags=dict([*both[who].tags.items(), CALLS_AT_GOSSIP]))
+            self.node.spread.members_changed([*both.values()], self.node.now)
+            self.other.write({"checkout": True})
+            self.hear()
+            self.node.write({"checkout": False})
+            self.other.write({"checkout": True, "percent": 1})
+            self.other.event()  # which is lost
+            self.other.write({"checkout": True, "percent": 2})
+            self.hear()
+            self.node.run(3 * PATIENCE_S)
+            assert (self.held.value, self.node.spread.missed.generation) == ({"checkout": False}, 3)
+            self.node.spread.receive_statement(Statement("b", False, self.other.current), self.node.now)
+            assert self.held.value == {"checkout": False, "percent": 2}
 
     def test_a_node_that_has_stood_still_waits_anew(self) -> None:
         """The answer may be there, and unread. Without it, what was written here would be lost."""
