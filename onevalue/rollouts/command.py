@@ -41,6 +41,7 @@ from onevalue.rollouts.hosts import ask, ask_often, members_of
 from onevalue.rollouts.plan import (
     ANSWER_TIME_MAX_S,
     ASK_PAUSE_S,
+    TAKEN_BACK,
     Ask,
     Begin,
     Cluster,
@@ -56,7 +57,7 @@ from onevalue.rollouts.writes import RolloutWrites
 from onevalue.store.holding import Holding
 from onevalue.store.json_parts import patched
 from onevalue.store.json_values import Value, canonical, is_same
-from onevalue.store.rollout import TAKEN_BACK, Stage, staged
+from onevalue.store.stage import Stage, staged
 
 STAGES_DEFAULT = "10%,50%,100%"
 EVERY_DEFAULT = "1m"

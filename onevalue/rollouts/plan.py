@@ -15,6 +15,9 @@ from onevalue.store.holding import Holding
 from onevalue.store.json_values import Value, canonical, tag_of
 from onevalue.store.state import ERA_SIZE, generation_of
 
+TAKEN_BACK = "rollout taken back: "
+"""What the message of a return begins with."""
+
 ANSWER_TIME_MAX_S = 10.0
 """Seconds that the hosts of a stage have to say that they work with the new value."""
 

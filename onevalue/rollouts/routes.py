@@ -9,9 +9,10 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import EVENT_NAME, HTTP_TAG, VERSION_TAG, QueryRequest
+from onevalue.rollouts.stages import NoRolloutError, begin_stage, end_rollout
 from onevalue.store.holding import decode_holding
 from onevalue.store.reports import REASON_SIZE_MAX, Report
-from onevalue.store.rollout import NoRolloutError, Stage, UnfitRolloutError
+from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
@@ -54,7 +55,7 @@ class RolloutRoutes:
                 "none of these hosts would read the new value: each is no member, a Serf agent, or a node of an early"
                 " version without rollouts",
             )
-        write = partial(self._context.writer.begin_stage, stage, condition_of(request), force=forced(request))
+        write = partial(begin_stage, self._context.writer, stage, condition_of(request), force=forced(request))
         try:
             return await self._writes.carry_out(request, write)
         except UnfitRolloutError as error:
@@ -80,7 +81,7 @@ class RolloutRoutes:
 
     async def take_back(self, request: IRequest) -> bytes:
         """Let programs on all hosts read the old value again. Answer as PUT /v1/value does."""
-        write = partial(self._context.writer.end_rollout, None, condition_of(request))
+        write = partial(end_rollout, self._context.writer, None, condition_of(request))
         try:
             return await self._writes.carry_out(request, write)
         except NoRolloutError as error:

@@ -9,8 +9,9 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import WriteRefusedError
 from onevalue.lib.turns import cancel
 from onevalue.replication.applied import Applied
+from onevalue.rollouts.plan import TAKEN_BACK
+from onevalue.rollouts.stages import NoRolloutError, end_rollout
 from onevalue.store.reports import Report, has_failed
-from onevalue.store.rollout import TAKEN_BACK, NoRolloutError
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -66,7 +67,7 @@ class RolloutReturn(Service):
         pause_s = 0.0
         why = shortened(f"{TAKEN_BACK}{self._store.host}: {report.reason}", MESSAGE_SIZE_MAX)
         try:
-            await self._writer.end_rollout(report.etag, message=why)
+            await end_rollout(self._writer, report.etag, message=why)
             self._log.info("the rollout was taken back, as its new value failed here: {why}", why=report.reason)
         except NoRolloutError:  # somebody else was faster. That write may still wait for the disk, and fail
             pause_s = RETRY_S

@@ -15,8 +15,8 @@ from onevalue.store.json_parts import PartError, Path, part_of
 from onevalue.store.json_values import Value
 from onevalue.store.merging import past_of
 from onevalue.store.past import DEPTH_MAX, Mark
-from onevalue.store.rollout import plain
 from onevalue.store.sqlite_rows import from_blob, has_table
+from onevalue.store.stage import plain
 from onevalue.store.state import State
 
 LEFT_OFF_S = 3 * 86400.0
@@ -41,7 +41,7 @@ class TurnedOff(NamedTuple):
 def long_false(state: State, now: float) -> dict[Mark, list[Path]]:
     """Return the parts that are false since LEFT_OFF_S, but not since MEANT_S, by the write that changed them last.
 
-    A change for a while ends by itself, and so does not count. Neither does a part that a rollout is turning on.
+    A change for a while ends by itself, and so does not count. Neither does a part that a stage is turning on.
     """
     past, found = past_of(state), dict[Mark, list[Path]]()
     for_now = {each.path for each in past.temporary}

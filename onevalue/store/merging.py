@@ -17,7 +17,6 @@ from onevalue.common.types import Generation
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, is_same
 from onevalue.store.past import DEPTH_MAX, LOST_SIZE_MAX, Lost, Mark, Past
-from onevalue.store.rollout import ROLLOUT
 from onevalue.store.state import GENERATION_MAX, STAGE_PATH, State
 from onevalue.store.temporary import OBJECT, begun, still_there
 
@@ -95,7 +94,7 @@ def joined(current: State, state: State) -> State:
         )
         return _with_past(big, past)
     merged, past = _merged(small, big)
-    lacks_nothing = merged.text == big.without_stage.text and not _has_ended_rollout(small, big)
+    lacks_nothing = merged.text == big.without_stage.text and not _has_ended_stage(small, big)
     if lacks_nothing or big.generation >= GENERATION_MAX:
         return _with_past(big, past)
     newest = _newest(past.marks.values())
@@ -199,7 +198,7 @@ def is_doubtful(one: State, other: State, result: State) -> bool:
 def changed_parts(old: State, new: State) -> Iterator[Path]:
     """Yield the parts that differ. With an object that is new or gone, all its members differ too."""
     yield from _differences(old.value, new.value)
-    if not is_same(_rollout(old), _rollout(new)):
+    if not is_same(old.stage_member, new.stage_member):
         yield STAGE_PATH
 
 
@@ -243,14 +242,10 @@ def _older_cluster(one: Past, other: Past) -> float:
     return min(one.cluster or other.cluster, other.cluster or one.cluster)
 
 
-def _rollout(state: State) -> Value:
-    return state.whole.get(ROLLOUT) if isinstance(state.whole, dict) else None
-
-
-def _has_ended_rollout(small: State, big: State) -> bool:
-    """Return whether `big` has a rollout that the other side has ended or changed without its knowledge."""
+def _has_ended_stage(small: State, big: State) -> bool:
+    """Return whether `big` has a stage that the other side has ended or changed without its knowledge."""
     ended = past_of(small).mark(STAGE_PATH)
-    return _rollout(big) is not None and small != big and not past_of(big).has_seen(ended)
+    return big.stage_member is not None and small != big and not past_of(big).has_seen(ended)
 
 
 def _merged(small: State, big: State) -> tuple[State, Past]:

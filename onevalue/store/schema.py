@@ -12,7 +12,7 @@ from onevalue.common.errors import ConfigError, RemoteProtocolError
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.store.json_parts import Path, path_text
 from onevalue.store.json_values import VALUE_DEPTH_MAX, Value, canonical, parse_json, tag_of
-from onevalue.store.rollout import plain, stage_of
+from onevalue.store.stage import plain, stage_of
 
 if TYPE_CHECKING:
     from jsonschema_rs import ValidationError, Validator, ValidatorMap

@@ -24,7 +24,7 @@ from onevalue.store.json_values import (
     tag_of,
 )
 from onevalue.store.past import Past, past_from_json
-from onevalue.store.rollout import ROLLOUT, Stage, plain, stage_of
+from onevalue.store.stage import ROLLOUT, Stage, plain, stage_of
 
 STAGE_PATH: Path = (ROLLOUT,)
 """Where the stage is in the whole value."""
@@ -104,6 +104,11 @@ class State:
     def stage(self) -> Stage | None:
         """The stage of the rollout that is under way; None without one."""
         return stage_of(self.whole)
+
+    @property
+    def stage_member(self) -> Value:
+        """What stands at STAGE_PATH, also if an older version has ended that stage; None if nothing does."""
+        return self.whole.get(ROLLOUT) if isinstance(self.whole, dict) else None
 
     @property
     def newest(self) -> Value:

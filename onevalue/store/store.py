@@ -102,7 +102,7 @@ class Store:
             generation twice.
 
     Attributes:
-        host: the same. Rollouts name the hosts whose programs read the new value.
+        host: the same. A stage names the hosts whose programs read the new value.
         start: the same.
         writer: name of this node and this start, for the pasts of its writes.
     """
@@ -122,7 +122,7 @@ class Store:
 
     @property
     def here(self) -> State:
-        """The state as programs on this host read it. It differs from `current` only during a rollout."""
+        """The state as programs on this host read it. It differs from `current` only while that has a stage."""
         return self._here
 
     def observe(self, observer: Observer) -> Callable[[], None]:

@@ -36,8 +36,8 @@ from onevalue.store.journal import Journal
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.merging import built, leads_to, past_of
 from onevalue.store.past import Temporary
-from onevalue.store.rollout import NoRolloutError, Stage, refuse_reserved, staged
 from onevalue.store.schema import Schema
+from onevalue.store.stage import refuse_reserved
 from onevalue.store.state import GENERATION_MAX, MESSAGE_SIZE_MAX, State, shortened
 from onevalue.store.store import Condition, Source, Store
 from onevalue.store.temporary import demand_room, note, way_back, without
@@ -109,7 +109,7 @@ class Writer:
         value_size_max: bytes of canonical JSON of the largest value that clients may write.
 
     Attributes:
-        voters: decide the writes of a strict cluster; None without `--voters`.
+        voters: decide the writes of a strict cluster; None in an open one.
         results: number of writes since the start, by result: ACKNOWLEDGED or one of RESULTS.
         drafts: judges the size of values. Who reads a text of a client gives the draft of it to `write`.
         schema: what the values of clients must fit; None if all may be written. States of other nodes are not checked:
@@ -159,7 +159,7 @@ class Writer:
     ) -> Deferred[State]:
         """Write a value, or the draft of one; the result fires with its state when that is durable and visible.
 
-        A rollout in the value is left out, so each write ends the rollout.
+        A stage in the value is left out, so each write ends it.
 
         The result fails with a WriteRefusedError if the write was refused. Then no node will ever see the write. One
         exception is InDoubtError: the disk failed during the commit, and a crash may bring the write back.
@@ -196,7 +196,7 @@ class Writer:
     ) -> State:
         """Write what `compute` makes of the newest value, and return the state when it is durable and visible.
 
-        A rollout ends: `compute` gets the value without it.
+        A stage ends: `compute` gets the value without it.
 
         Each write of this node starts from the one before, so no change among them is lost. If a larger state of
         another node comes during the commit, compute the value anew, up to CHANGE_ATTEMPTS_MAX times.
@@ -211,49 +211,7 @@ class Writer:
             refuse_reserved(draft.whole)
             return draft.without_stage
 
-        return await self._change(make, condition, author, message, force=force, for_s=for_s)
-
-    async def begin_stage(
-        self,
-        stage: Stage,
-        condition: Condition | None = None,
-        *,
-        author: str = "",
-        message: str = "",
-        force: bool = False,
-    ) -> State:
-        """Write the newest value with this stage of a rollout, as `change` does.
-
-        Raises:
-            WriteRefusedError: as for `change`.
-            UnfitRolloutError: as `staged`.
-            TooLargeError: as `staged`, and as `Drafts.of` for the value of the stage.
-        """
-        self.drafts.of(dict(stage.next))
-
-        def make(base: State) -> State:
-            return State(Generation(0), staged(base.value, stage))
-
-        return await self._change(make, condition, author, message, force=force)
-
-    async def end_rollout(
-        self, next_tag: str | None = None, condition: Condition | None = None, *, author: str = "", message: str = ""
-    ) -> State:
-        """Write the newest value without its rollout, as `change` does. With `next_tag`, end only that rollout.
-
-        The schema never refuses this: a way back must work.
-
-        Raises:
-            WriteRefusedError: as for `change`.
-            NoRolloutError: there is none.
-        """
-
-        def make(base: State) -> State:
-            if base.stage is None or next_tag not in {None, base.stage.next_tag}:
-                raise NoRolloutError("no rollout is under way")
-            return base.without_stage
-
-        return await self._change(make, condition, author, message, force=True)
+        return await self.derive(make, condition, author, message, force=force, for_s=for_s)
 
     async def take_back(self, changes: Collection[Temporary], *, author: str = "", message: str = "") -> State:
         """Write the newest value without these changes for a while, all of one write, as `change` does.
@@ -270,9 +228,9 @@ class Writer:
                 raise ConflictError("nothing of it is there any more")
             return State(Generation(0), without(base.value, due, past.lost))
 
-        return await self._change(make, None, author, message, force=True, takes_back=changes)
+        return await self.derive(make, None, author, message, force=True, takes_back=changes)
 
-    async def _change(
+    async def derive(
         self,
         make: Callable[[State], State],
         condition: Condition | None,
@@ -283,6 +241,11 @@ class Writer:
         for_s: float = 0.0,
         takes_back: Collection[Temporary] = (),
     ) -> State:
+        """Write the draft that `make` derives from the newest state, as `change` does, but keep a stage in it.
+
+        `make` must judge the size of the value.
+        """
+
         def credited(base: State) -> State:
             return self._credited(make(base), author, message)
 

@@ -30,14 +30,15 @@ from onevalue.replication.bootstrap import Learning
 from onevalue.replication.core import Spread
 from onevalue.replication.peers import Contacts
 from onevalue.replication.statements import Statement
-from onevalue.rollouts import plan
+from onevalue.rollouts import plan, service
 from onevalue.rollouts.service import RolloutReturn
+from onevalue.rollouts.stages import end_rollout
 from onevalue.simulation.clock import NodeClock
 from onevalue.store import store
 from onevalue.store.holding import Holding
 from onevalue.store.journal import Journal
 from onevalue.store.merging import rooted
-from onevalue.store.rollout import ROLLOUT
+from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -53,12 +54,7 @@ _Patch = tuple[Any, str, Any]
 
 _merge, _commit, _rule, _over = Store.merge, Journal.commit, serf_members.leave_rule, Dialler.over
 _answer_to = Spread.answer_to
-_look_soon, _trouble, _stages_of, _end_rollout = (
-    RolloutReturn._look_soon,
-    plan._trouble,
-    plan.stages_of,
-    Writer.end_rollout,
-)
+_look_soon, _trouble, _stages_of = RolloutReturn._look_soon, plan._trouble, plan.stages_of
 _set_current = Store._set_current
 
 
@@ -117,14 +113,14 @@ def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:
     ]
 
 
-def _end_any_rollout(self: Writer, _next_tag: str | None = None, **options: Any) -> Any:
-    return _end_rollout(self, None, **options)
+def _end_any_rollout(writer: Writer, _next_tag: str | None = None, **options: Any) -> Any:
+    return end_rollout(writer, None, **options)
 
 
 def _change_all(
     self: Writer, compute: Any, condition: Any = None, *, author: str = "", message: str = "", force: bool = False
 ) -> Any:
-    return self._change(
+    return self.derive(
         lambda base: State(base.generation, compute(base.whole)), condition, author, message, force=force
     )
 
@@ -144,7 +140,7 @@ OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
     "a return is tried once": [(RolloutReturn, "_look_soon", _look_once)],
     "silence means yes": [(plan, "_trouble", _only_a_no_counts)],
     "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
-    "a return ends any rollout": [(Writer, "end_rollout", _end_any_rollout)],
+    "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
     "a change of a part keeps the rollout": [(Writer, "change", _change_all)],
     "programs never hear of the end": [(Store, "_set_current", _keep_here)],
     "a stage wins against a return": [

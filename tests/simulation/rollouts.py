@@ -14,6 +14,7 @@ from onevalue.lib.turns import cancel
 from onevalue.rollouts.hosts import QUERY_TIME_S
 from onevalue.rollouts.plan import (
     ASK_PAUSE_S,
+    TAKEN_BACK,
     Ask,
     Begin,
     EmptyStageError,
@@ -26,12 +27,13 @@ from onevalue.rollouts.plan import (
     stages_of,
 )
 from onevalue.rollouts.plan import Cluster as Answers
+from onevalue.rollouts.stages import NoRolloutError, begin_stage, end_rollout
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.holding import decode_holding
 from onevalue.store.journal import RETRY_MAX_S
 from onevalue.store.json_values import Value, canonical, tag_of
 from onevalue.store.reports import Report
-from onevalue.store.rollout import ROLLOUT, TAKEN_BACK, NoRolloutError, Stage
+from onevalue.store.stage import ROLLOUT, Stage
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from tests.simulation.referee import Complaint, Referee
@@ -186,7 +188,7 @@ class Commander:
 
     async def _begin(self, on: tuple[str, ...]) -> str:
         self._referee.goes_on(self._on, self._reporting, self._new_tag)
-        begin = self._node.parts.writer.begin_stage(Stage(on, self._new), Condition.of(self._tag))
+        begin = begin_stage(self._node.parts.writer, Stage(on, self._new), Condition.of(self._tag))
         self._on, self._tag = on, (await self._write(self._node, begin)).tag
         return self._tag
 
@@ -211,7 +213,7 @@ class Commander:
     async def _take_back(self, why: str) -> str:
         """Take back this rollout, and no other."""
         present = self._node.parts.store.current.stage
-        back = self._node.parts.writer.end_rollout(self._new_tag, message=f"{TAKEN_BACK}{why}")
+        back = end_rollout(self._node.parts.writer, self._new_tag, message=f"{TAKEN_BACK}{why}")
         try:
             await self._write(self._node, back)
         except NoRolloutError:
@@ -366,7 +368,7 @@ class Rollouts:
     def _back(self, node: SimNode) -> None:
         """Run `onevalue rollout --back`."""
         self._tell(f"{node.name} takes any rollout back")
-        self._play(self._write(node, node.parts.writer.end_rollout(message=f"{TAKEN_BACK}by hand")))
+        self._play(self._write(node, end_rollout(node.parts.writer, message=f"{TAKEN_BACK}by hand")))
 
     def _change(self, node: SimNode) -> None:
         """Change a part of the value."""

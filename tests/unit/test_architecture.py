@@ -58,7 +58,7 @@ PURE = (
         "store.state",
         "store.drafts",
         "store.store",
-        "store.rollout",
+        "store.stage",
         "store.reports",
         "store.holding",
         "store.schema",

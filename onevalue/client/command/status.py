@@ -18,7 +18,7 @@ from onevalue.client.command.text import Style, ago, span, styled, write_json
 from onevalue.client.command.verb import CELL_SHOWN_MAX, Exit, Verb, cell, json_text, pairs, shortened, utc
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.store.json_parts import command_for, path_text
-from onevalue.store.rollout import plain
+from onevalue.store.stage import plain
 
 CHECK_TIME_S = 5.0
 """Seconds for which `--check` waits until all hosts have the value: nobody should be woken by a host that is slow."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from onevalue.store.json_parts import Path
 from onevalue.store.merging import credits_between
-from onevalue.store.rollout import ROLLOUT
+from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.nodes import Held, Node
 

@@ -9,7 +9,7 @@ from unittest.mock import patch
 from onevalue.common.types import Generation
 from onevalue.store import merging, past
 from onevalue.store.past import Temporary
-from onevalue.store.rollout import ROLLOUT
+from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from onevalue.store.temporary import without
 from tests.simulation.merging.nodes import Event, Held, Node

@@ -7,7 +7,7 @@ import pytest
 
 from onevalue.common.types import Generation
 from onevalue.replication.bases import KNOWN_MAX
-from onevalue.store.rollout import ROLLOUT
+from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.planted import BUGS, find

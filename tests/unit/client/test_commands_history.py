@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.command.changes import changes, diff
 from onevalue.store.json_values import Value
-from onevalue.store.rollout import Stage, staged
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import ERA_SIZE
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.scripted_node import state_json

@@ -8,7 +8,7 @@ from onevalue.client.command import status as status_
 from onevalue.client.command.verb import utc
 from onevalue.client.failover import Lost
 from onevalue.store.reports import Report
-from onevalue.store.rollout import Stage, staged
+from onevalue.store.stage import Stage, staged
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.scripted_node import state_json
 

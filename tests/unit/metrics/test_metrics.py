@@ -29,7 +29,7 @@ from onevalue.redis.server import RedisService
 from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS
 from onevalue.rpc.server import CONNECTIONS_MAX
 from onevalue.store.reports import Report
-from onevalue.store.rollout import Stage, staged
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member

@@ -8,7 +8,7 @@ from onevalue.common.types import Generation
 from onevalue.node.self_report import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLines
 from onevalue.store.json_values import Value
 from onevalue.store.merging import built
-from onevalue.store.rollout import Stage, staged
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 

@@ -11,7 +11,7 @@ from onevalue.page.lookout import BEAT_INTERVAL_S, PAUSE_S
 from onevalue.page.survey import ASK_PAUSE_S
 from onevalue.store.json_values import Value
 from onevalue.store.reports import Report
-from onevalue.store.rollout import Stage, staged
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from tests.unit.page.test_lookout import LiveTestCase
 

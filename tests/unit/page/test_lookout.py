@@ -16,7 +16,7 @@ from onevalue.page.facts import VALUE_TOLD_SIZE_MAX
 from onevalue.page.lookout import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE
 from onevalue.page.survey import ASK_PAUSE_S, ASK_SOON_S
 from onevalue.store.reports import Report
-from onevalue.store.rollout import Stage, staged
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.event_stream import HEARTBEAT, UNSENT_SIZE_MAX

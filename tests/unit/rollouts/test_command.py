@@ -9,7 +9,7 @@ from onevalue.client.failover import Lost
 from onevalue.common.types import Generation
 from onevalue.rollouts import command
 from onevalue.store.json_values import Value
-from onevalue.store.rollout import ROLLOUT, Stage, staged
+from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import URL, CommandTestCase, answer

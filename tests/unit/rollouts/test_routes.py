@@ -14,7 +14,7 @@ from onevalue.replication.applied import SILENT_S
 from onevalue.rollouts.service import RETRY_S
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, canonical, tag_of
 from onevalue.store.reports import REASON_SIZE_MAX, Report
-from onevalue.store.rollout import ROLLOUT, Stage, staged
+from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import make_member

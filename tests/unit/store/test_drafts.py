@@ -9,10 +9,11 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
+from onevalue.rollouts.stages import begin_stage
 from onevalue.store import json_values
 from onevalue.store.drafts import Drafts
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
-from onevalue.store.rollout import Stage
+from onevalue.store.stage import Stage
 from tests.support.replication_node import state
 from tests.support.web_node import WebNode
 from tests.unit.store.test_writer import WriterRig
@@ -59,7 +60,7 @@ class EveryWayTests(WriterRig):
             lambda: self.writer.write(ABOVE),
             lambda: self.writer.write(state(0, ABOVE)),
             lambda: self.writer.change(lambda _: ABOVE),
-            lambda: self.writer.begin_stage(stage, force=True),
+            lambda: begin_stage(self.writer, stage, force=True),
         ]
         for way in ways:
 

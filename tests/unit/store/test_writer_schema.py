@@ -6,9 +6,10 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import SchemaError
+from onevalue.rollouts.stages import begin_stage, end_rollout
 from onevalue.store.json_values import Value
-from onevalue.store.rollout import Stage
 from onevalue.store.schema import Schema
+from onevalue.store.stage import Stage
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
 from onevalue.store.storage import MemoryStorage
 from onevalue.store.store import Source
@@ -36,7 +37,7 @@ class SchemaTests(WriterRig):
         self.made(self.writer.write(GOOD))
         coroutines = [
             self.writer.change(lambda _: BAD),
-            self.writer.begin_stage(Stage(("web-1",), BAD)),
+            begin_stage(self.writer, Stage(("web-1",), BAD)),
         ]
         for done in (self.writer.write(BAD), *map(Deferred.fromCoroutine, coroutines)):
             assert ".percent must be at most 100" in str(self.refused(done, SchemaError))
@@ -57,8 +58,8 @@ class SchemaTests(WriterRig):
 
     def test_the_end_of_a_rollout_is_never_refused(self) -> None:
         self.made(self.writer.write(BAD, force=True))
-        self.made(self.writer.begin_stage(Stage(("web-1",), GOOD), force=True))
-        back = self.made(self.writer.end_rollout(message="web-1: failed"))
+        self.made(begin_stage(self.writer, Stage(("web-1",), GOOD), force=True))
+        back = self.made(end_rollout(self.writer, message="web-1: failed"))
         assert (back.value, back.message) == (BAD, "web-1: failed (schema ignored)")
 
     def test_states_of_other_nodes_are_not_checked(self) -> None:

@@ -9,7 +9,7 @@ from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
 from onevalue.store.reports import Report, fails_on, has_failed, report_from_json, step_between
-from onevalue.store.rollout import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
+from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.strategies import LAW, texts, values

@@ -21,14 +21,6 @@ ROLLOUT = "$rollout"
 """Name of the member that describes a rollout. Programs never read it."""
 
 
-TAKEN_BACK = "rollout taken back: "
-"""What the message of a return begins with."""
-
-
-class NoRolloutError(OneValueError):
-    """There is no rollout that could end."""
-
-
 class UnfitRolloutError(OneValueError):
     """The value cannot be rolled out in stages."""
 
