@@ -41,10 +41,9 @@ from onevalue.node.self_report import (
 from onevalue.node.service import Node, make_node
 from onevalue.node.systemd import Manager, Notices, take_manager
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S, call_member
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.signing import Signer
-from onevalue.strict.calls import call_member
-from onevalue.strict.voting import CALL_TIME_MAX_S
 from onevalue.web.security import Access, names_of_this_host
 from onevalue.web.server import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED, connections_admitted
 from onevalue.web.service import WebService

@@ -4,26 +4,21 @@ Sockets, files and HTTP come in as a `World`.
 """
 
 import secrets
-import socket
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
-from typing import Protocol
+from types import ModuleType
 
-from twisted.internet.defer import Deferred, fail
 from twisted.internet.endpoints import HostnameEndpoint
-from twisted.internet.error import ConnectError
 
-from onevalue.common.addresses import split_host_port
 from onevalue.common.data_folder import close_to_writers
 from onevalue.common.errors import ConfigError
 from onevalue.common.members import EVENT_NAME, HTTP_TAG
 from onevalue.common.membership import IEngine
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.common.secret_files import KeyringFile, choose_keys
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, Generation, LamportTime
+from onevalue.common.types import Generation, LamportTime
 from onevalue.gossip.queries import Keep
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -43,18 +38,18 @@ from onevalue.replication import Spread
 from onevalue.replication.applied import Applied
 from onevalue.replication.broadcaster import Broadcaster, ExchangeStates
 from onevalue.replication.fleet import Fleet
+from onevalue.replication.guest_calls import CallMember
 from onevalue.replication.health_report import HealthReport
 from onevalue.replication.inquiry import Inquiry
 from onevalue.replication.own_holding import OwnHolding
-from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.home import Home
 from onevalue.store.journal import Journal, memory_journal, open_journal
+from onevalue.store.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
-from onevalue.strict.voting import forget_voters, state_at_start
 from onevalue.web.context import Context
 from onevalue.web.feature import Feature
 from onevalue.web.security import Access, http_exposure
@@ -68,16 +63,6 @@ EVERY_NODE = ("temporary", "rollouts", "metrics", "page")
 
 START_LENGTH = 4
 """Random characters that tell the starts of a node apart (store/past.py)."""
-
-CONNECT_TIME_MAX_S = 1.0
-"""Seconds in which a member answers if it runs, before a node with --forget-voters starts."""
-
-
-class CallMember(Protocol):
-    """Type of `strict.calls.call_member`, without its clients and signer."""
-
-    def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> "Deferred[bytes]":
-        """See there."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -113,25 +98,6 @@ class World:
     access: Access = field(default_factory=Access)
     lag: Callable[[], LagFigures] = lambda: LagFigures(0.0, 0.0, 0, Histogram())
     connections_max: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class VoterCalls:
-    """Calls to voters, by their names."""
-
-    spread: Spread
-    call_member: CallMember
-
-    def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
-        """See Calls."""
-        contact = self.spread.contact_of(name)
-        if contact is None:
-            return fail(ConnectError(string=f"{name} is no member"))
-        return self.call_member(contact, body, once=once)
-
-    def is_present(self, name: str) -> bool:
-        """See Calls."""
-        return self.spread.is_present(name)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -185,13 +151,16 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         world: what the node needs from outside.
         engine: knows the members.
         targets: the addresses that the engine dials. With any, the node learns the value before it takes writes.
+
+    Raises:
+        ConfigError: a guest cannot do what its option asks for.
     """
     expects_others = bool(targets) and config.agent is None  # a Serf agent may be alone by intention
-    reactor, journal, copied = world.reactor, world.journal, None
-    if config.forget_voters:
-        forget_voters(journal)
-    else:
-        copied = copied_folder(journal, world.home)
+    reactor, journal, guests = world.reactor, world.journal, [*guests_of(config)]
+    for guest in guests:
+        if hasattr(guest, "prepare"):
+            guest.prepare(config, journal)
+    copied = copied_folder(journal, world.home)
     kept = state_at_start(journal.contents) if copied is None else copied.first
     store = Store(kept or State(Generation(0), config.initial), config.name, world.new_id()[:START_LENGTH])
     settings = replace(
@@ -285,12 +254,12 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         exposure=exposed,
         features=features,
     )
-    features += features_of(config, world, parts)
+    features += [guest.feature(config, world, parts) for guest in guests]
     return parts
 
 
-def features_of(config: NodeConfig, world: World, parts: Parts) -> Iterator[Feature]:
-    """Yield what guests bring: those of every node, and those of the options that are set. Import no others.
+def guests_of(config: NodeConfig) -> Iterator[ModuleType]:
+    """Yield `feature.py` of the guests of every node, and of the options that are set. Import no others.
 
     Raises:
         ConfigError: a package is missing.
@@ -301,7 +270,7 @@ def features_of(config: NodeConfig, world: World, parts: Parts) -> Iterator[Feat
             module = import_module(f"onevalue.{guest}.feature")
         except ModuleNotFoundError as error:
             raise ConfigError(f"--{name}: {error}. {INSTALL_ALL}") from None
-        yield module.feature(config, world, parts)
+        yield module
 
 
 def make_journal(config: NodeConfig, reactor: Reactor) -> Journal:
@@ -309,29 +278,16 @@ def make_journal(config: NodeConfig, reactor: Reactor) -> Journal:
 
     Raises:
         JournalError: the journal is damaged, locked or unreadable. Nothing was changed.
-        ConfigError: this node must be the only one, and another one runs. Nothing was changed.
     """
     if config.data_dir is None:
         return memory_journal(reactor, config.history_max)
     warn(renamed(config))
     journal = open_journal(config.data_dir, reactor, config.history_max)
-    if config.forget_voters:
-        state = state_at_start(journal.contents)
-        if state is not None and state.is_strict:  # later starts with the option change nothing
-            _check_alone(config.join)
     if config.join and home_of(config).stranger(journal.contents.home):
         journal.contents = replace(journal.contents, peers=())  # they may be another cluster
     warning = close_to_writers(config.data_dir)
     warn([] if warning is None else [warning])
     return journal
-
-
-def _check_alone(members: Sequence[str]) -> None:
-    """Raise ConfigError if one of these members runs: it would get an open state while it still asks the voters."""
-    for member in members:
-        with suppress(OSError):
-            socket.create_connection(split_host_port(member, GOSSIP_PORT_DEFAULT), CONNECT_TIME_MAX_S).close()
-            raise ConfigError(f"--forget-voters: {member} still runs. Stop all other nodes first")
 
 
 def make_envelope(config: NodeConfig) -> tuple[Envelope, Keep | None]:

@@ -15,6 +15,7 @@ from twisted.internet.ssl import Certificate
 from onevalue.common.addresses import LOOPBACK, HttpPlace, advertised_address, own_address, split_host_port
 from onevalue.common.secret_files import AuthFile, KeyFile, TokenFile, auth_file, key_file, token_file
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
+from onevalue.common.voters import VOTERS_MAX
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
@@ -45,7 +46,6 @@ from onevalue.node.option import (
 from onevalue.replication.certificates import read_authorities
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.store.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
-from onevalue.strict.messages import VOTERS_MAX
 
 CLUSTER_SIZE_MAX = 100_000
 
@@ -156,6 +156,7 @@ class NodeConfig:
         yes_or_no,
         False,
         beside_agent=False,
+        guest="voters",
     )
     task_voters: tuple[str, ...] = option_list(
         "--task-voters NAME: the nodes that decide who runs a task by `onevalue once`, a comma list of three or five"

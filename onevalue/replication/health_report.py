@@ -31,7 +31,7 @@ class HealthReport:
         expects_others: True if the options or the journal name other nodes.
 
     Attributes:
-        voters: the names in `--voters`; none in an open cluster.
+        voters: the nodes that decide writes; none in an open cluster.
         copies: return why a copy of the value on this host is old, or None, by what holds it: "the value file".
     """
 

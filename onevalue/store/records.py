@@ -1,11 +1,12 @@
 """The records of the journal: what it keeps, and how much of each."""
 
+import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from onevalue.store.json_parts import Path
 from onevalue.store.past import Mark
-from onevalue.store.state import State
+from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 
 HISTORY_MAX_DEFAULT = 1000
@@ -70,6 +71,15 @@ class Contents:
 
 EMPTY = Contents(state=None, peers=(), clocks=None)
 """The contents of a new journal."""
+
+
+def state_at_start(contents: Contents) -> State | None:
+    """Return the state that a journal holds. Its vote may have a newer one, with which an era begins."""
+    match json.loads(contents.vote or "{}"):
+        case {"era": {"base": dict(told)}}:
+            base = state_from_json(told)
+            return max(contents.state or base, base)
+    return contents.state
 
 
 @dataclass(frozen=True, slots=True)

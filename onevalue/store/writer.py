@@ -31,6 +31,7 @@ from onevalue.common.errors import (
     WriteRefusedError,
 )
 from onevalue.common.types import Generation
+from onevalue.common.voters import NO_WRITES
 from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
@@ -283,7 +284,7 @@ class Writer:
         if self.voters is not None:
             return self.voters.not_ready
         if self._store.current.is_strict:
-            return "voters decide the writes of this cluster: start this node with the same --voters as the others"
+            return NO_WRITES
         return None
 
     def close(self) -> None:

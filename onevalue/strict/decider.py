@@ -22,6 +22,7 @@ from onevalue.common.errors import (
 )
 from onevalue.lib.turns import cancel
 from onevalue.lib.types import Rng
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.store.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
@@ -37,7 +38,7 @@ from onevalue.strict.operations import AGAIN_S, HANDED_TIME_MAX_S, Operations, W
 from onevalue.strict.readiness import WRITES, Readiness, Words
 from onevalue.strict.register import Enter, Era, Look, Voter
 from onevalue.strict.rounds import Chosen, Operation, Outcome, Proposer, Question, Round
-from onevalue.strict.voting import CALL_TIME_MAX_S, Calls, Voting
+from onevalue.strict.voting import Calls, Voting
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.5
 """Longest pause after the first failed round, and after many."""

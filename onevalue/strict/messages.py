@@ -11,6 +11,8 @@ from typing import Any, TypeAlias
 
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.common.voters import VOTERS_MAX
+from onevalue.replication.guest_calls import ANSWER_SIZE_MAX
 from onevalue.replication.statements import load_json
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, demand_size
 from onevalue.store.state import (
@@ -36,14 +38,8 @@ from onevalue.strict.register import (
 )
 from onevalue.strict.rounds import OPERATIONS_MAX, Operation, Outcome
 
-VOTERS_MAX = 9
-"""Voters of a cluster. Each write waits for more than half of them."""
-
 TAGS_MAX = 20
 """Tags in one condition of a handed write."""
-
-ANSWER_SIZE_MAX = 3 * VALUE_SIZE_MAX
-"""Bytes of an answer. It may have two values."""
 
 _Object: TypeAlias = dict[str, Value]
 

@@ -8,9 +8,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.errors import InDoubtError, NotReadyError
 from onevalue.lib.turns import cancel
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.strict.messages import size_of
 from onevalue.strict.rounds import OPERATIONS_MAX, Operation, Outcome
-from onevalue.strict.voting import CALL_TIME_MAX_S
 
 OPERATION_TIME_MAX_S = 4.0
 """Seconds after which an operation ends without a majority."""

@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import Protocol
 
 from twisted.internet.defer import Deferred, DeferredLock
@@ -13,17 +12,13 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, JournalError, NotReadyError, RemoteProtocolError
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.store.journal import Journal
-from onevalue.store.records import Contents
-from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.strict import register
 from onevalue.strict.messages import Asked, decode_answer, encode_call, vote_in, vote_text
 from onevalue.strict.register import NEW_DISK, OTHER_VOTERS, Answer, Call, Enter, Era, Look, Vote, Voter
 from onevalue.strict.rounds import Question
-
-CALL_TIME_MAX_S = 1.0
-"""Seconds that a voter has for its answer."""
 
 
 class Calls(Protocol):
@@ -181,30 +176,3 @@ class Voting:
         """Log a failure, unless it is one of a network, a disk or another node."""
         if failure.check(JournalError, RemoteProtocolError, ConflictError, NotReadyError) is None:
             self._log.failure("A fault while deciding", failure=failure)
-
-
-def state_at_start(contents: Contents) -> State | None:
-    """Return the state that a journal holds. Its vote may have a newer one, with which an era begins."""
-    base = vote_in(contents.vote)[1].era.base if contents.vote else None
-    return max((state for state in (contents.state, base) if state is not None), default=None)
-
-
-def forget_voters(journal: Journal) -> None:
-    """Make the cluster open again, with the newest state that this node knows. In an open cluster do nothing.
-
-    Call this before the node starts.
-    """
-    contents = journal.contents
-    disk, vote = vote_in(contents.vote) if contents.vote else ("", Vote())
-    accepted = None if vote.proposal is None else vote.proposal.state
-    known = [state for state in (state_at_start(contents), accepted) if state is not None]
-    # Of two writes with one generation the first is in the store, so it was chosen. The other one never was.
-    newest = max(known, key=lambda state: state.generation, default=None)
-    if newest is None or not newest.is_strict:
-        return
-    state, text = newest.in_next_open_era(), contents.vote
-    if contents.vote:  # goes to the disk first, and has the state
-        text = vote_text(disk, Vote(Era(base=state)))
-        journal.save_vote(text).addErrback(lambda failure: failure.trap(JournalError) and None)
-    journal.contents = replace(contents, state=state, vote=text)
-    journal.learn(state, Source.JOIN)

@@ -1,9 +1,10 @@
-"""What `--task-voters` brings to a node. Those of `--voters` serve, too, from the first task on."""
+"""What `--task-voters` brings to a node. The voters of a strict cluster serve, too, from the first task on."""
 
 from functools import partial
 
-from onevalue.node.assembly import Parts, VoterCalls, World
+from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
+from onevalue.replication.guest_calls import MemberCalls
 from onevalue.store.journal import memory_journal, open_journal
 from onevalue.tasks.description import description
 from onevalue.tasks.routes import TaskRoutes
@@ -33,7 +34,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         name=config.name,
         voters=config.task_voters,
         journal=journal,
-        calls=VoterCalls(parts.spread, partial(world.call_member, path=PATH)),
+        calls=MemberCalls(parts.spread, partial(world.call_member, path=PATH)),
         rng=world.rng,
         new_id=world.new_id,
         sleeps=config.task_voters == config.voters,

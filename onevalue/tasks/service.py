@@ -16,14 +16,16 @@ from twisted.internet.interfaces import IReactorTime
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.types import Rng
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.replication.statements import load_json
 from onevalue.store.journal import CLOSE_TIMEOUT_S, Journal
 from onevalue.store.json_values import Value, canonical
+from onevalue.store.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.strict.decider import Decider
 from onevalue.strict.readiness import Words
-from onevalue.strict.voting import CALL_TIME_MAX_S, Calls, state_at_start
+from onevalue.strict.voting import Calls
 from onevalue.tasks.register import Document, Request, Run, decide
 
 WORDS = Words("tasks", "--task-voters", "stop all nodes, and remove the folder `tasks` in their data folders")

@@ -3,9 +3,12 @@
 from collections.abc import Iterable, Sequence
 
 from onevalue.common.members import Member, older_members
-from onevalue.node.assembly import Parts, VoterCalls, World
+from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
+from onevalue.replication.guest_calls import MemberCalls
+from onevalue.store.journal import Journal
 from onevalue.strict.decider import Decider
+from onevalue.voters.forgetting import forget_voters
 from onevalue.web.feature import Feature
 
 OLD_SHOWN_MAX = 3
@@ -14,15 +17,23 @@ OLD_SHOWN_MAX = 3
 SILENT = "Voters of a strict cluster that have not answered."
 
 
+def prepare(config: NodeConfig, journal: Journal) -> None:
+    """Forget the voters if the options say so. Raise as `forget_voters`."""
+    if config.forget_voters:
+        forget_voters(journal, config.join)
+
+
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Have the voters decide the writes of this node."""
+    if config.forget_voters:
+        return Feature()
     decider = Decider(
         reactor=world.reactor,
         name=config.name,
         names=config.voters,
         store=parts.store,
         journal=parts.journal,
-        calls=VoterCalls(parts.spread, world.call_member),
+        calls=MemberCalls(parts.spread, world.call_member),
         rng=world.rng,
         new_id=world.new_id,
     )

@@ -14,21 +14,21 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import MislabelledError, UndecipherableError
 from onevalue.lib.logs import LimitedLog
 from onevalue.web.context import Context
+from onevalue.web.guest_routes import GuestRoutes
 from onevalue.web.original_routes import OriginalRoutes
 from onevalue.web.responses import ProblemError
 from onevalue.web.security import log_refusal
-from onevalue.web.strict_routes import StrictRoutes
 
 
 class CallRoutes:
-    """POST /notify, and the paths of StrictRoutes."""
+    """POST /notify, and the paths of GuestRoutes."""
 
     _log = Logger(namespace="onevalue.web")
 
     def __init__(self, context: Context) -> None:
         self._context = context
         self._notify = OriginalRoutes(context).notify
-        self._guests = StrictRoutes(context)
+        self._guests = GuestRoutes(context)
         self._refusals = LimitedLog(self._log, context.clock.seconds)
 
     def add_to(self, app: Klein) -> None:

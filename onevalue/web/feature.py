@@ -1,7 +1,8 @@
 """What an option brings that the rest of a node can do without (docs/architecture.md, "To add an option").
 
 `node/config.py` names a folder beside the option: its guest. If the option is set, the node imports `feature.py` there,
-and calls the function `feature`. Nobody else imports that folder.
+and calls the function `feature`. Nobody else imports that folder. A guest that must change the journal before the node
+reads it also has a function `prepare(config, journal)`.
 """
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence

@@ -25,6 +25,7 @@ from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.feature import HttpParts
 from onevalue.web.fleet_routes import FleetRoutes
+from onevalue.web.guest_routes import GuestRoutes
 from onevalue.web.left_off_told import LeftOff
 from onevalue.web.limited_request import LimitedRequest
 from onevalue.web.openapi import OpenApiRoutes
@@ -33,7 +34,6 @@ from onevalue.web.responses import ErrorLog, answer_errors
 from onevalue.web.security import Guard, HostCheck, OpenToSites, refuse_cross_site
 from onevalue.web.server import CONNECTIONS_MAX, LimitedSite, callers_admitted
 from onevalue.web.status_routes import StatusRoutes
-from onevalue.web.strict_routes import StrictRoutes
 from onevalue.web.undo_routes import UndoRoutes
 from onevalue.web.value_routes import HistoryRoutes, ValueRoutes
 from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
@@ -135,7 +135,7 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
     app = Routes()
     for routes in (
         OriginalRoutes(context),
-        StrictRoutes(context),
+        GuestRoutes(context),
         ValueRoutes(context, contact, watchers, writes),
         HistoryRoutes(context),
         UndoRoutes(context),

@@ -15,6 +15,7 @@ from onevalue.common.limits import (
     WAIT_MAX_S,
 )
 from onevalue.common.members import Status
+from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.store.json_parts import PartError, part_of, patched, path_of_pointer
 from onevalue.store.json_values import Value
 from onevalue.store.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
@@ -85,7 +86,7 @@ class ValueRoutes:
                 raise ProblemError(400, "consistent is yes, or left out")
             newest = next((each.newest for each in self._context.features if each.newest is not None), None)
             if newest is None:
-                raise ProblemError(409, "this cluster is open: only with --voters there is a consistent=yes")
+                raise ProblemError(409, NO_CONSISTENT_READS)
             await newest()
 
         def wanted(state: State) -> bool:

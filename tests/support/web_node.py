@@ -23,7 +23,7 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.lib.metrics import Histogram, LagFigures
 from onevalue.lib.turns import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
-from onevalue.node.assembly import features_of
+from onevalue.node.assembly import guests_of
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
 from onevalue.replication import Spread
@@ -233,7 +233,8 @@ class WebNode:
             store=self.store, writer=writer, health=self.health, membership=self.membership, applied=self.applied
         )
         if "features" not in more:
-            more["features"] = [*features_of(_config(tuple(more.pop("options", ()))), world, parts)]
+            config = _config(tuple(more.pop("options", ())))
+            more["features"] = [guest.feature(config, world, parts) for guest in guests_of(config)]
         self.context = Context(
             store=self.store,
             writer=writer,

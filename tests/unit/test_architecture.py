@@ -17,15 +17,15 @@ from onevalue.node.config import OPTIONS
 ROOT = Path(onevalue.__file__).parent
 
 GUESTS = sorted({*EVERY_NODE, *(option.guest for option in OPTIONS.values())} - {""})
-"""Folders of what a node can do without. Only `features_of` in node/assembly.py imports them."""
+"""Folders of what a node can do without. Only `guests_of` in node/assembly.py imports them."""
 
 ROOMS = (
     ("run", "__main__"),
     ("tap", "simulation"),
     tuple(GUESTS),
+    ("strict",),  # what the guests `voters` and `tasks` share
     ("node",),
     ("web",),
-    ("strict",),
     ("replication", "client", "serf_agent"),
     ("store", "gossip"),
     ("common",),
@@ -40,6 +40,7 @@ PURE = (
     *(
         "common.errors",
         "common.types",
+        "common.voters",
         "lib.types",
         "common.limits",
         "lib.metrics",

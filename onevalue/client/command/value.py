@@ -55,7 +55,7 @@ Print the value, or a part of it.
     add_path(parser, "the part to print, such as .flags")
     parser.add_argument("--raw", action="store_true", help="print a text without quotes")
     parser.add_argument(
-        "--consistent", action="store_true", help="ask a majority of the voters; only in a cluster with --voters"
+        "--consistent", action="store_true", help="ask a majority of the voters; only in a strict cluster"
     )
     parser.add_argument(
         "--max-stale",

@@ -6,6 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.store.json_values import Value
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
@@ -21,7 +22,7 @@ from onevalue.strict.messages import (
 from onevalue.strict.operations import OPERATION_TIME_MAX_S
 from onevalue.strict.register import Accept, Enter, Era, Look, Prepare, Proposal, Vote, Voter
 from onevalue.strict.rounds import Operation, Question
-from onevalue.strict.voting import CALL_TIME_MAX_S, forget_voters
+from onevalue.voters.forgetting import forget_voters
 from tests.support.strict_cluster import VOTERS, StrictCluster
 
 

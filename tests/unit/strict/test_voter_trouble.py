@@ -7,16 +7,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import InDoubtError, NotReadyError
 from onevalue.common.types import Generation
+from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Settings
 from onevalue.simulation.network import LATENCIES, Link
-from onevalue.store.records import EMPTY
+from onevalue.store.records import EMPTY, state_at_start
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source
 from onevalue.strict.decider import SKIPPED_S
 from onevalue.strict.messages import Asked, encode_call, vote_in, vote_text
 from onevalue.strict.register import Era, Look, Prepare, Proposal, Vote
-from onevalue.strict.voting import CALL_TIME_MAX_S, forget_voters, state_at_start
+from onevalue.voters.forgetting import forget_voters
 from tests.support.strict_cluster import VOTERS, StrictCluster
 
 

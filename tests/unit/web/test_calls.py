@@ -8,13 +8,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.replication.guest_calls import call_member
 from onevalue.replication.http_exchange import exchange_states
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.strict.calls import call_member
 from onevalue.web.feature import Feature
 from onevalue.web.server import CALLERS_MAX
 from onevalue.web.service import make_call_site

@@ -1,13 +1,50 @@
-"""Send the calls of a strict cluster to its members over HTTP: the calling side of `POST /strict`."""
+"""Send the calls of a guest to its kind on other nodes. `web/guest_routes.py` answers them."""
+
+from dataclasses import dataclass
+from typing import Protocol
 
 from treq.client import HTTPClient
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
+from twisted.internet.error import ConnectError
 
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
+from onevalue.replication import Spread
 from onevalue.replication.http_exchange import Answered, call
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, Signer
-from onevalue.strict.messages import ANSWER_SIZE_MAX
+from onevalue.store.json_values import VALUE_SIZE_MAX
+
+CALL_TIME_MAX_S = 1.0
+"""Seconds that a member has for its answer."""
+
+ANSWER_SIZE_MAX = 3 * VALUE_SIZE_MAX
+"""Bytes of an answer. It may have two values."""
+
+
+class CallMember(Protocol):
+    """Type of `call_member`, without its clients and signer."""
+
+    def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> "Deferred[bytes]":
+        """See there."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberCalls:
+    """Calls to members, by their names."""
+
+    spread: Spread
+    call_member: CallMember
+
+    def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
+        """Call a member as `call_member` does. Fail with ConnectError if there is none of this name."""
+        contact = self.spread.contact_of(name)
+        if contact is None:
+            return fail(ConnectError(string=f"{name} is no member"))
+        return self.call_member(contact, body, once=once)
+
+    def is_present(self, name: str) -> bool:
+        """Return whether gossip calls the member alive."""
+        return self.spread.is_present(name)
 
 
 def call_member(
@@ -20,7 +57,7 @@ def call_member(
     once: bool,
     path: str = "/strict",
 ) -> Deferred[bytes]:
-    """Send a call of a strict cluster to a member. The Deferred fires with the body of the answer.
+    """Send a call of a guest to a member. The Deferred fires with the body of the answer.
 
     It fails as that of `exchange_states`, and with NotReadyError if the member has refused to do anything. With `once`,
     a call that fails is not made again, so it gets a connection of its own. Other calls go by connections that are

@@ -4,6 +4,7 @@ from klein import Klein
 from twisted.logger import Logger
 
 from onevalue.common.errors import JournalError, UndecipherableError
+from onevalue.common.voters import NO_CALLS
 from onevalue.lib.logs import LimitedLog
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.web.context import Context
@@ -14,7 +15,7 @@ from onevalue.web.responses import ProblemError, answer_json_bytes
 from onevalue.web.security import log_refusal
 
 
-class StrictRoutes:
+class GuestRoutes:
     """POST /strict, where voters decide, and the other paths of `Feature.calls`.
 
     Attributes:
@@ -39,7 +40,7 @@ class StrictRoutes:
         context, nonce, body = self._context, header(request, NONCE_HEADER), request.content.read()
         answering = self._calls.get(request.route)
         if answering is None:
-            raise ProblemError(404, "this node was started without --voters")
+            raise ProblemError(404, NO_CALLS)
         try:
             context.signer.check_request(nonce, header(request, SIGNATURE_HEADER), body)
             answer = await answering(body)
