@@ -75,11 +75,10 @@ def allow_open_files(wanted: int) -> None:
 def tune() -> None:
     """Shorten the pauses that threads and the garbage collector cause.
 
-    Objects that exist now are never looked at again.
+    Only `Collector` looks again at the objects that exist now. Hardly any of them is garbage.
     """
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.set_threshold(*GC_THRESHOLDS)
-    gc.collect()
     gc.freeze()
 
 

@@ -8,8 +8,6 @@ within them that a random search found takes 11 ms for a tag of 512 bytes.
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-import re2  # type: ignore[import-untyped]  # google-re2 comes without types; only `Expression` calls it
-
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.wire.internal_queries import NodeFilter, decode_filter
 
@@ -29,11 +27,6 @@ EXPRESSION_MEMORY_MAX: Final = 32 << 10
 """Bytes of the compiled expression. Compiling takes time by their square, matching in proportion."""
 
 _REPLACEMENT: Final = dict.fromkeys(range(0xD800, 0xE000), 0xFFFD)
-
-_OPTIONS: Final = re2.Options()
-_OPTIONS.max_mem = EXPRESSION_MEMORY_MAX
-_OPTIONS.never_capture = True
-_OPTIONS.log_errors = False
 
 
 def matches(filters: Sequence[bytes], name: str, tags: Mapping[str, str]) -> bool:
@@ -79,8 +72,13 @@ class Expression:
             raise ValueError(f"it has more than {EXPRESSION_SIZE_MAX} bytes")
         if pattern.lower().count(rb"\p") > UNICODE_CLASSES_MAX:
             raise ValueError(f"it has more than {UNICODE_CLASSES_MAX} Unicode classes")
+        # It takes 2 MiB, and most clusters never filter by tags. google-re2 comes without types.
+        import re2  # type: ignore[import-untyped]  # noqa: PLC0415
+
+        options = re2.Options()
+        options.max_mem, options.never_capture, options.log_errors = EXPRESSION_MEMORY_MAX, True, False
         try:
-            self._compiled = re2.compile(b"^%b$" % pattern if whole else pattern, _OPTIONS)
+            self._compiled = re2.compile(b"^%b$" % pattern if whole else pattern, options)
         except re2.error as error:
             raise ValueError(error.args[0].decode("utf-8", "replace")) from None
 

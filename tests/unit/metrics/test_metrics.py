@@ -3,8 +3,6 @@
 import json
 import re
 import shutil
-import subprocess
-import sys
 import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
@@ -288,11 +286,6 @@ class MetricsTests(SynchronousTestCase):
         assert reactor.pool.run() == 1
         [answer] = scraped.take_responses()
         assert b"\nonevalue_value_generation 0.0\n" in answer.body
-
-    def test_a_node_that_is_not_scraped_does_not_load_what_makes_the_text(self) -> None:
-        """Import prometheus_client at the first scrape: it takes 0.1 s and some MiB."""
-        program = "import sys, onevalue.tap; sys.exit('prometheus_client' in sys.modules)"
-        assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
 
 
 class DistTests(SynchronousTestCase):

@@ -1,0 +1,30 @@
+"""Test what a node loads: each module takes memory, and time at the start."""
+
+import subprocess
+import sys
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.node.config import OPTIONS
+
+PROGRAM = """
+import sys
+from onevalue.tap import Options, makeService
+options = Options()
+options.parseOptions(["--no-journal"])
+makeService(options)
+print(*sys.modules)
+"""
+
+LIBRARIES = {"jsonschema_rs", "openfeature", "prometheus_client", "re2"}
+
+
+class ImportTests(SynchronousTestCase):
+    """A node without options, in a process of its own."""
+
+    def test_nothing_is_loaded_before_it_is_needed(self) -> None:
+        """No guest of an option, and nothing that only those use."""
+        loaded = set(subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split())
+        folders = {"strict", "serf_agent", *(option.guest for option in OPTIONS.values() if option.guest)}
+        assert "onevalue.page.feature" in loaded
+        assert loaded & {*LIBRARIES, *(f"onevalue.{each}" for each in folders)} == set()
