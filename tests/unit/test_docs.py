@@ -137,4 +137,5 @@ class OptionTests(SynchronousTestCase):
         """Find the row of each option in docs/options.md, with its default, and no other row of options."""
         page = (ROOT / "docs" / "options.md").read_text(encoding="utf-8")
         rows = [f"| `{each.usage}` | {each.meaning} | {each.default} |" for each in OPTIONS.values()]
-        assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(["It should have:", *rows])
+        advice = ["docs/options.md needs, in the order of NodeConfig:", *(row for row in rows if row not in page)]
+        assert re.findall(r"^\| `--.*", page, re.MULTILINE) == rows, "\n".join(advice)

@@ -17,4 +17,5 @@ class EveryOptionTests(SynchronousTestCase):
             on = every_option(Path(folder), "n1", "127.0.0.1").keys()
         apart = {variables()[name] for name in APART}
         assert not on & apart
-        assert on | apart == set(variables().values())
+        advice = "add the option to `every_option`, or with a reason to APART, in tests/support/every_option.py"
+        assert on | apart == set(variables().values()), advice
