@@ -31,6 +31,9 @@ HEARD_MAX = 1000
 HEARD_TIME_MAX_S = 60.0
 """Seconds for which the trouble that a host has told counts. While somebody looks, hosts are asked more often."""
 
+FOLLOWING_S = 1.0
+"""Seconds after a write of a host has come in which it may be ahead. One that writes all the time always is."""
+
 
 @dataclass(frozen=True, slots=True)
 class LastAnswer:
@@ -131,9 +134,11 @@ class Fleet:
             self._heard.get(member.name),
             self._spread.holds(member.name),
         )
-        if exchanged or (heard is not None and heard.holds(current)):
+        if exchanged or (heard is not None and heard.holding.tag == current.tag):
             return True
-        if exchanged is False or (heard is not None and heard.at >= self._since_s):
+        # A higher generation says nothing: it may be that of another side, which lacks what was written here.
+        lacks = heard is not None and heard.at >= self._since_s and heard.generation <= current.generation
+        if exchanged is False or lacks:
             return False
         return True if member.name == current.origin and not current.is_merged else None
 
@@ -185,6 +190,7 @@ class Fleet:
             have=len(held[True]),
             behind=held[False],
             silent=held[None],
+            ahead=[name for name in fresh if self._is_ahead(name, now)],
             suspect=[member.name for member in up if member.suspect],
             down={name: for_s for name, for_s in down.items() if name in ours},
             left={name: for_s for name, for_s in left.items() if name in ours},
@@ -197,6 +203,12 @@ class Fleet:
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),
         )
+
+    def _is_ahead(self, name: str, now: float) -> bool:
+        """Return whether a host has named a newer state than that of this node, and its writes do not keep coming."""
+        current = self._store.current
+        follows = name == current.origin and now - self._since_s < FOLLOWING_S
+        return self._heard[name].generation > current.generation and not follows
 
     def _speaks(self, name: str) -> bool:
         """Return whether a host of a large cluster is asked, or has spoken since the newest state came."""

@@ -95,7 +95,7 @@ def judge(here: Here, hosts: Hosts, *, asked: bool = True) -> Health:
     """
     strangers = [f"{host} {why}." for host, why in hosts.absent.items() if why not in _ABSENT]
     faults = [*_own(here, strangers=bool(strangers)), *_faults(here.name, hosts)]
-    troubles = sorted([*faults, *_missing(hosts, asked=asked)], key=lambda trouble: trouble.waits)
+    troubles = sorted([*faults, *_old(here, hosts), *_missing(hosts, asked=asked)], key=lambda trouble: trouble.waits)
     level = "good" if not troubles else "wait" if troubles[0].waits else "bad"
     return Health(level, *_told(here, hosts, faults, strangers), troubles, hosts)
 
@@ -121,7 +121,7 @@ def _own(here: Here, *, strangers: bool) -> Iterator[Trouble]:
     if here.not_ready is not None:
         yield Trouble(f"this host takes no writes: {_clause(here.not_ready)}", here=True)
     if here.missed is not None:
-        yield Trouble(here.missed, "let the hosts reach that port of each other", here=True)
+        yield Trouble(here.missed, "let the hosts reach that TCP port of each other", here=True)
     if here.unreached is not None:
         yield Trouble(here.unreached, "give each node an --advertise address that all the others reach", here=True)
     if here.disk is not None:
@@ -152,6 +152,14 @@ def _faults(name: str, hosts: Hosts) -> Iterator[Trouble]:
     )
 
 
+def _old(here: Here, hosts: Hosts) -> Iterator[Trouble]:
+    """Yield that others have a newer value, unless this node knows why it lacks that."""
+    if hosts.ahead and here.missed is None and not here.learning:
+        yield Trouble(
+            _are_ahead(hosts.ahead), "if that lasts, see whether TCP passes between the hosts", here=True, waits=True
+        )
+
+
 def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Trouble]:
     """Yield which hosts are away, or lack the value."""
     replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # by others, so nobody misses them
@@ -167,7 +175,7 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Trouble]:
     if hosts.never_seen:
         who = f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet"
         yield Trouble(who, "start what is missing, or correct --cluster-size", waits=True)
-    silent = [host for host in hosts.silent if asked and host not in hosts.suspect]
+    silent = _silent(hosts) if asked else []
     for names, one, many in (
         (hosts.suspect, "does not answer, and may be down", "do not answer, and may be down"),
         (hosts.behind, "has an older value", "have an older value"),
@@ -204,7 +212,7 @@ def _absent_trouble(host: str, why: str, for_s: float | None) -> Trouble:
         return Trouble(f"{host} {why}", f"start {host}, or take it out of --join", waits=True)
     if why == NOT_FOUND:
         return Trouble(f"{host} {why}", "correct --join, or the name server")
-    return Trouble(f"{host} {why}", "give all hosts the same --key-file and --label, and start them again")
+    return Trouble(f"{host} {why}", "give all hosts the same --key-file and --label, and restart those that had others")
 
 
 # What people read first -----------------------------------------------------------------------------------------------
@@ -220,26 +228,27 @@ def _told(here: Here, hosts: Hosts, faults: Sequence[Trouble], strangers: Sequen
         return here.isolated, " ".join([*strangers[:NAMED_MAX], f"The value may be old. {write} until they answer."])
     started = [] if here.up_s is None else [f"This host was started {_span(here.up_s) or 'some seconds'} ago."]
     away = [name for name in here.voters if name in hosts.down]
-    first = [f"{trouble.text[0].upper()}{trouble.text[1:]}." for trouble in faults]
+    first = [_sentence(trouble.text, [here.name, *hosts.uneasy]) for trouble in faults]
     if away and 2 * len(away) >= len(here.voters):
         first = [f"Nobody can write, as {len(away)} of {len(here.voters)} voters are down.", *first]
-    sentences = [*first, _held(hosts), *_more(hosts), *started]
+    held = _held(hosts, "the value" if first else "it")  # behind a full disk, "all have it" would alarm
+    sentences = [*first, held, *_more(hosts), *started]
     return sentences[0], " ".join(sentences[1:])
 
 
-def _held(hosts: Hosts) -> str:
-    """Return how many hosts have the value."""
+def _held(hosts: Hosts, it: str) -> str:
+    """Return how many hosts have the value, which is called `it`."""
     have, count = hosts.have, hosts.count
     if hosts.in_stage:  # "it" could be the old value or the new one
         know = f"{have} of {count} hosts know{'s' * (have == 1)} of the rollout."
         return know if have < count else f"A rollout is under way on {hosts.in_stage} of {_counted(count)}."
     if hosts.unasked:
         some = f"{have} of the {hosts.asked}" if have < hosts.asked else f"All {have}"
-        return f"{some} hosts that were asked {_has(have)} it, of {_counted(count)}."
+        return f"{some} hosts that were asked {_has(have)} {it}, of {_counted(count)}."
     if have < count:
-        return f"{have} of {count} hosts {_has(have)} it."
-    return {1: "This host has it. There is no other.", 2: "Both hosts have it."}.get(
-        count, f"All {count} hosts have it."
+        return f"{have} of {count} hosts {_has(have)} {it}."
+    return {1: f"This host has {it}. There is no other.", 2: f"Both hosts have {it}."}.get(
+        count, f"All {count} hosts have {it}."
     )
 
 
@@ -260,7 +269,9 @@ def _more(hosts: Hosts) -> list[str]:
     if hosts.behind:
         it = "know of it" if hosts.in_stage else "have it"
         sentences.append(f"{_named(hosts.behind)} {_does(len(hosts.behind))} not {it} yet.")
-    if silent := [name for name in hosts.silent if name not in hosts.suspect]:
+    if hosts.ahead:
+        sentences.append(f"{_are_ahead(hosts.ahead)}.")
+    if silent := _silent(hosts):
         sentences.append(f"{_named(silent)} {_has(len(silent))} not said yet.")
     return sentences
 
@@ -286,6 +297,15 @@ def _last(down: Mapping[str, float | None]) -> list[str]:
     return sorted(down, key=lambda name: (inf if (for_s := down[name]) is None else for_s, name))
 
 
+def _silent(hosts: Hosts) -> list[str]:
+    """Return the hosts that have not said what they hold, and of which nothing else is told."""
+    return [name for name in hosts.silent if name not in hosts.suspect and name not in hosts.ahead]
+
+
+def _are_ahead(names: Sequence[str]) -> str:
+    return f"{_named(names)} {_has(len(names))} a newer value than this host"
+
+
 def _is_down(name: str, for_s: float | None) -> str:
     return f"{name} has been down for {span}" if (span := _span(for_s)) else f"{name} is down"
 
@@ -301,6 +321,11 @@ def _span(seconds: float | None) -> str:
             whole = int(seconds / length)
             return f"{whole - whole % 10 if unit == 's' else whole} {unit}"
     return ""
+
+
+def _sentence(clause: str, names: Sequence[str]) -> str:
+    """Return a clause with a full stop, and with a capital unless it begins with one of these names."""
+    return f"{clause}." if clause.partition(" ")[0] in names else f"{clause[0].upper()}{clause[1:]}."
 
 
 def _clause(text: str) -> str:

@@ -15,7 +15,7 @@ CONDITIONS = {
     "suspect": "it did not answer just now, and may be down",
     "behind": "it has an older value",
     "leaving": "it is stopping",
-    "unknown": "it has not said yet which value it has",
+    "unknown": "it has not said yet which value it has, or has a newer one",
     "has it": "it has the current value",
     "other": "it runs another program, such as a Serf agent, which has no value",
     "left": "it has left the cluster",
@@ -78,7 +78,8 @@ class Hosts:
     Attributes:
         have: number of hosts that have the current value.
         behind: names of hosts that are up and have an older value.
-        silent: names of hosts that are up and have not said which value they have.
+        silent: names of hosts that are up, and of which that is not known.
+        ahead: names of hosts that have a newer value than this one. They are also among those above.
         suspect: names of hosts that do not answer, and may be down soon. They are also among those above.
         down: seconds for which each missing host has been down, by name; None if not known.
         left: seconds since other hosts have left, by name. They count only if they are among `absent`.
@@ -95,6 +96,7 @@ class Hosts:
     have: int
     behind: Sequence[str] = ()
     silent: Sequence[str] = ()
+    ahead: Sequence[str] = ()
     suspect: Sequence[str] = ()
     down: Mapping[str, float | None] = field(default_factory=dict)
     left: Mapping[str, float | None] = field(default_factory=dict)

@@ -64,7 +64,7 @@ class Inquiry:
         while True:
             await self.ask(min(ANSWER_TIME_MAX_S, until - self._clock.seconds()))
             hosts = self._fleet.hosts()
-            if not (hosts.behind or hosts.silent) or self._clock.seconds() + pause_s >= until:
+            if not (hosts.behind or hosts.silent or hosts.ahead) or self._clock.seconds() + pause_s >= until:
                 return
             await deferLater(self._clock, pause_s)
             pause_s *= 2

@@ -5,7 +5,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
-from onevalue.replication.fleet import ALL_ASKED_MAX, HEARD_MAX, HEARD_TIME_MAX_S
+from onevalue.replication.fleet import ALL_ASKED_MAX, FOLLOWING_S, HEARD_MAX, HEARD_TIME_MAX_S
+from onevalue.replication.health import Here, judge
 from onevalue.store.holding import Holding
 from onevalue.store.reports import Report
 from onevalue.store.state import State
@@ -46,17 +47,40 @@ class FleetTestCase(SynchronousTestCase):
 class HoldingTests(FleetTestCase):
     """Who has the newest state."""
 
-    def test_a_host_that_names_the_state_or_a_newer_one_has_it(self):
+    def test_a_host_that_names_the_state_has_it(self):
         old, new = self.store.current, self.write()
-        later = State(Generation(9), 9, "n3")
         assert [self.condition(name) for name in ("n1", "n2", "n3")] == ["has it", "unknown", "unknown"]
         self.hear("n2", old)
-        self.hear("n3", later)
+        self.hear("n3", new)
         assert [self.condition(name) for name in ("n1", "n2", "n3")] == ["has it", "behind", "has it"]
         self.hear("n2", new)
         assert self.condition("n2") == "has it"
         hosts = self.fleet.hosts()
         assert (hosts.have, hosts.behind, hosts.silent, hosts.count) == (3, [], [], 3)
+
+    def test_a_newer_state_may_lack_what_was_written_here(self):
+        self.hear("n2", self.write())
+        later = State(Generation(9), 9, "n3")
+        self.hear("n3", later)
+        health = judge(Here(), self.fleet.hosts())
+        assert (health.text, health.more) == ("2 of 3 hosts have it.", "n3 has a newer value than this host.")
+        assert [(each.text, each.here) for each in health.troubles] == [("n3 has a newer value than this host", True)]
+        self.store.merge(later, Source.EVENT)
+        assert (self.condition("n3"), self.fleet.hosts().ahead) == ("has it", [])
+
+    def test_a_host_that_has_missed_a_write_of_all_others_is_not_well(self):
+        self.patch(self.node.spread, "holds", lambda _: True)  # as of the last exchanges
+        for name in ("n2", "n3"):
+            self.hear(name, State(Generation(1), 9, "n3"))
+        [trouble] = judge(Here(), self.fleet.hosts()).troubles
+        assert trouble.text == "n2 and n3 have a newer value than this host"
+
+    def test_a_host_may_be_ahead_while_its_writes_keep_coming(self):
+        self.hear("n2", self.write(origin="n3"))
+        self.hear("n3", State(Generation(9), 9, "n3"))
+        assert judge(Here(), self.fleet.hosts()).level == "good"
+        self.clock.advance(FOLLOWING_S)
+        assert self.fleet.hosts().ahead == ["n3"]
 
     def test_what_a_host_said_before_the_change_says_nothing_of_it(self):
         self.hear("n2", self.store.current)

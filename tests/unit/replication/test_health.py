@@ -24,6 +24,11 @@ class HeadlineTests(SynchronousTestCase):
         self.says(Hosts(have=2), "good", "Both hosts have it.")
         self.says(Hosts(have=3), "good", "All 3 hosts have it.")
 
+    def test_a_name_keeps_its_letters(self) -> None:
+        """Also where a sentence begins with it."""
+        hosts = Hosts(have=2, behind=["web-3"], uneasy={"web-3": "web-3 has an old value"})
+        self.says(hosts, "bad", "web-3 has an old value. 2 of 3 hosts have the value. web-3 does not have it yet.")
+
     def test_a_host_that_is_down_is_named_with_how_long(self) -> None:
         """Name the host that is down, and round the time so that the words change seldom."""
         for seconds, words in [
@@ -81,17 +86,17 @@ class HeadlineTests(SynchronousTestCase):
 
     def test_what_is_wrong_comes_first_with_its_reason(self) -> None:
         """Then say how the others are. Who has left is no trouble."""
-        all_have_it = "All 3 hosts have it."
+        all_have_it = "All 3 hosts have the value."
         gone = Hosts(have=3, left={"n4": 300.0, "n5": 1.0})
-        self.says(gone, "good", f"{all_have_it} n5 has left. n4 left 5 min ago.")
+        self.says(gone, "good", "All 3 hosts have it. n5 has left. n4 left 5 min ago.")
         full = Hosts(have=3, stuck={"n3": "it is full."})
         self.says(full, "bad", f"The disk of n3 takes no writes: it is full. {all_have_it}")
         self.says(Hosts(have=3, failing={"n3": ""}), "bad", f"A program on n3 failed with the value. {all_have_it}")
         both = Hosts(have=3, failing={"n3": "no database", "n2": ""}, down={"n4": None})
         words = "A program on n3 failed with the value: no database. A program on n2 failed with the value."
-        self.says(both, "bad", f"{words} 3 of 4 hosts have it. n4 is down. It catches up when it is back.")
+        self.says(both, "bad", f"{words} 3 of 4 hosts have the value. n4 is down. It catches up when it is back.")
         many = Hosts(have=9, stuck=dict.fromkeys("abcd", "full"))
-        self.says(many, "bad", "The disks of 4 hosts take no writes. All 9 hosts have it.")
+        self.says(many, "bad", "The disks of 4 hosts take no writes. All 9 hosts have the value.")
         old = Hosts(have=3, uneasy={"n3": "the value file of n3 is old: no such folder"})
         self.says(old, "bad", f"The value file of n3 is old: no such folder. {all_have_it}")
 
@@ -147,14 +152,14 @@ class HeadlineTests(SynchronousTestCase):
         assert found[:3] == (
             "bad",
             "This host takes no writes: most voters have lost disks.",
-            "All 3 hosts have it.",
+            "All 3 hosts have the value.",
         )
 
     def test_without_a_majority_of_the_voters_nobody_can_write(self) -> None:
         down = {"n2": None, "n3": None}
         found = judge(Here(voters=("n1", "n2", "n3")), Hosts(have=2, down=down))
         assert found[:2] == ("bad", "Nobody can write, as 2 of 3 voters are down.")
-        assert found.more.startswith("2 of 4 hosts have it.")
+        assert found.more.startswith("2 of 4 hosts have the value.")
         assert judge(Here(voters=("n1", "n2", "n4")), Hosts(have=2, down=down)).text == "2 of 4 hosts have it."
 
     def test_a_new_start_of_this_host_is_told_last(self) -> None:
