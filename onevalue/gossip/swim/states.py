@@ -163,6 +163,7 @@ class MemberStates:
             changed=known.changed if known is not None and known.status is NodeStatus.ALIVE else now,
         )
         self.table.put(record, self._common.rng)
+        self._common.unreadable.forget(record.address)
         if known is not None and known.status is NodeStatus.SUSPECT:
             self._common.emit(SuspicionEnded(record))
         if was_gone:  # row 10

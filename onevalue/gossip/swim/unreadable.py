@@ -46,6 +46,11 @@ class Unreadable:
         if self.why(source, now) is None:
             self.note(source, error, now)
 
+    def forget(self, address: Address) -> None:
+        """Note that the node at `address` is a member again. If it fails later, its old key is not the reason."""
+        self._seen.pop(address, None)
+        self._seen.pop((address[0], ANY_PORT), None)
+
     def found(self, now: float) -> dict[Address, str]:
         """Return what is wrong at each address whose messages cannot be read."""
         return {address: text for address, (text, at) in self._seen.items() if now - at < UNREADABLE_S}

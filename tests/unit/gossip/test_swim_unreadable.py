@@ -14,7 +14,7 @@ from onevalue.gossip.swim.unreadable import (
 from onevalue.gossip.wire.encryption import NO_KEY, NOT_ENCRYPTED, Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import Ack, Err
 from onevalue.lib.types import Address
-from tests.support.swim_bench import Bench
+from tests.support.swim_bench import Bench, address_of, alive
 
 B: Address = ("10.0.0.2", 7946)
 KEY = UndecipherableError("no key of the ring decrypts it")
@@ -72,6 +72,17 @@ class SwimTests(SynchronousTestCase):
     def why(self, address: Address = B) -> str | None:
         """Return what the node knows of an address."""
         return self.bench.swim.unreadable.why(address, self.bench.now)
+
+    def test_a_key_that_was_mended_explains_no_later_failure(self) -> None:
+        """Forget it when the member is back, and not at old news of it."""
+        bench, address = self.bench, address_of("b")
+        bench.hear(alive("b", 1))
+        for each in (address, (address[0], ANY_PORT)):
+            bench.swim.unreadable.note(each, KEY, bench.now)
+        bench.hear(alive("b", 1))
+        assert self.why(address) == OTHER_KEY
+        bench.hear(alive("b", 2))
+        assert bench.swim.unreadable.found(bench.now) == {}
 
     def ask(self) -> int:
         """Begin a push/pull with B."""
