@@ -3,11 +3,13 @@
 Only the node that made a write knows for sure what stood before it: other nodes may have missed states of a quick
 succession. So that node is asked. If it is gone, the own history counts, as far as no generation is missing there.
 
-Of a state that was made of two, the newest change is taken back, on whichever side it was made.
+Of a state that was made of two, the newest change is taken back, on whichever side it was made. But its
+tag means what the history shows beside that tag: all that the other side has brought to this node.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
@@ -25,7 +27,7 @@ from onevalue.store.json_parts import (
     with_part_of,
 )
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import overruled, past_of
+from onevalue.store.merging import changed_parts, overruled, past_of
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import ERA_SIZE, STAGE_PATH, State, generation_of
 from onevalue.store.store import Source, Store
@@ -124,9 +126,11 @@ class Undo:
         history = [current, *(state for state in own_line(entries) if state != current)]
         if tag in {None, current.tag} and current.stage is not None:
             return Reversal(current, current, current.without_stage, current.value)
-        if tag in {None, current.tag} and current.is_merged:
+        if (meeting := _meeting(tag, history, entries)) is not None:
+            write, before = meeting
+        elif tag in {None, current.tag} and current.is_merged:
             return await self._newest_change(current, history)
-        if tag is None:
+        elif tag is None:
             write, before = await self._last_change(current, history)
         else:
             found = next((state for state in history if state.tag == tag), None)
@@ -205,6 +209,18 @@ def state_before(history: Sequence[State], write: str) -> State | None:
     ):
         return None
     return _largest(history).get(generation % ERA_SIZE - 1)
+
+
+def _meeting(tag: str | None, history: Sequence[State], entries: Sequence[HistoryEntry]) -> tuple[State, State] | None:
+    """Return the state with this tag and what this node held before, if all its changes are those of another side."""
+    for state, before in pairwise(history):
+        if state.tag == tag:
+            entry = next((each for each in entries if each.state == state), None)
+            changed = set(changed_parts(before, state)) - {STAGE_PATH}
+            # The history keeps no pasts. But of a merged state it names the author of each change.
+            if changed and (state.is_merged or (entry is not None and changed <= entry.changes.keys())):
+                return (state if entry is None else entry.state), before
+    return None
 
 
 def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:

@@ -54,7 +54,9 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if options.tag is None and undone.state.message.startswith(UNDO_OF):
         err.write("That was an undo itself, so this brings the change back. To go further back: onevalue history\n")
     err.write(diff(current.value, proposal["value"], err))
-    again = f"onevalue undo {undone.tag}"
+    # The newest change in a state that was made of two has no tag: that of the state means all of the other side.
+    has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
+    again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
     if not options.yes:
         if not sys.stdin.isatty():
             raise CommandError(f"nothing was written, as there is no terminal to ask you. To do it: {again} --yes")

@@ -8,7 +8,9 @@ from tempfile import TemporaryDirectory
 from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value
+from onevalue.store.merging import built
 from onevalue.store.state import State
+from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
@@ -110,6 +112,18 @@ class UndoTests(AskingTestCase):
         status, out, err = self.run_("undo")
         assert (status, out, err.splitlines()[-1].endswith(f": onevalue undo {tag} --yes")) == (1, "", True)
         assert self.node.store.current.tag == tag
+
+    def test_after_a_cut_the_command_does_what_was_shown(self) -> None:
+        """Take back the newest change alone. The tag would mean the change of the other side."""
+        store = self.node.store
+        other = store.current
+        self.write(".percent=20")
+        self.write(".percent=30")
+        draft = State(other.generation + 1, {**other.value, "new": 1}, "n3", other.time - 1)
+        store.merge(built(other, draft, "n3"), Source.EVENT)
+        assert self.run_("undo")[2].endswith("To do it: onevalue undo --yes\n")
+        assert self.run_("undo", "--yes")[0] == 0
+        assert self.value == {"on": False, "percent": 20, "new": 1}
 
     def test_what_cannot_be_taken_back_has_ways_out(self) -> None:
         """List earlier values, each with its command."""

@@ -15,7 +15,7 @@ from onevalue.replication.undo import (
     state_before,
 )
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built, rooted
+from onevalue.store.merging import built, joined, rooted
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source, Store
 from tests.support.journals import MemoryJournal
@@ -156,6 +156,21 @@ class UndoTests(SynchronousTestCase):
         self.make(ann, bob)
         assert "the newest change, which was made at n2; ask that node" in str(self.refusal())
 
+    def test_the_tag_of_a_merged_state_means_what_the_history_shows(self) -> None:
+        """Take back all that the other side has brought, and nothing of this side; also after later writes."""
+        first = rooted(state(1, {"a": 0, "b": 0}))
+        ann = built(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0, "ann"), "n1")
+        bob = built(first, State(Generation(2), {"a": 0, "b": 1}, "n2", 2.0, "bob"), "n2")
+        bob = built(bob, State(Generation(3), {"a": 0, "b": 2}, "n2", 3.0, "bob"), "n2")
+        both = joined(ann, bob)
+        later = built(both, State(Generation(5), {"a": 1, "b": 2, "c": 3}, "n1", 4.0), "n1")
+        for ours, theirs in [(ann, bob), (bob, ann)]:
+            self.make(first, ours, both)
+            found = self.propose(both.tag)
+            assert (found.value, found.undoes.author) == (ours.value, theirs.author)
+            self.make(first, ours, both, later)
+            assert self.propose(both.tag).value == {**ours.value, "c": 3}
+
     def test_the_undo_of_a_change_brings_back_what_it_has_beaten(self) -> None:
         """That was on all other hosts: a kill switch, say."""
         first = rooted(state(1, {"checkout": True}))
@@ -165,7 +180,7 @@ class UndoTests(SynchronousTestCase):
         self.known_elsewhere[f"2-{ANY_VALUE}"] = first
         assert self.store.current.value == {"checkout": "beta"}
         assert self.propose().value == {"checkout": False}
-        assert self.propose(self.store.current.tag).value == {"checkout": False}, "as the command prints it"
+        assert self.propose(self.store.current.tag).value == {"checkout": False}
 
     def test_an_error_offers_each_earlier_value_once(self) -> None:
         """Leave out the present value: to write it again changes nothing."""
