@@ -217,7 +217,7 @@ def _hint_of(error: ClientError, options: argparse.Namespace) -> str:
     """Return what to type after this error; "" if the error says all."""
     if error.status == 401:
         return " (here: ONEVALUE_TOKEN or --token-file)"
-    if isinstance(error, UnreachableError):
+    if isinstance(error, UnreachableError) and not re.search(r": 5\d\d ", str(error)):  # who says 503 is there
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
         if not any(named):
             return ". Start a node with `onevalue run`, or name another with --url"

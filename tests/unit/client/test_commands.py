@@ -171,6 +171,11 @@ class WhereTests(CommandTestCase):
             self.script["GET /v1/value"] = [NotSent("Connection refused")]
             assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")
 
+    def test_a_node_that_refuses_need_not_be_started(self) -> None:
+        """Add nothing to its reason."""
+        self.script["GET /v1/value"] = [answer(503, {"detail": "the disk is full"})]
+        assert self.run_("get") == (1, "", f"onevalue: {URL}: 503 the disk is full\n")
+
     def test_certificates_to_trust_are_looked_at_before(self) -> None:
         """Refuse a file without certificates. Use the variable only with https."""
         self.script = {"GET /v1/value": [NotSent("refused")]}
