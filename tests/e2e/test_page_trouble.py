@@ -232,6 +232,21 @@ async def test_who_writes_a_flag_with_a_mistake_hears_of_it(house: House, browse
 
 
 @ensure_deferred
+async def test_a_host_that_came_back_as_a_stranger_stands_first(house: House, browser: Browser) -> None:
+    """As a member it has only left."""
+    two = await house.node("n2").start()
+    one = await house.node("n1", join=[two]).start()
+    await one.sees({"n1": "alive", "n2": "alive"})
+    await two.sees({"n1": "alive", "n2": "alive"})
+    await two.stop()
+    two.options = ["--label", "another", "--join-timeout", "1"]
+    await two.start()
+    browser.open(one.url)
+    await browser.says("hosts", "has another", 40)
+    assert browser.script(NAMES) == ["n2", "n1"]
+
+
+@ensure_deferred
 async def test_a_host_in_trouble_stands_first_with_its_reason(house: House, browser: Browser) -> None:
     """On the page of another host, which says what mends it. So does a host that never came."""
     missing = free_address()

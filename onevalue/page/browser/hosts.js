@@ -119,9 +119,9 @@ export class HostsView {
   }
 }
 
-/** The class of a host, which says how it looks: "failed" if it has the value, but disk or program have trouble. */
+/** The class of a host, which says how it looks: "failed" if it has trouble, and nothing more urgent is said. */
 const markOf = ({ condition, failed, trouble }) =>
-  (failed ?? trouble) !== undefined && condition === "has it" ? "failed" : condition.replace(" ", "-");
+  (failed ?? trouble) !== undefined && !URGENT.includes(condition) ? "failed" : condition.replace(" ", "-");
 
 function told(host, now) {
   const { condition, since, rtt_s: rtt } = host;
