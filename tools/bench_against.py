@@ -15,7 +15,7 @@ def table(venv: Path, *, quick: bool) -> Iterator[str]:
     """Return the medians of both environments, with the least and the largest figure, and the ratio."""
     programs = {"this one": TWISTD, str(venv): str(venv.absolute() / "bin" / "twistd")}
     found: dict[str, list[dict[str, float]]] = {name: [] for name in programs}
-    for turn in range(1 if quick else 4):
+    for turn in range(1 if quick else 5):
         for name in [*programs][:: -1 if turn % 2 else 1]:
             with tempfile.TemporaryDirectory() as folder:
                 found[name].append(figures(Path(folder), programs[name], quick=quick))

@@ -6,6 +6,7 @@ The functions that measure are for `bench_against.py`, too.
 import contextlib
 import json
 import random
+import select
 import selectors
 import statistics
 import tempfile
@@ -38,7 +39,8 @@ def alone(folder: Path, *, quick: bool) -> Iterator[str]:
 FIRST_STEPS = {
     "from the start of the process to ready, s": "1.5",
     "the first `GET /metrics`, ms": "",
-    "the next one, ms": "",
+    "the slowest `GET /get` meanwhile, ms": "10",
+    "the next `GET /metrics`, ms": "",
     "resident size when ready, MiB": "",
     "resident size after `/metrics`, MiB": "",
     "resident size while a page is open, MiB": "",
@@ -52,16 +54,26 @@ def first_steps(folder: Path, twistd: str = TWISTD) -> list[float]:
     with cluster(1, folder, twistd=twistd) as nodes:
         [host], [node] = nodes.hosts, nodes.processes
         time.sleep(0.5)  # what the node does just after its start
-        sizes, times = [size_mib(node)], []
-        for _ in range(2):
-            asking, begun = Connection(host), time.monotonic()
-            asking.ask("GET", "/metrics")
-            times.append(1000 * (time.monotonic() - begun))
+        sizes, times = [size_mib(node)], [*scrape_ms(host), scrape_ms(host)[0]]
         sizes.append(size_mib(node))
         page = Connection(host)
         page.send("GET", "/v1/live")
         time.sleep(0.5)  # it sends what the page shows
         return [nodes.started_s[0], *times, *sizes, size_mib(node)]
+
+
+def scrape_ms(host: str) -> tuple[float, float]:
+    """Return how long GET /metrics takes, and the longest that a reader of the value waits meanwhile."""
+    scraper, reader, waits = Connection(host), Connection(host), []
+    reader.ask("GET", "/get")
+    begun = time.monotonic()
+    scraper.send("GET", "/metrics")
+    while not (waits and select.select([scraper.socket], [], [], 0.001)[0]):
+        asked = time.monotonic()
+        reader.ask("GET", "/get")
+        waits.append(time.monotonic() - asked)
+    scraper.receive()
+    return 1000 * (time.monotonic() - begun), 1000 * max(waits)
 
 
 def together(folder: Path, *, quick: bool) -> Iterator[str]:
