@@ -36,9 +36,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Type", "text/html")
         self.end_headers()
         self.wfile.write(sys.argv[3].encode())
+        served.append(self.path)
+served = []
 server = http.server.HTTPServer((sys.argv[1], int(sys.argv[2])), Handler)
 print("listens", flush=True)
-server.handle_request()
+while not served:  # a browser also opens connections on which it asks for nothing
+    server.handle_request()
 """
 
 
@@ -59,14 +62,19 @@ async def test_a_page_uses_a_node_by_its_address_alone(
     async def listens() -> bool:
         return "listens" in server.output
 
+    async def has_settled() -> bool:
+        return not (await run(*host.enter, "ip", "address", "show", "tentative")).strip()
+
     await eventually(listens, 10, "the server of the page")
+    await eventually(has_settled, 10, "the addresses of the host")  # Chromium drops a page when the network changes
     flags = [*FLAGS, f"--user-data-dir={tmp_path}/chromium", f"--host-resolver-rules=MAP evil.example {host.address}"]
     page = started(run(*host.enter, str(CHROMIUM), *flags, "--dump-dom", f"http://{name or host.address}:{HTTP_PORT}/"))
     assert await server.ended() == 0
     node = HostNode("n1", host.address, house.folder, prefix=host.enter)
     house.nodes.append(node)
     await node.start()
-    title = re.search("<title>(.*?)</title>", await page, re.DOTALL)
-    assert title is not None
+    shown = await page
+    title = re.search("<title>(.*?)</title>", shown, re.DOTALL)
+    assert title is not None, shown
     assert re.search(told, title[1], re.DOTALL), title[1]
     assert await node.get() == value
