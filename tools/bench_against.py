@@ -41,7 +41,8 @@ def figures(folder: Path, twistd: str, *, quick: bool) -> dict[str, float]:
         found["strict PUT a second"] = by_wrk(f"http://{nodes.hosts[0]}:{HTTP_PORT}/v1/value", PUT, 32).per_s
     (folder / "all").mkdir()
     with cluster(NODES, folder / "all", twistd=twistd) as nodes:
-        found[f"write to the last of {NODES} nodes, ms"] = statistics.median(spread_ms(nodes.hosts, 5 if quick else 30))
+        times = spread_ms(nodes.hosts, 5 if quick else 30, from_request=True)
+        found[f"request of a write to the last of {NODES} nodes, ms"] = statistics.median(times)
         idle = idle_costs(nodes, 5.0 if quick else 15.0)
         found |= {f"idle, {what}": statistics.mean(each) for what, each in idle.items()}
     return found

@@ -130,21 +130,24 @@ def spread_ms_beside_agents(writes: int) -> list[float]:
         return spread_ms(bench_agents.beside_agents(NODES, Path(folder), stack), writes)
 
 
-def spread_ms(hosts: Sequence[str], count: int) -> list[float]:
-    """Write `count` times on a random node; return the ms from each answer until the last of the others shows it."""
+def spread_ms(hosts: Sequence[str], count: int, *, from_request: bool = False) -> list[float]:
+    """Write `count` times on a random node; return the ms from each answer until the last of the others shows it.
+
+    `from_request` counts from the request instead. Else, of two versions, the one that answers later would look faster.
+    """
     connections = [Connection(host) for host in hosts]
     selector = selectors.DefaultSelector()
     for connection in connections:
         selector.register(connection.socket, selectors.EVENT_READ, connection)
     times = []
     for value in range(1, count + 1):
-        writer = random.choice(connections)
+        writer, asked = random.choice(connections), time.monotonic()
         status, _ = writer.ask("PUT", "/v1/value", str(value).encode())
         if status != 200:
             raise RuntimeError(f"write refused: {status}")
-        acknowledged = time.monotonic()
+        begun = asked if from_request else time.monotonic()
         last = _when_all_show(selector, [each for each in connections if each is not writer], value)
-        times.append(1000 * (last - acknowledged))
+        times.append(1000 * (last - begun))
         time.sleep(PAUSE_S)
     for connection in connections:
         connection.socket.close()
