@@ -298,7 +298,7 @@ def _last(down: Mapping[str, float | None]) -> list[str]:
 
 
 def _silent(hosts: Hosts) -> list[str]:
-    """Return the hosts that have not said what they hold, and of which nothing else is told."""
+    """Return the silent hosts, except suspects and hosts that are ahead: those get their own sentence."""
     return [name for name in hosts.silent if name not in hosts.suspect and name not in hosts.ahead]
 
 
