@@ -10,7 +10,6 @@ import socket
 from collections.abc import Sequence
 from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from threading import Thread
@@ -19,6 +18,7 @@ from typing import NamedTuple
 from onevalue.common.errors import ConfigError
 from onevalue.common.members import UNREACHABLE
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address, host_port, port_number
 
 LOOPBACK = "127.0.0.1"
@@ -260,7 +260,7 @@ def _source(host: str, port: int) -> str:
         return str(probe.getsockname()[0])
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HttpPlace:
     """Where a node serves HTTP.
 

@@ -1,10 +1,11 @@
 """Members, user events, queries and their results, as plain records for all rooms."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from typing import Final
 
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
 
 HTTP_TAG = "http"
@@ -41,7 +42,7 @@ PRESENT: Final = (Status.ALIVE, Status.LEAVING)
 """Statuses of members that still answer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Member:
     """A member as this node sees it now.
 
@@ -94,7 +95,7 @@ def count_by_status(members: Iterable[Member]) -> dict[Status, int]:
     return {status: statuses.count(status) for status in Status}  # a Counter would hash thousands of enums, slowly
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Happening:
     """News about members, for people: the live page shows them.
 
@@ -109,7 +110,7 @@ class Happening:
     name: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryRequest:
     """A Serf query to the members.
 
@@ -135,7 +136,7 @@ class QueryRequest:
     expected: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryResult:
     """The answers to a query, in the order of arrival.
 
@@ -150,7 +151,7 @@ class QueryResult:
     times: Sequence[float] = field(default=(), compare=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeyResult:
     """The members' answers to a request about keys. It holds fingerprints only, and no key.
 
@@ -176,7 +177,7 @@ class KeyResult:
         return self.errors == 0 and self.answers >= self.nodes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UserEvent:
     """A Serf user event that reached this node.
 

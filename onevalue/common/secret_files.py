@@ -13,7 +13,7 @@ import re
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum
 from hashlib import sha256
 from pathlib import Path
@@ -22,6 +22,7 @@ from typing import Final, Generic, TypeVar
 from onevalue.common.data_folder import FILE_MODE, make_folder, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
+from onevalue.lib.frozen import frozen
 from onevalue.lib.logs import reason, shown
 from onevalue.lib.text_files import text_of
 
@@ -38,7 +39,7 @@ looks like a right of the group. In both cases the file belongs to root.
 """
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SecretFile(Generic[T]):
     """A file of secrets that an option names.
 
@@ -277,7 +278,7 @@ def digest_of(token: bytes) -> bytes:
     return sha256(token).digest()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tokens:
     """The tokens of a node. Only their digests are kept, so that no log or dump of this process can show a token.
 

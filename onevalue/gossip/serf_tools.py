@@ -6,7 +6,6 @@ answers come one by one, tags, coordinates, and the keys themselves.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
@@ -21,6 +20,7 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import Question
 from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, decode_serf
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address, Reactor
 
 __all__ = ["Heard", "Joined", "QueryNews", "SerfSide"]
@@ -29,7 +29,7 @@ Heard = UserEventMessage | events.SerfEvent
 """What observers get: each user event as its message, this node's own ones too, and every other event of the core."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Joined:
     """The results of a join.
 

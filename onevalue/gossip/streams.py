@@ -7,7 +7,6 @@ Nodes call each other by HTTP at the same port. An inbound stream that begins so
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred
@@ -20,6 +19,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder
+from onevalue.lib.frozen import frozen
 from onevalue.lib.turns import Worker
 from onevalue.lib.types import Reactor
 
@@ -40,7 +40,7 @@ TakeCall = Callable[[IAddress], IProtocol | None]
 """Returns the protocol of a connection with calls, by the address of its other side; None to close it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StreamContext:
     """What all streams of a node share.
 

@@ -18,6 +18,7 @@ from onevalue.common.secret_files import SecretFile, named
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
+from onevalue.lib.frozen import frozen
 from onevalue.lib.option_text import QUOTES, bare, in_units, items, variable_in
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.store.schema import SCHEMA_SIZE_MAX, Schema
@@ -179,7 +180,7 @@ def _shown(default: object) -> str:
     return "none" if default in {None, (), b""} else str(default).removesuffix(".0")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Within(Generic[Number]):
     """Reads a number from `low` to `high`."""
 
@@ -244,7 +245,7 @@ def file_unless_none(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], S
     return read
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SchemaFile:
     """The file that `--schema` names. Its path is absolute, because a daemon changes its working directory."""
 

@@ -4,7 +4,6 @@ import errno
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any
 
 from twisted.application.service import IService, MultiService, Service
@@ -15,6 +14,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.gossip.service import LEAVE_TIME_MAX_S
+from onevalue.lib.frozen import frozen
 from onevalue.lib.services import ListeningService
 from onevalue.node.assembly import Parts, World
 from onevalue.node.systemd import Notices
@@ -34,7 +34,7 @@ REMEDIES = {
 """What to do when the system refuses to listen, by its error number."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stop:
     """One step of stopping: a function, and for how many seconds its Deferred may keep the next step waiting."""
 

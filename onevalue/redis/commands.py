@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from twisted.internet.defer import Deferred
@@ -12,6 +11,7 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.secret_files import Right, digest_of
+from onevalue.lib.frozen import frozen
 from onevalue.lib.logs import shown
 from onevalue.lib.turns import next_turn
 from onevalue.redis.database import KEYS, Database, RefusalError
@@ -335,7 +335,7 @@ class Session(Listener):
         return "OK"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Command:
     """A command of clients.
 

@@ -10,6 +10,7 @@ from itertools import islice
 
 from onevalue.common.errors import BusyError
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.peers import Contact
 from onevalue.replication.statements import Statement
@@ -29,7 +30,7 @@ PAUSE_S = 0.2
 """Pause before a member that did not confirm is asked again."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Confirmed:
     """Result of a wait.
 

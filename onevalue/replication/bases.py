@@ -5,9 +5,10 @@ Who holds the base, or has got it lately, derives the past from the two values. 
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.lib.frozen import frozen
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import Value, canonical
 from onevalue.store.merging import built, leads_to
@@ -19,7 +20,7 @@ KNOWN_MAX = 8
 """States that a node remembers as bases: some MB at most."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Basis:
     """What an event says of the past of its state.
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from math import inf
 
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.peers import Contact
 from onevalue.store.state import State, generation_of
@@ -79,7 +80,7 @@ class _Wanted:
             self.holders += [name for name in holders[:1] if name not in self.holders]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Missed:
     """A newer state that this node has heard of and has not got.
 

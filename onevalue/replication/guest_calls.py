@@ -1,6 +1,5 @@
 """Send the calls of a guest to its kind on other nodes. `web/guest_routes.py` answers them."""
 
-from dataclasses import dataclass
 from typing import Protocol
 
 from treq.client import HTTPClient
@@ -8,6 +7,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.error import ConnectError
 
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
+from onevalue.lib.frozen import frozen
 from onevalue.replication import Spread
 from onevalue.replication.http_exchange import Answered, call
 from onevalue.replication.peers import Contact
@@ -28,7 +28,7 @@ class CallMember(Protocol):
         """See there."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberCalls:
     """Calls to members, by their names."""
 

@@ -13,12 +13,13 @@ events, because only the newest state is sent.
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import Member
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.bases import Bases, Basis, basis_from_json, basis_texts
 from onevalue.replication.statements import load_json
@@ -47,7 +48,7 @@ margin a wait may end before its token is there, and the next wait, too short fo
 """
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rumour:
     """A value event to send now.
 
@@ -147,7 +148,7 @@ class OutgoingRumour:
         return [replace(rumour, direct=rumour.direct[:count])]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Announced:
     """The tag of a state that is too large for an event. The member `holder` has the state."""
 
@@ -156,7 +157,7 @@ class Announced:
     holder: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Told:
     """A state that has come with an event. Its past follows from `basis`; an older version says nothing of it."""
 

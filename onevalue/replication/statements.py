@@ -15,11 +15,11 @@ A request, and an answer from a node that also has the value 42:
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
 """
 
-from dataclasses import dataclass
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
 from onevalue.replication.peers import Contact
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, object_text, parse_json
 from onevalue.store.past import DIGEST_LENGTH, PAST_SIZE_MAX
@@ -35,7 +35,7 @@ STATE_SENT_SIZE_MAX = 1024
 _DEPTH_MAX = VALUE_DEPTH_MAX + 4  # the value stands in a state, the state in a statement
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Statement:
     """What a node says about itself.
 
@@ -75,7 +75,7 @@ class Statement:
         return generation_of(self.named) if self.state is None else self.state.generation
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Exchange:
     """An exchange of statements that this node begins.
 
@@ -92,7 +92,7 @@ class Exchange:
     our_tag: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PushOutcome:
     """What a node did with a state that it was sent: whether its own state changed, or why the state was refused."""
 

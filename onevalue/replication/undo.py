@@ -8,11 +8,11 @@ tag means what the history shows beside that tag: all that the other side has br
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import (
     MergeConflictError,
@@ -42,7 +42,7 @@ QUESTIONS_MAX = 10
 """Questions to other members about one undo. Each may take as long as an exchange."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reversal:
     """What an undo would write.
 

@@ -6,11 +6,12 @@ outcome of the step by `send`. Silence never means yes: the next stage begins on
 
 import re
 from collections.abc import Collection, Generator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from math import ceil
 from typing import Any, TypeAlias
 
 from onevalue.common.errors import OneValueError
+from onevalue.lib.frozen import frozen
 from onevalue.store.holding import Holding
 from onevalue.store.json_values import Value, canonical, tag_of
 from onevalue.store.state import ERA_SIZE, generation_of
@@ -34,38 +35,38 @@ class EmptyStageError(OneValueError):
     """The first stage has no host."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Begin:
     """Step: let programs on these hosts read the new value. The outcome is the tag of the state."""
 
     on: tuple[str, ...]
 
 
-@dataclass(frozen=True)
+@frozen
 class Observe:
     """Step: wait, and then run the check of the user. The outcome says what is wrong; None if nothing is."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Ask:
     """Step: ask all members. The outcome is a `Cluster`. `silent` are the hosts whose answers are waited for."""
 
     silent: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True)
+@frozen
 class Finish:
     """Step: write the new value for all hosts."""
 
 
-@dataclass(frozen=True)
+@frozen
 class TakeBack:
     """Step: let programs on all hosts read the old value again."""
 
     why: str
 
 
-@dataclass(frozen=True)
+@frozen
 class Stop:
     """Step: do nothing more. Somebody else has written, and that has ended the rollout."""
 
@@ -73,7 +74,7 @@ class Stop:
 Step: TypeAlias = Begin | Observe | Ask | Finish | TakeBack | Stop
 
 
-@dataclass(frozen=True)
+@frozen
 class Cluster:
     """What the members have answered.
 

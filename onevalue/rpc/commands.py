@@ -8,7 +8,6 @@ import platform
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -25,6 +24,7 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import Question
 from onevalue.gossip.serf_tools import Joined, QueryNews, SerfSide
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
+from onevalue.lib.frozen import frozen
 from onevalue.lib.logs import LimitedLog
 from onevalue.lib.turns import Turns, cancel, next_turn
 from onevalue.rpc.log_monitor import Monitor, level_of
@@ -55,7 +55,7 @@ class HangUpError(Exception):
     """Close the connection without an answer, as Serf does."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reply:
     """The response to a command.
 

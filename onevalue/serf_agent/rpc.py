@@ -9,13 +9,14 @@ the request does.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from operator import attrgetter
 from typing import Annotated, Any, Final, TypeVar
 
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack_array, pack_modern
 from onevalue.gossip.wire.schema import Flag, Float64, Int64, UInt8, UInt16, UInt64
+from onevalue.lib.frozen import frozen
 
 REQUEST_SIZE_MAX: Final = 1 << 16
 """Bytes of one object that a client sends. DEPARTURE (rpc-bounds): a Serf agent has no bound."""
@@ -81,7 +82,7 @@ class _Struct(schema.Struct[_T]):
 # Headers
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RequestHeader:
     """Stands before each request. A client uses each `seq` once."""
 
@@ -89,7 +90,7 @@ class RequestHeader:
     seq: UInt64
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ResponseHeader:
     """Stands before each response and each record, with the `seq` of the request. `error` is "" for success."""
 
@@ -100,21 +101,21 @@ class ResponseHeader:
 # Requests
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Handshake:
     """The first request of a connection."""
 
     version: I32 = VERSION
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Auth:
     """The second request, where the agent has a key."""
 
     key: Annotated[Text, "AuthKey"] = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Event:
     """Send a user event."""
 
@@ -123,7 +124,7 @@ class Event:
     coalesce: Flag
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ForceLeave:
     """Make a failed member count as left. With `prune` it is forgotten."""
 
@@ -131,7 +132,7 @@ class ForceLeave:
     prune: Flag
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Join:
     """Join these addresses. Without `replay`, streams leave out the user events from before."""
 
@@ -139,7 +140,7 @@ class Join:
     replay: Flag
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MembersFiltered:
     """List the members whose tags, status and name match these regular expressions as a whole; "" matches any."""
 
@@ -148,7 +149,7 @@ class MembersFiltered:
     name: Text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tags:
     """Delete tags of the agent, then set some."""
 
@@ -156,28 +157,28 @@ class Tags:
     delete_tags: Texts = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stream:
     """Follow events: a comma separated list of kinds of events, `user:NAME`, `query:NAME` or `*`."""
 
     kinds: Annotated[Text, "Type"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Monitor:
     """Follow the agent's log from this level on."""
 
     log_level: Text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stop:
     """End the stream or monitor that began with this `seq`."""
 
     seq: Annotated[UInt64, "Stop"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Query:
     """Ask the members. With `timeout_ns` 0 the agent chooses a time that suits the size of the cluster."""
 
@@ -190,7 +191,7 @@ class Query:
     timeout_ns: Annotated[Int64, "Timeout"] = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Respond:
     """Answer a query that came as a record of a stream on this connection."""
 
@@ -198,14 +199,14 @@ class Respond:
     payload: Octets
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Key:
     """Install, use or remove a key, in base64."""
 
     key: Text = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class GetCoordinate:
     """Ask for the network coordinate of a member."""
 
@@ -240,7 +241,7 @@ REQUESTS: Final[Mapping[str, type | None]] = {
 # Responses. An error comes with the body whose fields are all zero.
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RpcMember:
     """A member. The six versions are those of memberlist's and of Serf's protocol."""
 
@@ -260,21 +261,21 @@ class RpcMember:
 MemberList = Annotated[tuple[RpcMember, ...], schema.array(schema.nested(_Struct(RpcMember)))]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Joined:
     """The number of addresses that answered."""
 
     num: I32 = 0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Members:
     """The members that were asked for."""
 
     members: MemberList = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeyReply:
     """The answers of the members to a command about keys.
 
@@ -295,7 +296,7 @@ class KeyReply:
     )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RpcCoordinate:
     """A network coordinate in Vivaldi's space, in seconds."""
 
@@ -305,7 +306,7 @@ class RpcCoordinate:
     vec: Annotated[tuple[float, ...], schema.array(schema.FLOAT64)] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CoordinateReply:
     """The coordinate of a member. `ok` is false if the coordinate is not known."""
 
@@ -313,7 +314,7 @@ class CoordinateReply:
     ok: Flag = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stats:
     """Names and texts, by section. The sections are the keys of the body."""
 
@@ -334,14 +335,14 @@ REPLIES: Final[Mapping[str, type]] = {
 # Records
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LogRecord:
     """A line of the agent's log."""
 
     log: Text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StreamRecord:
     """An event. `event` is one of MEMBER_EVENTS, USER or QUERY, and says which other fields count."""
 
@@ -354,7 +355,7 @@ class StreamRecord:
     coalesce: Flag = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryRecord:
     """An answer to a query, or its end: `kind` is ACK, RESPONSE or DONE."""
 

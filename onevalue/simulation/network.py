@@ -21,6 +21,7 @@ from onevalue.gossip.transport import Receiver
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import StreamDecoder
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
 from onevalue.simulation.clock import Clock, NodeClock
 
@@ -37,7 +38,7 @@ TRIPS_TO_ASK = 3
 """One-way trips until a request has arrived: two for the connection, one for the request."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Latency:
     """One-way delays: at least `floor_s`, half of them below `median_s`, with a lognormal tail of this sigma."""
 
@@ -61,7 +62,7 @@ LATENCIES = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Link:
     """The connection between any two hosts.
 

@@ -1,14 +1,13 @@
 """What the journal writes with its next transaction, though nobody waits for it."""
 
-from dataclasses import dataclass
-
+from onevalue.lib.frozen import frozen
 from onevalue.store.records import HistoryEntry, LamportClocks, Peer
 
 DECIDED_MAX = 256
 """Own writes of a strict cluster that may wait for the history. Of more, only the newest are written."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Backlog:
     """Only the newest of each kind is kept; None: nothing to write.
 

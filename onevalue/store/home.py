@@ -2,7 +2,9 @@
 
 import json
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
+
+from onevalue.lib.frozen import frozen
 
 _WORDS = {
     "node": "by {}",
@@ -12,7 +14,7 @@ _WORDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Home:
     """The marks that a node leaves in its data folder; "" for one that it does not have.
 

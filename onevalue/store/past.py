@@ -6,10 +6,11 @@ needs no history for that, and no state that both sides have known.
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.lib.frozen import frozen
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import Value, canonical, is_integer
 
@@ -116,7 +117,7 @@ class Temporary(NamedTuple):
         return (self.generation, self.writer) == mark[1:3]
 
 
-@dataclass(frozen=True)
+@frozen
 class Past:
     """See the module.
 

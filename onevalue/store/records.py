@@ -2,8 +2,9 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from onevalue.lib.frozen import frozen
 from onevalue.store.json_parts import Path
 from onevalue.store.past import Mark
 from onevalue.store.state import State, state_from_json
@@ -22,7 +23,7 @@ PEERS_MAX = 1000
 """Known peers that are kept. The rest of a longer list is left out."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Peer:
     """A member that the node looks for after a restart.
 
@@ -39,7 +40,7 @@ class Peer:
     http: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LamportClocks:
     """The Lamport times from which the node goes on after a restart, each 0 .. 2**64-1."""
 
@@ -48,7 +49,7 @@ class LamportClocks:
     query: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Contents:
     """What a node starts with. All is empty in a new journal.
 
@@ -82,7 +83,7 @@ def state_at_start(contents: Contents) -> State | None:
     return contents.state
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HistoryEntry:
     """A state that this node accepted.
 
@@ -97,7 +98,7 @@ class HistoryEntry:
     changes: Mapping[Path, Mark] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Transaction:
     """All that is written to the journal at once.
 

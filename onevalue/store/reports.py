@@ -1,7 +1,6 @@
 """What programs report of the value that they read, and what a write does to a stage."""
 
-from dataclasses import dataclass
-
+from onevalue.lib.frozen import frozen
 from onevalue.store.json_values import Value, tag_of
 from onevalue.store.state import State, shortened
 
@@ -12,7 +11,7 @@ EVERYWHERE = "on all hosts"
 """What the write did that gave the value of a stage to all hosts."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Report:
     """What a program says about a value.
 

@@ -12,9 +12,9 @@ beside it. Then `from` is wrong, and the rollout has ended: the change holds on 
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
+from onevalue.lib.frozen import frozen
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
 
 ROLLOUT = "$rollout"
@@ -25,7 +25,7 @@ class UnfitRolloutError(OneValueError):
     """The value cannot be rolled out in stages."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Stage:
     """One stage of a rollout.
 

@@ -6,11 +6,11 @@ States are totally ordered (docs/internals.md, "What one value means"), and each
 import json
 import re
 from dataclasses import dataclass, replace
-from functools import cached_property
 from typing import TypedDict, TypeGuard, Unpack
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import derived
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import (
     VALUE_DEPTH_MAX,
@@ -95,12 +95,12 @@ class State:
     message: str = ""
     past: Past | None = None
 
-    @cached_property
+    @derived
     def value(self) -> Value:
         """The value without a rollout: what hosts read that are in no stage."""
         return plain(self.whole)
 
-    @cached_property
+    @derived
     def stage(self) -> Stage | None:
         """The stage of the rollout that is under way; None without one."""
         return stage_of(self.whole)
@@ -129,19 +129,19 @@ class State:
         has_one = isinstance(self.whole, dict) and ROLLOUT in self.whole
         return replace(self, whole=self.value) if has_one else self
 
-    @cached_property
+    @derived
     def order(self) -> tuple[int, int, int, bytes]:
         """The key by which states are ordered: generation; then integers by size; then all else by canonical JSON."""
         if isinstance(self.whole, int) and not isinstance(self.whole, bool):
             return (self.generation, 0, self.whole, b"")
         return (self.generation, 1, 0, self.text)
 
-    @cached_property
+    @derived
     def text(self) -> bytes:
         """The canonical JSON of the whole value."""
         return canonical(self.whole)
 
-    @cached_property
+    @derived
     def facts_text(self) -> bytes:
         """The facts and the tag as members of a JSON object, without its brackets, for answers."""
         return json.dumps({**self.facts(), "tag": self.tag})[1:-1].encode()
@@ -197,22 +197,22 @@ class State:
         """Whether the original program could hold the value too."""
         return is_integer(self.whole)
 
-    @cached_property
+    @derived
     def tag(self) -> str:
         """The name of the state, for example `7-6b86b273ff34fce1`: generation, dash, `value_tag`. It is the ETag."""
         return f"{self.generation}-{self.value_tag}"
 
-    @cached_property
+    @derived
     def past_text(self) -> bytes:
         """The canonical JSON of the past; b"" without one."""
         return b"" if self.past is None else canonical(self.past.to_json())
 
-    @cached_property
+    @derived
     def digest(self) -> str:
         """The name of state and past together; "" without a past. Two states may have one tag, and two pasts."""
         return "" if self.past is None else self.past.digest(self.tag)
 
-    @cached_property
+    @derived
     def value_tag(self) -> str:
         """The tag of the value alone."""
         return tag_of(self.text)

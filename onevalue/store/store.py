@@ -6,10 +6,10 @@ at the writer (writer.py) until they are durable, and are merged then as all oth
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from typing import Self
 
+from onevalue.lib.frozen import frozen
 from onevalue.store.merging import joined, rooted
 from onevalue.store.state import State
 
@@ -39,7 +39,7 @@ class Source(Enum):
     """It was in a data folder that was a copy, and the cluster had another value. Only the history has such states."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Change:
     """A change of `Store.current`.
 
@@ -61,7 +61,7 @@ class Change:
         return self.new != self.got
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Condition:
     """A demand on the state that a write replaces (RFC 9110, 13.1).
 

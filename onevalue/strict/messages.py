@@ -6,12 +6,12 @@ What comes from another node is checked here. Each function that reads raises Re
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.common.voters import VOTERS_MAX
+from onevalue.lib.frozen import frozen
 from onevalue.replication.guest_calls import ANSWER_SIZE_MAX
 from onevalue.replication.statements import load_json
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, demand_size
@@ -44,7 +44,7 @@ TAGS_MAX = 20
 _Object: TypeAlias = dict[str, Value]
 
 
-@dataclass(frozen=True)
+@frozen
 class Asked:
     """A call as it arrives: who asks, in which era, and what."""
 
@@ -53,7 +53,7 @@ class Asked:
     call: Call
 
 
-@dataclass(frozen=True)
+@frozen
 class Handed:
     """Operations of a node that is no voter, or not the first. `turn` is the one that the last answer gave."""
 

@@ -1,15 +1,15 @@
 """Say whether the voters of a strict cluster can decide, and if not, why, and what to do."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from twisted.logger import Logger
 
+from onevalue.lib.frozen import frozen
 from onevalue.store.store import Store
 from onevalue.strict.voting import Voting
 
 
-@dataclass(frozen=True)
+@frozen
 class Words:
     """What people are told.
 

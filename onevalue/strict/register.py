@@ -9,9 +9,10 @@ its name and the id of its disk: a voter that has lost its disk has forgotten it
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import NamedTuple, TypeAlias
 
+from onevalue.lib.frozen import frozen
 from onevalue.store.state import State
 
 
@@ -22,7 +23,7 @@ class Voter(NamedTuple):
     disk: str
 
 
-@dataclass(frozen=True)
+@frozen
 class Era:
     """What holds until the next era.
 
@@ -45,7 +46,7 @@ class Era:
         return len(self.voters) // 2 + 1
 
 
-@dataclass(frozen=True)
+@frozen
 class Proposal:
     """What voters accept.
 
@@ -65,7 +66,7 @@ class Proposal:
         return Era(self.closes, self.state.in_next_strict_era())
 
 
-@dataclass(frozen=True)
+@frozen
 class Vote:
     """What a voter has promised and accepted in its era. This must be on its disk before it answers.
 
@@ -82,12 +83,12 @@ class Vote:
     proposal: Proposal | None = None
 
 
-@dataclass(frozen=True)
+@frozen
 class Look:
     """Call: say what you have accepted."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Prepare:
     """Call: promise to accept nothing with a lower ballot. `names` are those of `--voters`, to begin a strict era."""
 
@@ -95,7 +96,7 @@ class Prepare:
     names: tuple[str, ...]
 
 
-@dataclass(frozen=True)
+@frozen
 class Accept:
     """Call: accept this proposal, and promise the next ballot to the same proposer."""
 
@@ -104,7 +105,7 @@ class Accept:
     names: tuple[str, ...]
 
 
-@dataclass(frozen=True)
+@frozen
 class Enter:
     """Call: a new era has begun."""
 
@@ -114,7 +115,7 @@ class Enter:
 Call: TypeAlias = Look | Prepare | Accept | Enter
 
 
-@dataclass(frozen=True)
+@frozen
 class Answer:
     """What a voter says.
 

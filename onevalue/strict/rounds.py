@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
 from onevalue.store.json_values import Value
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition
@@ -47,7 +48,7 @@ class Operation:
         return State(generation, self.value, self.origin, self.time, self.author, self.message)
 
 
-@dataclass(frozen=True)
+@frozen
 class Outcome:
     """How an operation has ended.
 
@@ -60,7 +61,7 @@ class Outcome:
     refusal: str = ""
 
 
-@dataclass(frozen=True)
+@frozen
 class Question:
     """A call to all voters. Enough have answered when so many have said yes, or when no more can.
 
@@ -76,7 +77,7 @@ Round: TypeAlias = Generator[Question, Mapping[str, Answer], "Chosen | None"]
 """The answers are by the name of the voter. The result is None if too few voters have said yes."""
 
 
-@dataclass(frozen=True)
+@frozen
 class Chosen:
     """What a majority has accepted. Only such a state may enter a store.
 

@@ -7,7 +7,6 @@ wait get their answers from the memory of a voter.
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
@@ -15,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.guest_calls import CALL_TIME_MAX_S
 from onevalue.replication.statements import load_json
@@ -39,7 +39,7 @@ MARK = b"tasks "
 _SHOW = b'{"show":'
 
 
-@dataclass(frozen=True)
+@frozen
 class _Marked:
     """Calls with the mark."""
 

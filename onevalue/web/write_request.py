@@ -5,7 +5,6 @@ clients hear of the first fault.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 
 from twisted.web.iweb import IRequest
 
@@ -19,6 +18,7 @@ from onevalue.common.limits import (
     FOR_MIN_S,
 )
 from onevalue.common.members import Member, older_members
+from onevalue.lib.frozen import frozen
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, author_named
 from onevalue.store.store import Condition
 from onevalue.web.requests import is_true, note, seconds, tags_of, word_or_integer
@@ -76,7 +76,7 @@ def lasting_s(request: IRequest, members: Callable[[], Iterable[Member]], *, str
     return for_s
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Quorum:
     """The nodes that must hold a write before the client gets its answer.
 

@@ -42,6 +42,7 @@ PURE = (
         "common.types",
         "common.voters",
         "lib.types",
+        "lib.frozen",
         "common.limits",
         "lib.metrics",
         "common.members",
@@ -215,7 +216,7 @@ class ImportTests(SynchronousTestCase):
                 assert [each for each in others if each not in {*sys.stdlib_module_names, "onevalue"}] == [], name
 
 
-COMMANDS = ("__main__", "client", "rollouts.command", "rollouts.hosts", "rollouts.writes")
+COMMANDS = ("__main__", "client", "lib.garbage", "rollouts.command", "rollouts.hosts", "rollouts.writes")
 """What runs without a node."""
 
 WITH_TWISTED = ("client.api", "client.watched_value")

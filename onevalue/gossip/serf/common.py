@@ -4,7 +4,7 @@
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
 from onevalue.gossip.serf.events import SerfEvent
@@ -13,6 +13,7 @@ from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.swim.broadcast_queue import BroadcastQueue
 from onevalue.gossip.swim.core import Swim
 from onevalue.gossip.swim.timers import Timers
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 
 QUEUE_MAX: Final = 4096
@@ -106,7 +107,7 @@ class Broadcasts:
             queue.add(message, slot=slot, token=token)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Common:
     """Members, queues and timers of one node; each part has the same object.
 

@@ -10,9 +10,10 @@ from onevalue.common.members import UserEvent
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRefused, Refuted, SuspicionEnded
 from onevalue.gossip.wire.serf_messages import Query
+from onevalue.lib.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberJoin:
     """A member is alive that was unknown, failed or left. `failed_s`: seconds since it failed, None if it had not."""
 
@@ -20,42 +21,42 @@ class MemberJoin:
     failed_s: float | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberLeave:
     """A member has left gracefully, or a failed member was marked as left (force-leave)."""
 
     member: SerfMember
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberFailed:
     """A member is gone without a leave intent."""
 
     member: SerfMember
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberUpdate:
     """The tags of a member have changed."""
 
     member: SerfMember
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberReap:
     """A member was forgotten."""
 
     member: SerfMember
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UserEvents:
     """New user events: one that came as gossip, or those of one push/pull, oldest first."""
 
     events: tuple[UserEvent, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class JoinDone:
     """A join has ended; `error` is None if the answer was merged, else a sentence."""
 
@@ -63,12 +64,12 @@ class JoinDone:
     error: str | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LeaveDone:
     """The graceful leave is over; the node may stop."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReceivedQuery:
     """A query that concerns this node; answers are accepted until `deadline`, in the seconds of `now`."""
 
@@ -86,14 +87,14 @@ class ReceivedQuery:
         return self.query.payload
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryReceived:
     """A query arrived whose filters match this node, perhaps one of its own; `Serf.respond` answers it."""
 
     received: ReceivedQuery
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryAcked:
     """A member has acked a query of this node."""
 
@@ -101,7 +102,7 @@ class QueryAcked:
     sender: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryAnswered:
     """A member has answered a query of this node."""
 
@@ -110,14 +111,14 @@ class QueryAnswered:
     payload: bytes = field(repr=False)  # may have keys
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryDone:
     """A query of this node has ended; no more acks or answers follow."""
 
     request_id: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeyringChange:
     """The keyring changes: save these keys, the primary one first, then call `Serf.keyring_kept` with this id."""
 

@@ -22,6 +22,7 @@ from typing import Final
 
 from onevalue.common.errors import ConfigError
 from onevalue.gossip.settings import SerfSettings
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
 
 TARGETS_MAX: Final = 1024
@@ -53,7 +54,7 @@ class _Target:
     addresses: tuple[Address, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tried:
     """A join address that leads to other hosts, or nowhere, after an attempt.
 

@@ -10,7 +10,6 @@ No text for people contains a key. Only the answer to `_serf_list-keys` does.
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
@@ -25,6 +24,7 @@ from onevalue.gossip.wire.internal_queries import (
     decode_key_response,
     encode_key_response,
 )
+from onevalue.lib.frozen import frozen
 
 CHANGES_MAX: Final = 16
 """Changes of the keyring that wait to be saved."""
@@ -57,7 +57,7 @@ _CHANGES: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Change:
     """A change that waits to be saved."""
 

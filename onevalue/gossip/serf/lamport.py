@@ -13,6 +13,7 @@ from typing import Final, Generic, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import LamportTime
+from onevalue.lib.frozen import frozen
 
 LAMPORT_TIME_MAX: Final = LamportTime(2**63 - 1)
 """The largest time: messages with a larger one are malformed, and a clock stops here.
@@ -44,7 +45,7 @@ class LamportClock:
             self._time = min(time + 1, LAMPORT_TIME_MAX)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Clocks:
     """The times of the three clocks. The journal keeps them, or messages after a restart would be "too old"."""
 

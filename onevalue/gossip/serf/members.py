@@ -10,7 +10,7 @@ reconnect.py goes on dialling it.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import Enum
 from functools import partial
 from itertools import takewhile
@@ -23,6 +23,7 @@ from onevalue.common.types import LamportTime
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.swim.members import MEMBERS_MAX, MemberRecord, to_address, to_bytes
 from onevalue.gossip.wire.serf_messages import decode_tags
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
 
 REMEMBERED_MAX: Final = 2 * MEMBERS_MAX
@@ -41,7 +42,7 @@ RECENT_INTENTS_MAX: Final = 4096
 GONE: Final = (Status.FAILED, Status.LEFT)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SerfMember(Member):
     """A member, with what only the core needs; replaced, never changed in place.
 
@@ -65,7 +66,7 @@ def missing_member(name: str, address: Address, tags: Mapping[str, str] | None =
     return SerfMember(name, host, port, Status.FAILED, False, tags or {}, LamportTime(0), 0.0)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RecentIntent:
     """The newest intent about a name that is no member yet."""
 
@@ -74,7 +75,7 @@ class RecentIntent:
     received: float
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class IntentOutcome:
     """What an intent changed.
 

@@ -13,6 +13,7 @@ from onevalue.gossip.serf.lamport import LamportClock
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_filter
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, encode_serf
+from onevalue.lib.frozen import frozen
 
 QUERIES_MAX: Final = 64
 """Queries of clients under way at once."""
@@ -45,7 +46,7 @@ _IDS: Final = 2**31
 _NS: Final = 1_000_000_000
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Question:
     """A query to ask.
 

@@ -5,7 +5,7 @@ own messages to packets. `Sequencer` and `reply_address` serve pings and indirec
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final, Protocol
 
 from onevalue.common.types import SequenceNumber
@@ -16,6 +16,7 @@ from onevalue.gossip.swim.timers import Timers
 from onevalue.gossip.swim.unreadable import Unreadable
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import IndirectPing, MessageId, Ping, UserState
+from onevalue.lib.frozen import frozen
 from onevalue.lib.metrics import Histogram
 from onevalue.lib.types import Address, Rng
 
@@ -74,7 +75,7 @@ class PacketCounts:
         return [(kind, count, self.bytes[kind]) for kind, count in self.packets.items()]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Common:
     """Settings, timers and counters of one member; each part has the same object.
 

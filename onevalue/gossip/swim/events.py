@@ -1,27 +1,26 @@
 """Events of the SWIM core, in the order in which they happened; `Swim.next_event()` returns them."""
 
-from dataclasses import dataclass
-
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import UserState
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberJoined:
     """A member is alive that was unknown, dead or left (gossip-wire.md 4.5, row 10)."""
 
     member: MemberRecord
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberUpdated:
     """The meta of an alive member has changed."""
 
     member: MemberRecord
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberSuspected:
     """A member became suspect; `by` is the accuser."""
 
@@ -29,21 +28,21 @@ class MemberSuspected:
     by: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SuspicionEnded:
     """A suspect has refuted and is alive."""
 
     member: MemberRecord
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberGone:
     """A member is dead, or has left; `member.status` says which."""
 
     member: MemberRecord
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NameConflict:
     """A node at another address uses the name of a member; the member table stays as it was."""
 
@@ -52,28 +51,28 @@ class NameConflict:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Refuted:
     """This node refuted wrong news about itself with a larger incarnation; `by` is the accuser, "" if unknown."""
 
     by: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UserMessage:
     """A user message arrived: `body` is a Serf message."""
 
     body: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UserStateReceived:
     """A push/pull brought this user state; the members of the push/pull are merged already."""
 
     state: UserState
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PacketRefused:
     """A packet has another label, or no key opens it; `reason` is a sentence."""
 
@@ -81,7 +80,7 @@ class PacketRefused:
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PushPullDone:
     """A push/pull of this node ended; `error` is None if the answer was merged, else a sentence."""
 
@@ -89,7 +88,7 @@ class PushPullDone:
     error: str | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class AckReceived:
     """A probe got a direct ack in time, so `rtt_s` is a real round trip (gossip-wire.md 4.3, step 2)."""
 
@@ -98,7 +97,7 @@ class AckReceived:
     payload: bytes | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LeaveSent:
     """The leave of this node was gossiped the full number of times, or no other member is alive."""
 

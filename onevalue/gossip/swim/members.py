@@ -8,12 +8,12 @@ IPv4.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
 from onevalue.common.types import Incarnation
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address, Rng
 
 MEMBERS_MAX: Final = 16384
@@ -58,7 +58,7 @@ def is_addr(addr: bytes) -> bool:
     return len(addr) in {4, 16}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberRecord:
     """What is known of one member; replaced, never changed in place.
 
@@ -98,7 +98,7 @@ class MemberRecord:
         return self.status in GONE
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KnownMembers:
     """Members that a node knows before its start. All nodes of a simulated cluster share one object.
 

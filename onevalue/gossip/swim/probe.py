@@ -26,6 +26,7 @@ from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.swim.stream_requests import StreamFailed, StreamOutcome, Streams
 from onevalue.gossip.wire.memberlist_messages import Ack, IndirectPing, Nack, NodeStatus, Suspect
 from onevalue.gossip.wire.packets import encode_message
+from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
 
 _PROTOCOL_WITH_TCP_PINGS: Final = 3
@@ -223,7 +224,7 @@ class Prober:
         self._common.timers.cancel(_VERDICT)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Relay:
     """The member that asked, its sequence number, and whether it wants a nack."""
 

@@ -4,7 +4,6 @@ Serf asks such queries itself: to list and change keys, and to settle which of t
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Annotated, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
@@ -12,6 +11,7 @@ from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import Flag, Int64, Name, Struct, UInt8, UInt16
 from onevalue.gossip.wire.serf_messages import SerfMessageId, serf_message_name
+from onevalue.lib.frozen import frozen
 
 KEY_SIZE_MAX = 32
 """Bytes of a key. Real keys have 16, 24 or 32; a request to list keys carries none."""
@@ -28,14 +28,14 @@ _Text = Annotated[str, _TEXT]
 _T = TypeVar("_T")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeyRequest:
     """The payload of a key query: the raw key, or none in a request to list keys."""
 
     key: Annotated[bytes, schema.octets(KEY_SIZE_MAX, empty=b"")] = b""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeyResponse:
     """A node's answer to a key query. `keys` and `primary_key`, in base64, are there only if keys were to be listed."""
 
@@ -45,7 +45,7 @@ class KeyResponse:
     primary_key: _Text = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ConflictMember:
     """The member that a node knows by a disputed name; `status` is Serf's number (gossip-wire.md 5.5)."""
 
@@ -62,14 +62,14 @@ class ConflictMember:
     delegate_cur: UInt8
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NodeFilter:
     """Selects the nodes with these names."""
 
     names: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TagFilter:
     """Selects the nodes in whose tag the regular expression finds a match. A missing tag counts as empty."""
 

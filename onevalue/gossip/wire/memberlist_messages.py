@@ -4,7 +4,6 @@ Names of nodes are text; bytes that are not UTF-8 become surrogate escapes. Addr
 the form in which they came, because nodes compare them byte by byte.
 """
 
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any
 
@@ -13,6 +12,7 @@ from onevalue.common.types import Incarnation, SequenceNumber
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.schema import Addr, Flag, Name, Struct, UInt16
 from onevalue.gossip.wire.serf_messages import SerfState
+from onevalue.lib.frozen import frozen
 
 ERROR_SIZE_MAX = 4096
 """Bytes of the text in an err message."""
@@ -75,7 +75,7 @@ def _status(value: int) -> NodeStatus:
         raise RemoteProtocolError(f"must be a state from 0 to 3, not {value}") from None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ping:
     """Asks a node whether it is alive.
 
@@ -93,7 +93,7 @@ class Ping:
     source_node: Annotated[str, schema.omitted(schema.NAME)] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class IndirectPing:
     """Asks a member to ping `node` at `target`:`port` for the sender; with `nack`, to answer also if no ack comes."""
 
@@ -107,7 +107,7 @@ class IndirectPing:
     source_node: Annotated[str, schema.omitted(schema.NAME)] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ack:
     """Answers a ping. The payload is the sender's network coordinate, or None."""
 
@@ -115,14 +115,14 @@ class Ack:
     payload: Annotated[bytes | None, schema.optional(schema.octets(PAYLOAD_SIZE_MAX, empty=b""))] = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Nack:
     """Answers an indirect ping whose target did not."""
 
     seq_no: _SeqNo
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Suspect:
     """Says that `accuser` got no answer from `node`, whose incarnation was this."""
 
@@ -131,7 +131,7 @@ class Suspect:
     accuser: Annotated[Name, "From"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Alive:
     """Says that `node` is alive at this address, with this meta. `vsn` has six bytes, or none."""
 
@@ -143,7 +143,7 @@ class Alive:
     vsn: Annotated[bytes, schema.VSN]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Dead:
     """Says that `accuser` declares `node` dead. A node that leaves declares itself dead."""
 
@@ -152,21 +152,21 @@ class Dead:
     accuser: Annotated[Name, "From"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class User:
     """Carries a Serf message, as bytes."""
 
     body: bytes
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Err:
     """Says why a stream was refused, as a text for people."""
 
     error: Annotated[str, schema.text(ERROR_SIZE_MAX)]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NodeState:
     """One member in a push/pull."""
 
@@ -179,7 +179,7 @@ class NodeState:
     vsn: Annotated[bytes, schema.VSN]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PushPull:
     """Carries all members that the sender remembers, the sender among them, and Serf's state."""
 

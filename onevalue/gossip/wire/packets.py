@@ -7,7 +7,7 @@ parts may be nested in each other; a checksum comes only outermost.
 
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import lru_cache
 from typing import Annotated
 
@@ -24,6 +24,7 @@ from onevalue.gossip.wire.memberlist_messages import (
 )
 from onevalue.gossip.wire.msgpack_dialect import Reader
 from onevalue.gossip.wire.schema import Struct, UInt8
+from onevalue.lib.frozen import frozen
 
 COMPOUND_PARTS_MAX = 127
 """Messages in a compound that this node builds. Old agents misread more."""
@@ -59,7 +60,7 @@ _ENCRYPTION_VERSIONS = (0, 1)  # first byte of an encrypted packet; ids of ping 
 _PACKET_STRUCTS = {int(key): struct for key, struct in STRUCTS.items() if key != MessageId.ERR}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Packet:
     """What a datagram held: its messages in order, and a sentence for each part that could not be read."""
 
@@ -67,7 +68,7 @@ class Packet:
     errors: list[str] = field(default_factory=list)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Compressed:
     """The map of a compress message. `algorithm` is 0 for LZW, the only one."""
 

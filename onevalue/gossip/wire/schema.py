@@ -12,11 +12,12 @@ gives the zero value of its kind, as in Go.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Annotated, Any, Generic, TypeVar, get_args, get_type_hints
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.wire.msgpack_dialect import Reader, TruncatedError, pack, text_bytes
+from onevalue.lib.frozen import frozen
 
 NAME_LENGTH_MAX = 512
 """Bytes of a node's name, which must fit a packet beside the node's meta.
@@ -37,7 +38,7 @@ _T = TypeVar("_T")
 _U = TypeVar("_U")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Kind(Generic[_T]):
     """A kind of value, such as "text of at most 512 bytes".
 
@@ -57,7 +58,7 @@ class Kind(Generic[_T]):
     required: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Field:
     """One field of a struct: its key on the wire, its name in the dataclass, and the kind of its value."""
 

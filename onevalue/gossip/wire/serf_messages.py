@@ -7,7 +7,6 @@ the payload of an ack.
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from enum import IntEnum
 from functools import lru_cache
 from itertools import starmap
@@ -18,6 +17,7 @@ from onevalue.common.types import LamportTime
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import META_SIZE_MAX, Addr, Flag, Int64, Name, Struct, UInt8, UInt16, UInt32
+from onevalue.lib.frozen import frozen
 
 BODY_SIZE_MAX = 1 << 16
 """Bytes of a name or payload in a message."""
@@ -67,7 +67,7 @@ def serf_message_name(message_id: int) -> str:
         return f"Serf message {message_id}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LeaveIntent:
     """Says that `node` is about to leave, or has been forced to. With `prune`, members forget it at once."""
 
@@ -76,7 +76,7 @@ class LeaveIntent:
     prune: Flag = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class JoinIntent:
     """Says that `node` has joined."""
 
@@ -84,7 +84,7 @@ class JoinIntent:
     node: Name
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UserEventMessage:
     """A user event. With `coalesce`, a receiver may deliver only the newest of several events of this name."""
 
@@ -106,7 +106,7 @@ def _named_events(events: tuple[tuple[str, bytes], ...]) -> tuple[_Event, ...]:
 _EVENTS = schema.converted(schema.array(schema.nested(Struct(_Event))), tuple, _named_events)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EventSlot:
     """The remembered user events that share one Lamport time, each as (name, payload)."""
 
@@ -117,7 +117,7 @@ class EventSlot:
 _SLOTS = schema.array(schema.optional(schema.nested(Struct(EventSlot))))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SerfState:
     """Serf's part of a push/pull. `events` has None for each hole in the sender's ring of events."""
 
@@ -141,7 +141,7 @@ def _filters(filters: tuple[bytes, ...]) -> tuple[bytes, ...]:
     return filters
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Query:
     """A question to the cluster. `flags` is a sum of 1, an ack is wanted, and 2, members do not send the query on."""
 
@@ -158,7 +158,7 @@ class Query:
     payload: _Octets
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class QueryResponse:
     """An answer to a query or, with `flags` 1, only an ack."""
 
@@ -169,7 +169,7 @@ class QueryResponse:
     payload: _Octets
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Relay:
     """Asks a member to send `inner`, an encoded Serf message, to dest_addr:dest_port."""
 
@@ -226,14 +226,14 @@ def _decode(body: bytes) -> SerfMessage:
         raise RemoteProtocolError(f"{serf_message_name(body[0])}: {error}") from None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _UdpAddress:
     addr: Annotated[Addr, "IP"]
     port: UInt16
     zone: Name
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _RelayHeader:
     dest: Annotated[_UdpAddress, schema.nested(Struct(_UdpAddress)), "DestAddr"]
     dest_name: Name
@@ -313,7 +313,7 @@ DIMENSIONS = 8
 _COORDINATE_VERSION = 1
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Coordinate:
     """A position in Vivaldi's space, in seconds; `error` has no unit."""
 

@@ -28,6 +28,7 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, Scanner, TruncatedError
 from onevalue.gossip.wire.packets import decompress_message, encode_compressed, encode_message
 from onevalue.gossip.wire.schema import Flag, Struct
 from onevalue.gossip.wire.serf_messages import SerfState, decode_serf, encode_serf
+from onevalue.lib.frozen import frozen
 
 STREAM_SIZE_MAX = 8 * 1024 * 1024
 """Bytes of one stream without label and encryption, both as it comes and decompressed.
@@ -52,7 +53,7 @@ _Steps: TypeAlias = Generator[None, None, _T]
 _BARE = Envelope()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _PushPullHeader:
     """The first object of a push/pull: how many node states follow, and how many bytes of user state behind them."""
 
@@ -61,7 +62,7 @@ class _PushPullHeader:
     join: Flag
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _UserHeader:
     """The first object of a user message on a stream: the number of bytes that follow."""
 
