@@ -1,7 +1,6 @@
 """The verb `onevalue simulate`: its options, its progress, and its outcome as a table, JSON or a picture."""
 
 import argparse
-import gc
 import json
 import math
 import os
@@ -12,6 +11,7 @@ from typing import TextIO
 from twisted.logger import globalLogBeginner
 
 from onevalue.client.command.verb import Verb
+from onevalue.lib.garbage import uncollected
 from onevalue.node.config import PROFILES
 from onevalue.simulation.cluster import Settings
 from onevalue.simulation.network import LATENCIES
@@ -97,13 +97,8 @@ def timed(plan: Plan, err: TextIO) -> Outcome:
             err.write(f"\rsimulated {virtual_s:.0f} of {plan.duration_s:g} s in {now - began:.0f} s ")
             err.flush()
 
-    collecting = gc.isenabled()
-    gc.disable()  # nothing is garbage until the end, and looking through millions of objects takes long
-    try:
+    with uncollected():  # nothing is garbage until the end, and looking through millions of objects takes long
         outcome = simulate(plan, progress)
-    finally:
-        if collecting:
-            gc.enable()
     if told > began:
         err.write("\r" + " " * 60 + "\r")
         err.flush()
