@@ -29,6 +29,8 @@ def utf8_of(data: bytes, errors: str = "strict") -> bytes:
         UnicodeDecodeError: the text begins as UTF-16 or UTF-32, and is broken. With other `errors` than strict it is
             read all the same (see `bytes.decode`).
     """
+    if data[:2].isascii() and 0 not in data[:2]:  # as nearly all texts; no mark begins so
+        return data
     if data.startswith(BOM_UTF8):
         return data.decode("utf-8", "surrogateescape").lstrip(_MARK).encode("utf-8", "surrogateescape")
     encoding = next((name for mark, name in _MARKED if data.startswith(mark)), None)

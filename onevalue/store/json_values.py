@@ -58,7 +58,9 @@ def canonical(value: Value) -> bytes:
 def is_same(one: Value, other: Value) -> bool:
     """Return whether two values have the same canonical JSON. For Python's `==`, 0 is 0.0 and false, too."""
     # marshal takes a fifth of the time of `canonical`, but minds the order of members.
-    return one == other and (marshal.dumps(one, 2) == marshal.dumps(other, 2) or canonical(one) == canonical(other))
+    return one is other or (
+        one == other and (marshal.dumps(one, 2) == marshal.dumps(other, 2) or canonical(one) == canonical(other))
+    )
 
 
 def object_text(members: Mapping[str, bytes]) -> bytes:

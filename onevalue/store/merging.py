@@ -9,7 +9,7 @@ it contains (past.py). So all nodes come to the same result by themselves, in wh
 A state of an older version has no past. The larger value wins whole then, as in that version.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
@@ -127,9 +127,10 @@ def leads_to(write: State, writer: str, current: State) -> bool:
 
 def as_news(before: State | None, state: State) -> State:
     """Return a merged state with the facts of the newest change that it brings to a node, which held `before`."""
-    news = changes_of_others(before, state) if state.is_merged else {}
+    if not state.is_merged or not (news := changes_of_others(before, state)):
+        return state
     newest = _newest(news.values())
-    return state if not news or tells_of(state, newest) else _credited(state, newest)
+    return state if tells_of(state, newest) else _credited(state, newest)
 
 
 def tells_of(state: State, mark: Mark) -> bool:
@@ -195,11 +196,10 @@ def is_doubtful(one: State, other: State, result: State) -> bool:
     return any(last <= floor for last in news[0] + news[1]) or (unclear and all(news))
 
 
-def changed_parts(old: State, new: State) -> Iterator[Path]:
-    """Yield the parts that differ. With an object that is new or gone, all its members differ too."""
-    yield from _differences(old.value, new.value)
-    if not is_same(old.stage_member, new.stage_member):
-        yield STAGE_PATH
+def changed_parts(old: State, new: State) -> list[Path]:
+    """Return the parts that differ. With an object that is new or gone, all its members differ too."""
+    found = _differences(old.value, new.value)
+    return found if is_same(old.stage_member, new.stage_member) else [*found, STAGE_PATH]
 
 
 def credits_between(old: State, new: State) -> dict[Path, Mark]:

@@ -46,7 +46,7 @@ AUTHOR_SIZE_MAX = 64
 MESSAGE_SIZE_MAX = 200
 """Bytes of the reason that the author gave."""
 
-_OF_FACTS = ("order", "tag", "facts_text", "past_text", "digest")
+_OF_FACTS = frozenset(("order", "tag", "facts_text", "past_text", "digest"))
 """Cached properties that do not depend on the value alone."""
 
 _TAG = re.compile(r"(0|[1-9][0-9]{0,18})-[0-9a-f]{16}")
@@ -231,11 +231,11 @@ class State:
 
     def changed(self, **changes: Unpack["Facts"]) -> "State":
         """Return the state with other facts, but the same value, whose cached properties stay."""
-        state = object.__new__(State)  # `replace` takes three times as long, and each write comes here three times
-        state.__dict__.update(self.__dict__, text=self.text)
-        for name in _OF_FACTS:
-            state.__dict__.pop(name, None)
-        state.__dict__.update(changes)
+        kept = {"text": self.text, **self.__dict__, **changes}
+        for name in _OF_FACTS.intersection(kept):
+            del kept[name]
+        state = object.__new__(State)  # `replace` takes five times as long, and each write comes here twice
+        object.__setattr__(state, "__dict__", kept)
         return state
 
     def to_json(self) -> dict[str, Value]:
@@ -245,7 +245,11 @@ class State:
     def facts(self) -> dict[str, Value]:
         """Return all but the value, as members of a JSON object. Author and message are missing if unknown."""
         facts: dict[str, Value] = {"generation": self.generation, "origin": self.origin, "time": self.time}
-        return facts | {name: text for name, text in (("author", self.author), ("message", self.message)) if text}
+        if self.author:
+            facts["author"] = self.author
+        if self.message:
+            facts["message"] = self.message
+        return facts
 
 
 def state_from_json(obj: object) -> State:

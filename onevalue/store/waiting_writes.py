@@ -23,8 +23,10 @@ class WaitingWrite:
     """A write of a client that waits for the disk.
 
     Attributes:
-        make: return what to write in place of a state. The generation of the draft does not count.
+        make: return what to write in place of a state. Only the value of the draft counts.
         condition: a demand on that state.
+        author: who writes.
+        message: why.
         force: write also what the schema refuses.
         size: bytes that count for WAITING_SIZE_MAX.
         for_s: seconds after which the change goes back; 0 if it stays.
@@ -36,6 +38,8 @@ class WaitingWrite:
 
     make: Callable[[State], State]
     condition: Condition | None
+    author: str
+    message: str
     force: bool
     size: int
     for_s: float = 0.0

@@ -178,12 +178,12 @@ class Writer:
         draft = self.drafts.of(value, force=force)
         if not force:
             refuse_reserved(draft.whole)
-        draft = self._credited(draft.without_stage, author, message)
+        draft = draft.without_stage
         if (voters := self.voters) is not None:
             return Deferred.fromCoroutine(
-                self._decided(lambda: voters.write(self._fitting(draft, force=force), condition))
+                self._decided(lambda: voters.write(self._credited(draft, author, message, force=force), condition))
             )
-        return self._wait(WaitingWrite(lambda _: draft, condition, force, len(draft.text), for_s))
+        return self._wait(WaitingWrite(lambda _: draft, condition, author, message, force, len(draft.text), for_s))
 
     async def change(
         self,
@@ -246,17 +246,15 @@ class Writer:
 
         `make` must judge the size of the value.
         """
-
-        def credited(base: State) -> State:
-            return self._credited(make(base), author, message)
-
         if (voters := self.voters) is not None:
             return await self._decided(
-                lambda: voters.change(lambda base: self._fitting(credited(base), force=force), condition)
+                lambda: voters.change(lambda base: self._credited(make(base), author, message, force=force), condition)
             )
         attempts = CHANGE_ATTEMPTS_MAX - 1 if condition is None else 0
         size = len(self._store.current.text)
-        return await self._wait(WaitingWrite(credited, condition, force, size, for_s, takes_back, attempts))
+        return await self._wait(
+            WaitingWrite(make, condition, author, message, force, size, for_s, takes_back, attempts)
+        )
 
     async def _decided(self, decide: Callable[[], Awaitable[State]]) -> State:
         """Have the voters of a strict cluster judge a write in place of this node."""
@@ -269,8 +267,16 @@ class Writer:
         self.results[ACKNOWLEDGED] += 1
         return state
 
-    def _credited(self, draft: State, author: str, message: str) -> State:
-        return draft.changed(origin=self._spread.name, time=self._wall_clock(), author=author, message=message)
+    def _credited(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
+        """Return a draft as a write of this node. Raise SchemaError if the schema refuses it; with `force`, say so."""
+        if self.schema is not None and (refusal := self.schema.refusal(draft.whole)) is not None:
+            if not force:
+                raise SchemaError(refusal)
+            message = _with_note(message, IGNORED)
+        origin, time = self._spread.name, self._wall_clock()
+        return draft.changed(
+            generation=Generation(generation), origin=origin, time=time, author=author, message=message
+        )
 
     # Whether writes are taken -----------------------------------------------------------------------------------------
 
@@ -303,8 +309,8 @@ class Writer:
         return waiter
 
     def _check_ready(self) -> None:
-        if self.not_ready is not None:
-            raise NotReadyError(self.not_ready, self._spread.retry_after_s(self._clock()))
+        if (why := self.not_ready) is not None:
+            raise NotReadyError(why, self._spread.retry_after_s(self._clock()))
         if self._journal.refusal is not None:
             raise NotDurableError(self._journal.refusal)
 
@@ -373,25 +379,17 @@ class Writer:
             raise ConflictError(refusal)
         if base.generation >= GENERATION_MAX:
             raise ExhaustedError(f"the generation is {GENERATION_MAX}, the largest there is")
-        draft = self._fitting(write.make(base), force=write.force)
-        draft = draft.changed(generation=Generation(base.generation + 1))
-        past, writer = past_of(base), self._store.writer
-        if due := past.temporary.intersection(write.takes_back):
-            mark = way_back(past, due, draft.generation, writer, draft.author)
+        draft = self._credited(write.make(base), write.author, write.message, base.generation + 1, force=write.force)
+        writer = self._store.writer
+        if write.takes_back and (due := past_of(base).temporary.intersection(write.takes_back)):
+            mark = way_back(past_of(base), due, draft.generation, writer, draft.author)
             return built(base, draft, writer, {each.path: mark for each in due}, at=mark.time)
         if not write.for_s:
             return built(base, draft, writer)
-        made = built(base, _with_note(draft, note(write.for_s)), writer, for_s=write.for_s)
+        noted = draft.changed(message=_with_note(draft.message, note(write.for_s)))
+        made = built(base, noted, writer, for_s=write.for_s)
         demand_room(past_of(made).temporary)
         return made
-
-    def _fitting(self, draft: State, *, force: bool) -> State:
-        """Return a draft that fits the schema, or one that says that it does not. Raise SchemaError without `force`."""
-        if self.schema is None or (refusal := self.schema.refusal(draft.whole)) is None:
-            return draft
-        if not force:
-            raise SchemaError(refusal)
-        return _with_note(draft, IGNORED)
 
     def _end(self, write: WaitingWrite, outcome: State | Exception, trouble: JournalError | None) -> None:
         """Tell a client how its write has ended; or make a change anew if an older version has won whole against it."""
@@ -433,6 +431,6 @@ class Writer:
         self._log.failure("A fault in the writer", failure=failure)
 
 
-def _with_note(draft: State, note: str) -> State:
-    """Return a draft whose message ends with a note."""
-    return draft.changed(message=f"{shortened(draft.message, MESSAGE_SIZE_MAX - len(note) - 1)} {note}".strip())
+def _with_note(message: str, note: str) -> str:
+    """Return a message with a note at its end."""
+    return f"{shortened(message, MESSAGE_SIZE_MAX - len(note) - 1)} {note}".strip()
