@@ -27,6 +27,7 @@ Reply: TypeAlias = "bytes | str | int | None | list[Reply] | dict[bytes, Reply]"
 
 _HTTP = (b"post", b"host:")
 
+_LENGTH = re.compile(rb"\$([0-9]{1,%d})\r?\n" % NUMBER_LENGTH_MAX)
 _TYPED = re.compile(rb"""\s*(?:"((?:\\.|[^"\\])*+)"|'((?:\\'|[^'])*+)'|([^\s"'][^\s]*))(?!\S)""", re.DOTALL)
 _ESCAPED = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))", re.DOTALL)
 _ESCAPES = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
@@ -72,7 +73,6 @@ class Requests:
         self._data, self._at = b"", 0  # bytes before `_at` are read
         self._words: list[bytes] = []
         self._words_left = self._words_size = 0
-        self._length = -1  # of the word that comes next; -1: not read yet
 
     @property
     def size(self) -> int:
@@ -100,32 +100,34 @@ class Requests:
                     raise RemoteProtocolError("this is no HTTP")
                 return words
             self._words, self._words_left = [], _number(line, ARGUMENTS_MAX, "words")
+        return self._rest_of_words()
+
+    def _rest_of_words(self) -> list[bytes] | None:
+        """Read the words of an array as far as they have come. Return all of them, or None if some are missing."""
+        data = self._data
         while self._words_left:
-            if not self._next_word():
+            room, found = REQUEST_SIZE_MAX - self._words_size, _LENGTH.match(data, self._at)
+            if found is None or (length := int(found[1])) > room:
+                self._refuse_length(room)
                 return None
+            end = found.end() + length
+            if len(data) < end + 2:
+                return None
+            if data[end : end + 2] != b"\r\n":
+                raise RemoteProtocolError("a word is longer than its length")
+            self._words.append(data[end - length : end])
+            self._at = end + 2
+            self._words_size += length
+            self._words_left -= 1
         self._words_size = 0
         return self._words
 
-    def _next_word(self) -> bool:
-        """Read a word of an array, and return whether it was complete."""
-        if self._length < 0:
-            line = self._line()
-            if line is None:
-                return False
-            if not line.startswith(b"$"):
-                raise RemoteProtocolError("expected $ and the length of a word")
-            self._length = _number(line, REQUEST_SIZE_MAX - self._words_size, "bytes")
-        end = self._at + self._length
-        if len(self._data) < end + 2:
-            return False
-        if self._data[end : end + 2] != b"\r\n":
-            raise RemoteProtocolError("a word is longer than its length")
-        self._words.append(self._data[self._at : end])
-        self._at = end + 2
-        self._words_size += self._length
-        self._words_left -= 1
-        self._length = -1
-        return True
+    def _refuse_length(self, room: int) -> None:
+        """Raise RemoteProtocolError for what stands in place of a length, as soon as its line is complete."""
+        if (line := self._line()) is not None:
+            if line.startswith(b"$"):
+                _number(line, room, "bytes")
+            raise RemoteProtocolError("expected $ and the length of a word")
 
     def _line(self) -> bytes | None:
         end = self._data.find(b"\n", self._at, self._at + LINE_SIZE_MAX)

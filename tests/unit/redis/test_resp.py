@@ -92,7 +92,7 @@ class RequestTests(SynchronousTestCase):
         requests.feed(request("GET", "value") + b"*2\r\n$3\r\nGET\r\n$5\r\nva")
         assert requests.next() == [b"GET", b"value"]
         assert requests.next() is None
-        assert requests.size == len(b"GETva")
+        assert requests.size == len(b"GET$5\r\nva")
         requests.feed(b"lue\r\n")
         assert requests.next() == [b"GET", b"value"]
         assert requests.size == 0

@@ -60,7 +60,7 @@ class BoundTests(RedisTestCase):
             one.send(b"*2\r\n$90\r\n" + b"x" * 80)
             other.send(b"*2\r\n$90\r\n" + b"x" * 80)
         assert (one.disconnected, other.disconnected) == (False, True)
-        assert self.service.incomplete_size == 80
+        assert self.service.incomplete_size == len(b"$90\r\n") + 80
         one.lose()
         assert self.service.incomplete_size == 0
 
