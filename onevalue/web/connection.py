@@ -8,20 +8,21 @@ answer with the reason, before any route runs, and the connection closes. The ru
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import Enum
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 from urllib.parse import unquote_to_bytes
 
 from twisted.internet.interfaces import IAddress, IHalfCloseableProtocol, ITCPTransport
 from twisted.python.failure import Failure
-from twisted.web.http import HTTPChannel
+from twisted.web.http import HTTPChannel, datetimeToString
 from twisted.web.http_headers import Headers
 from twisted.web.server import Request
 from zope.interface import implementer
 
 from onevalue.lib.sending import send_now
-from onevalue.web.limited_request import ANY_PATH, BODY_SIZE_MAX, TOO_LARGE, LimitedRequest, usual_headers
+from onevalue.web.limited_request import ANY_PATH, BODY_SIZE_MAX, TOO_LARGE, LimitedRequest
 from onevalue.web.responses import ProblemError, problem_body
 
 if TYPE_CHECKING:
@@ -102,6 +103,7 @@ class LimitedChannel(HTTPChannel):
         """Register the connection with the server."""
         super().connectionMade()
         self._address: IAddress = super().getHost()
+        self._peer: IAddress = super().getPeer()
         self._is_secure: bool = super().isSecure()
         self._enter(Phase.IDLE, IDLE_TIME_MAX_S)
         self.site.channel_opened(self)
@@ -109,6 +111,10 @@ class LimitedChannel(HTTPChannel):
     def getHost(self) -> IAddress:
         """Return the address that the client has connected to. Twisted would ask the system for each request."""
         return self._address
+
+    def getPeer(self) -> IAddress:
+        """Return the address of the client."""
+        return self._peer
 
     def isSecure(self) -> bool:
         """Return whether the connection has TLS."""
@@ -275,8 +281,12 @@ class LimitedChannel(HTTPChannel):
 
     def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Headers) -> None:
         """Keep the head of an answer for `write`: most answers then need one packet, and one call of the system."""
-        lines = [b"%b: %b\r\n" % (name, value) for name, values in headers.getAllRawHeaders() for value in values]
-        self._head = b"%b %b %b\r\n%b\r\n" % (version, code, reason, b"".join(lines))
+        self._head = self._head_of(version, code, reason, headers)
+
+    def _head_of(self, version: bytes, code: bytes, reason: bytes, headers: Headers) -> bytes:
+        told = _usual_headers(int(self.site.wall_clock())) | dict(headers.getAllRawHeaders())
+        lines = [b"%b: %b\r\n" % (name, value) for name, values in told.items() for value in values]
+        return b"%b %b %b\r\n%b\r\n" % (version, code, reason, b"".join(lines))
 
     def write(self, data: bytes) -> None:
         """Write a part of an answer, with its head if that still waits."""
@@ -359,19 +369,24 @@ class LimitedChannel(HTTPChannel):
         content_type, body = problem_body(getattr(self, "_path", b"/"), problem)
         origin = self.requests[-1].getHeader(b"Origin") if self.requests else None
         headers = {
-            **usual_headers(self.site),
             b"Connection": b"close",
             b"Content-Type": content_type,
             b"Content-Length": b"%d" % len(body),
             **self.site.headers_for_sites(origin),
         }
-        head = b"HTTP/1.1 %d %b\r\n" % (status, problem.title.encode())
-        head += b"".join(b"%b: %b\r\n" % header for header in headers.items()) + b"\r\n"
+        own = Headers({name: [value] for name, value in headers.items()})
+        head = self._head_of(b"HTTP/1.1", b"%d" % status, problem.title.encode(), own)
         self._enter(Phase.CLOSING, LINGER_TIME_MAX_S)
         self.clearLineBuffer()
         self.transport.write(head + (b"" if getattr(self, "_command", b"") == b"HEAD" else body))
         if ITCPTransport.providedBy(self.transport) and not self.isSecure():
             self.transport.loseWriteConnection()
+
+
+@lru_cache(1)
+def _usual_headers(second: int) -> dict[bytes, Sequence[bytes]]:
+    """Return the headers of every answer in this second. What a cache may keep, its route says itself."""
+    return {b"Server": [b"onevalue"], b"Date": [datetimeToString(second)], b"Cache-Control": [b"no-store"]}
 
 
 def _is_utf8(path: bytes) -> bool:

@@ -1,12 +1,11 @@
 """One HTTP request, as Klein's routes get it, and the headers of each answer."""
 
-from functools import lru_cache
 from io import BytesIO
 from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
 from twisted.python.failure import Failure
-from twisted.web.http import datetimeToString, parse_qs
+from twisted.web.http import parse_qs
 from twisted.web.server import Request
 
 from onevalue.store.json_values import TEXT_SIZE_MAX, VALUE_SIZE_MAX
@@ -15,7 +14,6 @@ from onevalue.web.responses import answer_problem
 
 if TYPE_CHECKING:
     from onevalue.web.connection import LimitedChannel
-    from onevalue.web.server import LimitedSite
 
 BODY_SIZE_MAX = TEXT_SIZE_MAX
 """Bytes of a request's body; more is 413. Routes have smaller bounds for what they read."""
@@ -29,16 +27,8 @@ LARGE_BODY_SIZE = 16 * 1024
 BODIES_SIZE_MAX = 64 * 1024 * 1024
 """Bytes of the bodies of all unanswered requests, on all connections; the next large request gets 503."""
 
-SERVER = b"onevalue"
 ANY_PATH = b"*"
 """The target of OPTIONS for the server as a whole (RFC 9112, 3.2.4)."""
-
-_date_of = lru_cache(1)(datetimeToString)
-
-
-def usual_headers(site: "LimitedSite") -> dict[bytes, bytes]:
-    """Return the headers of every answer. What a cache may keep, its route says itself."""
-    return {b"Server": SERVER, b"Date": _date_of(int(site.wall_clock())), b"Cache-Control": b"no-store"}
 
 
 class LimitedRequest(Request):
@@ -93,8 +83,6 @@ class LimitedRequest(Request):
         """Have the site's resource answer."""
         site = self.channel.site
         self.site = site
-        for name, value in usual_headers(site).items():
-            self.responseHeaders.setRawHeaders(name, [value])
         if self.path == ANY_PATH:  # RFC 9110, 9.3.7: a client asks whether the server answers at all
             self.responseHeaders.setRawHeaders(b"Content-Length", [b"0"])
             self.finish()

@@ -55,7 +55,8 @@ def integer(args: Parameters, name: str, low: int, high: int) -> int | None:
 
 def note(args: Parameters, name: str, size_max: int) -> str:
     """Return a line of text; "" if it is not given. Raise ProblemError (400) if it is too long or no line."""
-    given = text(args, name) or ""
+    if not (given := text(args, name)):
+        return ""
     if len(given.encode()) > size_max:
         raise ProblemError(400, f"{name} may have {size_max} bytes of UTF-8, not {len(given.encode())}")
     if any(category(char) in _UNPRINTABLE for char in given):

@@ -112,10 +112,11 @@ class Access:
         Raises:
             ProblemError: 401 if the token is missing or unknown, 403 if the request writes and the token only reads.
         """
+        if (tokens := self.tokens) is None:
+            return
         path = routed_path(request)
         need = need_of(request.method, path)
-        tokens = self.tokens
-        if tokens is None or need is Need.NOTHING or tokens.permits(None, Right(need.value)):
+        if need is Need.NOTHING or tokens.permits(None, Right(need.value)):
             return
         bearer = _bearer_of(request)
         if bearer is None and path.startswith(_FLAGS):
@@ -138,8 +139,9 @@ class Access:
 
     def comment_on(self, request: IRequest) -> str:
         """Return the comment of the token in a request; "" if there is none."""
-        bearer = _bearer_of(request)
-        return "" if self.tokens is None or bearer is None else self.tokens.comment_of(bearer)
+        if self.tokens is None or (bearer := _bearer_of(request)) is None:
+            return ""
+        return self.tokens.comment_of(bearer)
 
     def agrees(self, before: Tokens | None, request: IRequest) -> bool:
         """Return whether the tokens now say the same as `before` of the client that sent a request."""

@@ -148,13 +148,13 @@ class ValueRoutes:
 
     # Writing ----------------------------------------------------------------------------------------------------------
 
-    async def write_value(self, request: IRequest) -> bytes:
+    def write_value(self, request: IRequest) -> Deferred[bytes]:
         """Write the value in the body if the conditions of the request hold. Answer when enough nodes hold it."""
         demand_json(request)
         writer, force = self._context.writer, forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
         write = partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
-        return await self._writes.carry_out(request, write)
+        return self._writes.carry_out(request, write)
 
     async def patch_value(self, request: IRequest) -> bytes:
         """Change the members of the value that the JSON merge patch in the body names. Answer as `write_value` does."""

@@ -1,8 +1,9 @@
 """Carry out the writes of HTTP clients: credit them, write, wait for other nodes (`?ack=`), and answer."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import BusyError
@@ -13,6 +14,9 @@ from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.responses import ProblemError, answer_json_bytes, state_text
 from onevalue.web.write_request import Quorum, credit_of, quorum_of
+
+Write = Callable[..., Deferred[State] | Coroutine[Any, Any, State]]
+"""Takes author and message, writes, and gives the state."""
 
 
 class Writes:
@@ -26,19 +30,27 @@ class Writes:
         self._context = context
         self.judges: list[Callable[[Value], Sequence[str]]] = []
 
-    async def carry_out(self, request: IRequest, write: Callable[..., Awaitable[State]]) -> bytes:
+    def carry_out(self, request: IRequest, write: Write) -> Deferred[bytes]:
         """Call `write` with author and message. Answer when enough nodes hold the state that it returns."""
         context = self._context
         quorum = quorum_of(request, context.cluster_size)
         author, message = credit_of(request, context.access)
         if quorum is not None and not context.spread.confirms:
             raise ProblemError(503, "too many writes wait for other nodes; nothing was written", {"Retry-After": "1"})
-        until = context.now + (0.0 if quorum is None else quorum.timeout_s)
-        state = await write(author=author, message=message)
-        if quorum is None:
-            current = context.store.current  # a state of another node may have come during the commit
-            superseded = not stands(state, context.store.writer, current)
-            return self._answer(request, state, {"superseded_by": current} if superseded else {})
+        written = ensureDeferred(write(author=author, message=message))
+        if quorum is None:  # most writes; a coroutine would take a twentieth of their time
+            return written.addCallback(self._answer_alone, request)
+        return ensureDeferred(self._answer_with_others(written, request, quorum, context.now + quorum.timeout_s))
+
+    def _answer_alone(self, state: State, request: IRequest) -> bytes:
+        store = self._context.store  # a state of another node may have come during the commit
+        superseded = not stands(state, store.writer, store.current)
+        return self._answer(request, state, {"superseded_by": store.current} if superseded else {})
+
+    async def _answer_with_others(
+        self, written: Deferred[State], request: IRequest, quorum: Quorum, until: float
+    ) -> bytes:
+        state = await written
         return self._answer(request, state, _judge(state, await self._confirmed(state, quorum, until)))
 
     def _confirmed(self, state: State, quorum: Quorum, until: float) -> "Deferred[Confirmed]":
