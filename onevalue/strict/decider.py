@@ -53,6 +53,9 @@ FRESH_S = 1.0
 there: if not, it can say for sure that nothing was written.
 """
 
+GATHER_TIME_MAX_S = 0.01
+"""Seconds that a round waits until the clients of the one before have their answers, which wait for the disk."""
+
 FINISH_S = 1.0
 """Shortest time after which a voter finishes a round that nobody seems to finish."""
 
@@ -183,10 +186,13 @@ class Decider(Service):
         self._store.merge(outcome.state, Source.VOTE)
         if outcome.refusal:
             raise ConflictError(outcome.refusal)
-        if self._journal.trouble is None:  # a majority has the write, so a bad disk here must not delay the answer
-            with suppress(JournalError, TimeoutError):
-                await self._journal.when_durable(outcome.state).addTimeout(CALL_TIME_MAX_S, self._reactor)
+        await self._wait_for_disk(outcome.state, CALL_TIME_MAX_S)
         return outcome.state
+
+    async def _wait_for_disk(self, state: State, time_max_s: float) -> None:
+        if self._journal.trouble is None:  # a majority has the state, so a bad disk here must not delay anybody
+            with suppress(JournalError, TimeoutError):
+                await self._journal.when_durable(state).addTimeout(time_max_s, self._reactor)
 
     async def change(self, make: Callable[[State], State], condition: Condition | None) -> State:
         """Have the voters decide one change after the other, as several would hinder each other.
@@ -196,8 +202,11 @@ class Decider(Service):
             NotReadyError, InDoubtError: as `submit`.
         """
         await self.read()  # this node may be some milliseconds behind
+        timed_out = self._operations.timed_out
         await self._row.acquire()
         try:
+            if self._operations.timed_out != timed_out:  # else each change in the row would wait as long for itself
+                raise NotReadyError(f"{self._operations.why_undecided}; nothing was written", AGAIN_S)
             for _ in range(CHANGE_ATTEMPTS_MAX):
                 base = self._store.current
                 if condition is not None and (refusal := condition.refusal(base)) is not None:
@@ -292,7 +301,7 @@ class Decider(Service):
     async def _decide_all(self) -> None:
         """Decide all that waits, in one round after the other, or hand it to a voter."""
         try:
-            while self.running and (self._operations or self._replaced or self._begins or self._unfinished):
+            while await self._has_work():
                 if not (await self._round() if self._decides else await self._hand()):
                     pause_s = self._rng.uniform(0, self._pause_s)
                     self._pause_s = min(PAUSE_MAX_S, 2 * self._pause_s)
@@ -301,6 +310,13 @@ class Decider(Service):
                     self._pause_s = PAUSE_MIN_S
         finally:
             self._busy = False
+
+    async def _has_work(self) -> bool:
+        """Return whether there is something to decide, once the reactor has read the requests that have come."""
+        # A call for the next turn comes before the reading if it is made after the work of a thread. So make two.
+        for _ in range(2 if self._operations else 0):
+            await deferLater(self._reactor, 0)
+        return bool(self.running and (self._operations or self._replaced or self._begins or self._unfinished))
 
     @property
     def _decides(self) -> bool:
@@ -338,13 +354,16 @@ class Decider(Service):
         if chosen is None or proposer is not self._proposer:
             return False
         self._decided_s = self._reactor.seconds()
-        self._learn([(each, chosen.outcomes.get(each.operation)) for each in waiting], chosen.state)
+        own = self._learn([(each, chosen.outcomes.get(each.operation)) for each in waiting], chosen.state)
         for each in waiting:
             if (outcome := chosen.outcomes.get(each.operation)) is not None:
                 self._operations.end(each, outcome)
         if chosen.era is not None:
             # All must know: if only this voter did and failed, the others could not go on.
             await self.voting.ask_all(Question(Enter(chosen.era), len(self.voting.names), chosen.era))
+        elif own and self._operations:
+            # A round costs as much as ten writes. Clients that have their answer may write again, and share the next.
+            await self._wait_for_disk(max(own), GATHER_TIME_MAX_S)
         return True
 
     async def _run(self, running: Round) -> Chosen | None:
@@ -381,8 +400,8 @@ class Decider(Service):
                 self._operations.end(each, outcome)
         return True
 
-    def _learn(self, ended: Iterable[tuple[Waiting, Outcome | Exception | None]], newest: State) -> None:
-        """Write the writes of this node into its history, and the newest state into the store."""
+    def _learn(self, ended: Iterable[tuple[Waiting, Outcome | Exception | None]], newest: State) -> list[State]:
+        """Put the newest state into the store, and the writes of this node into its history. Return those."""
         own = [
             outcome.state
             for each, outcome in ended
@@ -391,6 +410,7 @@ class Decider(Service):
         if own:
             self._journal.learn_decided(own)
         self._store.merge(newest, Source.VOTE)
+        return own
 
     # From time to time ------------------------------------------------------------------------------------------------
 

@@ -58,9 +58,13 @@ class Operations:
     Args:
         reactor: clock and delayed calls.
         trouble: returns what is wrong with the voters, for errors.
+
+    Attributes:
+        timed_out: number of operations that no majority has decided in all their time.
     """
 
     def __init__(self, reactor: IReactorTime, trouble: Callable[[], Sequence[str]]) -> None:
+        self.timed_out = 0
         self._reactor = reactor
         self._trouble = trouble
         self._waiting: dict[Waiting, None] = {}
@@ -111,14 +115,20 @@ class Operations:
         if waiting in self._waiting:
             self._remove(waiting)
             if isinstance(outcome, Exception):
+                self.timed_out += self._reactor.seconds() >= waiting.until_s
                 waiting.done.errback(outcome)
             else:
                 waiting.done.callback(outcome)
 
+    @property
+    def why_undecided(self) -> str:
+        """What a client hears whose operation ends without a majority."""
+        trouble = ", ".join(self._trouble())
+        return f"no majority of the voters has decided in time{trouble and f': {trouble}'}"
+
     def give_up(self, waiting: Waiting) -> None:
         """End an operation without a majority. Say that nothing was written only if that is sure."""
-        trouble = ", ".join(self._trouble())
-        why = f"no majority of the voters has decided in time{trouble and f': {trouble}'}"
+        why = self.why_undecided
         waiting.operation.withdrawn = True
         if waiting.handed or waiting.operation.sent:
             self.end(waiting, InDoubtError(why))

@@ -2,6 +2,7 @@
 
 import pytest
 from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
@@ -35,6 +36,23 @@ class DeciderTests(StrictCluster):
         counts = sorted(self.successResultOf(each).generation % ERA_SIZE for each in writes)
         assert counts == [1, 2, 3, 4]
         assert len({self.current(index).order for index in range(4)}) == 1
+
+    def test_clients_that_write_again_at_once_share_each_round(self) -> None:
+        """Also if they began at different times. Else they would stay two groups, with twice as many rounds."""
+        node = self.cluster.hosts[0].node
+
+        async def client(begin_s: float) -> None:
+            await deferLater(node.clock, begin_s)
+            for number in range(20):
+                await node.parts.writer.write(number)
+
+        before = self.decider(0).voting.vote.ballot
+        clients = [Deferred.fromCoroutine(client(number / 2000)) for number in range(8)]
+        self.run_for(2)
+        for each in clients:
+            self.successResultOf(each)
+        assert self.current(3).count == 160
+        assert self.decider(0).voting.vote.ballot - before <= 22
 
     def test_of_many_hosts_one_wins(self) -> None:
         base = self.current(3)

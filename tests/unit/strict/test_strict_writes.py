@@ -47,11 +47,12 @@ class StrictWriteTests(StrictCluster):
         self.write(3, {})
         self.run_for(1)
         changes = [self.change(str(number)).addErrback(lambda _: None) for number in range(1000)]
-        self.run_for(0.01)
+        self.run_for(0.5)
+        assert 0 < len(self.current(3).value) < 100, "most changes wait for their turn"
         hosts = self.cluster.hosts[:2]
         for host in hosts:
             self.cluster.crash(host, power=True)
-        self.run_for(40)
+        self.run_for(10)
         for each in changes:
             self.successResultOf(each)
         for host in hosts:
