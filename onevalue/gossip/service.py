@@ -33,6 +33,7 @@ from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.serf_tools import SerfSide
 from onevalue.gossip.swim.events import NameConflict, PacketRefused, Refuted
+from onevalue.gossip.swim.timers import earliest
 from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
@@ -330,8 +331,7 @@ class GossipService(Observed, Service):
         return busy
 
     def _set_timer(self) -> None:
-        deadlines = (self._serf.next_deadline(), self._dialler.next_deadline() if self.running else None)
-        deadline = min((each for each in deadlines if each is not None), default=None)
+        deadline = earliest(self._serf.next_deadline(), self._dialler.next_deadline() if self.running else None)
         if deadline == self._timer_at and self._timer is not None:
             return
         cancel(self._timer)

@@ -22,7 +22,7 @@ KNOWN = {
     "joins once, and never reconnects": 8,
     "no anti-entropy": 2,
     "forgets that packets are sealed": 10,
-    "a leave and a join intent of one time": 38,
+    "a leave and a join intent of one time": 9,
     "lives by the wall clock": 1851,
     "a return is tried once": 11,
     "silence means yes": 100,
@@ -30,7 +30,7 @@ KNOWN = {
     "a return ends any rollout": 38,
     "a change of a part keeps the rollout": 100,
     "programs never hear of the end": 100,
-    "a stage wins against a return": 12,
+    "a stage wins against a return": 13,
     "the larger value wins whole": 1,
     "takes a value whole during a cut": 43,
 }

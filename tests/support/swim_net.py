@@ -240,6 +240,9 @@ class QuietDelegate:
     def urgent_broadcasts(self, overhead: int, space: int) -> list[bytes]:
         return _fitting(self.urgent, overhead, space)
 
+    def has_broadcasts(self) -> bool:
+        return bool(self.urgent or self.other)
+
     def ack_payload(self) -> bytes | None:
         return self.payload
 

@@ -90,6 +90,9 @@ class Broadcasts:
             bodies += taken
         return bodies
 
+    def __bool__(self) -> bool:
+        return bool(self._urgent or self._intents or self._queries or self._events)
+
     def lengths(self) -> Mapping[str, int]:
         """Return the number of waiting messages by kind."""
         return {

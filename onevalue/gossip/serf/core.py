@@ -46,7 +46,7 @@ from onevalue.gossip.swim.events import (
 )
 from onevalue.gossip.swim.members import KnownMembers, to_address, to_bytes
 from onevalue.gossip.swim.stream_requests import Reason, StreamRequest
-from onevalue.gossip.swim.timers import Backlog, Timers
+from onevalue.gossip.swim.timers import Backlog, Timers, earliest
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage, UserState
 from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, SerfState, encode_tags
@@ -105,7 +105,6 @@ class Serf:
             lost: lost members to dial from the start, the most recently lost first.
         """
         self.name = name
-        self._now = float("-inf")
         self._events: deque[SerfEvent] = deque()
         self._timers = Timers()
         self._backlog = Backlog(self._timers, "state backlog")
@@ -145,39 +144,39 @@ class Serf:
 
     def start(self, now: float) -> None:
         """Become the only member of a new cluster, and begin the periodic tasks."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.start(now)
         self._healing.start(now)
         self._settle(now)
 
     def receive_datagram(self, data: bytes, source: Address, now: float) -> None:
         """Handle a packet. Never raises: messages that make no sense are counted."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.receive_datagram(data, source, now)
         self._settle(now)
 
     def receive_stream(self, message: StreamMessage, now: float) -> Outgoing | None:
         """Handle the message on a stream that another node opened; return the reply, or None to close the stream."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         reply = self.swim.receive_stream(message, now)
         self._settle(now)
         return reply
 
     def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
         """End a stream request with its answer."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.stream_answered(request_id, message, now)
         self._settle(now)
 
     def stream_failed(self, request_id: int, reason: Reason, now: float, *, refused: bool = False) -> None:
         """End a stream request without an answer; see `Swim.stream_failed`."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.stream_failed(request_id, reason, now, refused=refused)
         self._settle(now)
 
     def handle_timer(self, now: float) -> None:
         """Run the timers that are due."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.handle_timer(now)
         self._timers.run(now)
         self._settle(now)
@@ -186,8 +185,7 @@ class Serf:
 
     def next_deadline(self) -> float | None:
         """Return when to call `handle_timer` next, in the seconds of `now`; None before the start."""
-        deadlines = (self.swim.next_deadline(), self._timers.next_deadline())
-        return min((deadline for deadline in deadlines if deadline is not None), default=None)
+        return earliest(self.swim.next_deadline(), self._timers.next_deadline())
 
     def datagrams_to_send(self) -> list[tuple[bytes, Address]]:
         """Return the packets built since the last call, in order."""
@@ -270,7 +268,7 @@ class Serf:
 
         With a `name`, the join fails unless the node there has that name.
         """
-        now = self._advance(now)
+        now = self.swim.advance(now)
         join_id = self._joins.begin(address, name, now)
         self._settle(now)
         return join_id
@@ -298,7 +296,7 @@ class Serf:
         Raises:
             LocalProtocolError: the event is longer than user_event_size_max; nothing changed.
         """
-        now = self._advance(now)
+        now = self.swim.advance(now)
         raw = self._intake.event_log.stamp(name, payload, coalesce=coalesce)
         self._send_direct(raw, direct, now)
         if is_urgent:
@@ -311,7 +309,7 @@ class Serf:
 
     def relay_event(self, raw: bytes, *, direct: Sequence[Address] = (), now: float) -> None:
         """Gossip the urgent user event of another node on at once, as the same bytes, and send copies to `direct`."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self._send_direct(raw, direct, now)
         self._broadcasts.put_urgent(raw)
         self.swim.gossip_now(now)
@@ -320,26 +318,26 @@ class Serf:
     def update_tags(self, tags: Mapping[str, str], now: float) -> None:
         """Change the tags of this node and gossip them. Raises LocalProtocolError if they are too long."""
         meta = encode_tags(tags)
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.update_meta(meta, now)
         self._settle(now)
 
     def move(self, address: Address, tags: Mapping[str, str], now: float) -> None:
         """Have another address from now on, and these tags, and tell the members. Do nothing while leaving."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self.swim.moving.move(to_bytes(address[0]), address[1], encode_tags(tags), now)
         self._settle(now)
 
     def ask(self, question: Question, now: float) -> int:
         """Ask a query; return its id. See `Queries.ask`."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         request_id = self._queries.ask(question, now)
         self._settle(now)
         return request_id
 
     def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int, now: float) -> int:
         """Ask all members to change or list their keys; return the id. See `Queries.ask_about_keys`."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         request_id = self._queries.ask_about_keys(action, key, relay_factor, now)
         self._settle(now)
         return request_id
@@ -350,15 +348,15 @@ class Serf:
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:
         """Answer a query. Raises LocalProtocolError if the answer is too long."""
-        self._queries.respond(received, payload, self._advance(now))
+        self._queries.respond(received, payload, self.swim.advance(now))
 
     def keyring_kept(self, change_id: int, error: str | None, now: float) -> None:
         """Finish a KeyringChange: use the keys, which the owner has saved. With an `error` keep the old ones."""
-        self._queries.keys.kept(change_id, error, self._advance(now))
+        self._queries.keys.kept(change_id, error, self.swim.advance(now))
 
     def leave(self, now: float) -> None:
         """Begin the graceful leave (gossip-wire.md 5.6); a LeaveDone event ends it. A second call does nothing."""
-        now = self._advance(now)
+        now = self.swim.advance(now)
         is_over = self._leaving.begin(now)
         self._settle(now)
         if is_over:
@@ -374,7 +372,7 @@ class Serf:
         """
         if name == self.name:
             raise LocalProtocolError(f"{name!r} is this node; it leaves by itself: use leave")
-        now = self._advance(now)
+        now = self.swim.advance(now)
         self._intake.announce_leave(name, now, prune=prune)
         self._settle(now)
 
@@ -388,6 +386,10 @@ class Serf:
         """Return the urgent message, if there is one."""
         return self._broadcasts.take_urgent(overhead, space, len(self._roster))
 
+    def has_broadcasts(self) -> bool:
+        """Return whether any message waits to be gossiped."""
+        return bool(self._broadcasts)
+
     def ack_payload(self) -> bytes:
         """Return the encoded coordinate of this node (gossip-wire.md 5.11), and behind it what the node holds (7.4).
 
@@ -400,10 +402,6 @@ class Serf:
         return self._intake.own_state()
 
     # Inside
-
-    def _advance(self, now: float) -> float:
-        self._now = max(self._now, now)
-        return self._now
 
     def _settle(self, now: float) -> None:
         """Handle the events of `swim`, and go on with a leave whose intent was sent."""

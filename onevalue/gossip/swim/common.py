@@ -122,6 +122,10 @@ class Delegate(Protocol):
         """
         ...
 
+    def has_broadcasts(self) -> bool:
+        """Return whether there are any bodies, urgent or not."""
+        ...
+
     def ack_payload(self) -> bytes | None:
         """Return the payload of an ack: Serf's coordinate, or None."""
         ...

@@ -30,6 +30,7 @@ from onevalue.gossip.swim.probe import Prober, Relays
 from onevalue.gossip.swim.push_pull import PushPulls
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.swim.stream_requests import Reason, StreamFailed, StreamOutcome, StreamRequest, Streams
+from onevalue.gossip.swim.timers import earliest
 from onevalue.gossip.swim.unreadable import ANY_PORT
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import (
@@ -129,24 +130,32 @@ class Swim:
         if self._started:
             raise LocalProtocolError("this member has been started already")
         self._started = True
-        now = self._advance(now)
+        now = self.advance(now)
         self._states.announce(self.local.meta, now)
         self._gossip.start(now)
         self._prober.start(now)
         self._push_pulls.start(now)
 
+    def advance(self, now: float) -> float:
+        """Note the time, and return the largest so far. The delegate calls this before it gets more to gossip."""
+        if now > self._now:
+            self._now = now
+            self._gossip.skip_idle_rounds(now)
+        return self._now
+
     def handle_timer(self, now: float) -> None:
         """Run the timers that are due, after a check whether this process stood still meanwhile."""
-        now = self._advance(now)
+        now = self.advance(now)
         self._stalls.check(now)
         self._common.timers.run(now)
+        self._gossip.handle_timer(now)
         self._states.check_leave_sent()
 
     def receive_datagram(self, data: bytes, source: Address, now: float) -> None:
         """Handle a packet. Never raises: messages that make no sense are counted as malformed."""
         if not self._started:
             return
-        now, source = self._advance(now), unmapped(source)
+        now, source = self.advance(now), unmapped(source)
         try:
             plain = self._common.envelope.open_packet(data)
         except (MislabelledError, UndecipherableError) as error:
@@ -176,7 +185,7 @@ class Swim:
         if not self._started:
             return None
         reply: Outgoing | None = None
-        now = self._advance(now)
+        now = self.advance(now)
         if isinstance(message, PushPull):
             self._heard_in(message, now)
             reply = self._push_pulls.answer(message, now)
@@ -193,7 +202,7 @@ class Swim:
 
     def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
         """End a stream request with its answer; do nothing if the request has ended already."""
-        now = self._advance(now)
+        now = self.advance(now)
         if isinstance(message, PushPull):
             self._heard_in(message, now)
         self._streams.end(request_id, message, now)
@@ -208,13 +217,13 @@ class Swim:
             now: seconds.
             refused: the host refused the connection, so no process listens at that port.
         """
-        self._streams.end(request_id, StreamFailed(reason, refused), self._advance(now))
+        self._streams.end(request_id, StreamFailed(reason, refused), self.advance(now))
         self._states.check_leave_sent()
 
     def stream_refused(self, error: RemoteProtocolError, host: str, now: float) -> None:
         """Count a stream of another host that could not be read, and remember whose it was."""
         self._count_refused(error)
-        self.unreadable.note(unmapped((host, ANY_PORT)), error, self._advance(now))
+        self.unreadable.note(unmapped((host, ANY_PORT)), error, self.advance(now))
 
     def _count_refused(self, error: RemoteProtocolError) -> None:
         """Count a stream that was refused, or a packet with a wrong label or key, by the kind of its error."""
@@ -229,7 +238,7 @@ class Swim:
 
     def next_deadline(self) -> float | None:
         """Return when to call `handle_timer` next, at the latest; None while no timer is set."""
-        return self._common.timers.next_deadline()
+        return earliest(self._common.timers.next_deadline(), self._gossip.next_deadline())
 
     def datagrams_to_send(self) -> list[tuple[bytes, Address]]:
         """Return the packets built since the last call."""
@@ -247,11 +256,11 @@ class Swim:
 
     def join(self, address: Address, now: float) -> int:
         """Begin a push/pull with the node at `address`; return the id that its PushPullDone event will have."""
-        return self._push_pulls.request(address, join=True, now=self._advance(now))
+        return self._push_pulls.request(address, join=True, now=self.advance(now))
 
     def ping_by_stream(self, address: Address, name: str, done: Callable[[bool, float], None], now: float) -> None:
         """Ask the node at `address` whether its name is `name`; `done(is_there, now)` is called once."""
-        now, ping = self._advance(now), self._states.ping(self._sequencer.next(), name)
+        now, ping = self.advance(now), self._states.ping(self._sequencer.next(), name)
 
         def over(_request_id: int, outcome: StreamOutcome, then: float) -> None:
             done(isinstance(outcome, Ack) and outcome.seq_no == ping.seq_no, then)
@@ -264,7 +273,7 @@ class Swim:
         Raises LocalProtocolError above META_SIZE_MAX; nothing changed.
         """
         _check_meta(meta)
-        self._states.announce(meta, self._advance(now))
+        self._states.announce(meta, self.advance(now))
         self._states.check_leave_sent()
 
     def repeat_alive(self) -> None:
@@ -273,7 +282,7 @@ class Swim:
 
     def accuse(self, name: str, address: Address, now: float) -> None:
         """Send a member the suspect message about itself, so that it can refute if it is alive."""
-        self._advance(now)
+        self.advance(now)
         record = self.member(name)
         incarnation = Incarnation(0) if record is None else record.incarnation
         self._outbox.send_alone([encode_message(Suspect(incarnation, name, self.local.name))], address)
@@ -284,20 +293,20 @@ class Swim:
 
     def gossip_now(self, now: float) -> None:
         """Make urgent rounds of gossip at once, unless others were made just before."""
-        self._gossip.urgently(self._advance(now))
+        self._gossip.urgently(self.advance(now))
 
     def gossip_once(self, now: float) -> None:
         """Make one round of gossip at once. There is no limit: the caller bounds how often it calls."""
-        self._gossip.at_once(self._advance(now))
+        self._gossip.at_once(self.advance(now))
 
     def leave(self, now: float) -> None:
         """Leave the cluster and gossip that; a LeaveSent event follows. Messages are still answered afterwards."""
-        self._states.leave(self._advance(now))
+        self._states.leave(self.advance(now))
         self._states.check_leave_sent()
 
     def send_user(self, address: Address, body: bytes, now: float) -> None:
         """Send a user message to `address`, once, alone in a packet."""
-        self._advance(now)
+        self.advance(now)
         self._outbox.send_alone([encode_message(User(body))], address)
 
     # State
@@ -378,10 +387,6 @@ class Swim:
         }
 
     # Inside
-
-    def _advance(self, now: float) -> float:
-        self._now = max(self._now, now)
-        return self._now
 
     def _receive(self, message: PacketMessage, source: Address, now: float) -> None:
         match message:

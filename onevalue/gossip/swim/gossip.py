@@ -1,7 +1,7 @@
 """Rounds of gossip, and the check whether this process stood still.
 
 `Gossip` sends the queued messages to a few random members at each `gossip_interval_s`, and at once when a message is
-urgent (gossip-wire.md 4.7; memberlist's state.go).
+urgent (gossip-wire.md 4.7; memberlist's state.go). An idle node does not wake for these rounds.
 
 `StallDetector` compares the gossip timer with the clock. A process that was stopped, swapped out or busy wakes with
 timers that are overdue and with acks and refutations that it has not read yet.
@@ -27,13 +27,18 @@ STALL_SHARE: Final = 0.5
 
 
 class StallDetector:
-    """Detects that this process stood still. The gossip timer shows it: it is always set, and its interval is short."""
+    """Detects that this process stood still. The gossip timer shows it, as its interval is short."""
 
     def __init__(self, states: MemberStates, prober: Prober, common: Common) -> None:
         self._states = states
         self._prober = prober
         self._common = common
         self._due: float | None = None
+
+    @property
+    def matter(self) -> bool:
+        """Whether this node waits for an ack or a refutation, so that it would accuse somebody after a stall."""
+        return self._prober.probe is not None or self._states.suspicions > 0
 
     def expect(self, due: float) -> None:
         """Note when the gossip timer is due; `due` is not in the past."""
@@ -70,17 +75,16 @@ class Gossip:
         self._outbox = outbox
         self._stalls = stalls
         self._common = common
-        self._started = False
+        self._due = math.inf  # of the next periodic round
         self._urgent_at = float("-inf")
 
     def start(self, now: float) -> None:
         """Begin the periodic rounds, the first after a random part of the interval."""
-        self._started = True
         self._schedule(now + self._common.rng.random() * self._common.settings.gossip_interval_s)
 
     def at_once(self, now: float) -> None:
         """Make one round, without a limit on how often."""
-        if self._started:
+        if self._due != math.inf:
             self._round(now)
 
     def urgently(self, now: float) -> None:
@@ -93,13 +97,33 @@ class Gossip:
             for _ in range(URGENT_ROUNDS):
                 self.at_once(now)
 
-    def _periodic_round(self, now: float) -> None:
-        self._schedule(now + self._common.settings.gossip_interval_s)
-        self._round(now)
+    def next_deadline(self) -> float | None:
+        """Return when the next periodic round is due; None while it would have nothing to do."""
+        return self._due if self._is_needed else None
+
+    def skip_idle_rounds(self, now: float) -> None:
+        """Let the rounds pass for which this node did not have to wake. Call this before anything else happens."""
+        if self._due <= now and not self._is_needed:
+            # It had to wake for its other timers. If those are overdue, the round behind them shows the stall.
+            slept_until = min(now, self._common.timers.next_deadline() or now)
+            interval_s = self._common.settings.gossip_interval_s
+            if self._due <= slept_until:
+                self._schedule(self._due + interval_s * ((slept_until - self._due) // interval_s + 1))
+
+    def handle_timer(self, now: float) -> None:
+        """Make the periodic round if it is due."""
+        if self._due <= now:
+            self._schedule(now + self._common.settings.gossip_interval_s)
+            self._round(now)
+
+    @property
+    def _is_needed(self) -> bool:
+        """Whether there is something to send, or something that a short stall would spoil."""
+        return self._outbox.has_gossip or self._stalls.matter
 
     def _schedule(self, at: float) -> None:
+        self._due = at
         self._stalls.expect(at)
-        self._common.timers.set("gossip", at, self._periodic_round)
 
     def _round(self, now: float) -> None:
         """Send queued messages to `gossip_nodes` random members; stop when the queues are empty."""

@@ -48,6 +48,11 @@ class Outbox:
         """Send these messages without gossip; add a CRC if the member at `address` can read it."""
         self._pack(messages, address, crc=_reads_crc(self._states.table.at(address)))
 
+    @property
+    def has_gossip(self) -> bool:
+        """Whether any message waits to be gossiped."""
+        return bool(self._states.queue) or self._delegate.has_broadcasts()
+
     def gossip_to(self, record: MemberRecord) -> bool:
         """Send a member a packet full of gossip; return False if the queues are empty."""
         crc = _reads_crc(record)

@@ -166,7 +166,7 @@ class PartitionTests(SynchronousTestCase):
             net.crash("n6")
             net.heal()
             assert net.run_until(lambda: net.all_see(ALIVE, ["n1", "n2", "n3", "n4", "n5"]), 20.0)  # noqa: B023  # likewise
-            net.run(40.0)  # an exchange between any two of both sides
+            net.run(200.0)  # each exchanges with somebody who knows, and long before those forget
             for name in ("n1", "n2", "n3"):
                 assert net.status(name, "n6") in {None, LEFT}, (cut_s, name)
                 assert net.serfs[name].lost() == [], (cut_s, name)

@@ -78,7 +78,7 @@ class MovingTests(SynchronousTestCase):
     def test_a_member_that_heard_nothing_of_it_is_told_when_they_speak(self) -> None:
         """It would hold on to the old address until it forgets the node there."""
         net = joined()
-        net.cut(["n2"], ["n3"])
+        net.cut(["n1", "n2", "n4"], ["n3"])
         net.move("n2", NEW)
         net.run(8.0)
         assert not net.all_list("n2", NEW)

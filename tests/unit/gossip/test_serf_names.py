@@ -110,12 +110,12 @@ class DisputeTests(SynchronousTestCase):
     def test_a_node_says_often_where_it_is_and_later_less_so(self) -> None:
         """Gossip the address until there is no sign of the other node for QUIET_S."""
         serf = make_serf(1)
-        serf.start(0.0)
+        serf.start(now := 0.0)
         with patch.object(serf.swim, "repeat_alive") as insisted:
             for until_s, is_there, times in ((INSIST_SOON_S, True, 30), (300.0, True, 8), (600.0, False, 6)):
                 insisted.reset_mock()
-                while serf._now < until_s - 1:
-                    now = serf._now + 1
+                while now < until_s - 1:
+                    now += 1
                     if is_there:
                         hear_alive(serf, "n1", 99, now, incarnation=3)
                     serf.handle_timer(now)

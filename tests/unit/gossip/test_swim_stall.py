@@ -1,5 +1,6 @@
 """A member whose process stood still: it reads its messages before it accuses others (`StallDetector`)."""
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Incarnation
@@ -7,7 +8,7 @@ from onevalue.gossip.settings import LAN, SwimSettings
 from onevalue.gossip.swim.gossip import STALL_SHARE
 from onevalue.gossip.swim.probe import DROPPED_MAX
 from onevalue.gossip.swim.suspicion import PUT_OFFS_MAX, Suspicion
-from onevalue.gossip.wire.memberlist_messages import Ack, NodeStatus, Ping, Suspect
+from onevalue.gossip.wire.memberlist_messages import Ack, Alive, NodeStatus, Ping, Suspect
 from tests.support.swim_bench import Bench, address_of, alive
 
 QUIET = SwimSettings(
@@ -193,3 +194,40 @@ class HealthTests(SynchronousTestCase):
         bench.swim._stalls.check(bench.now + 100.0)
         assert bench.swim._common.rng.getstate() == before
         assert bench.swim.counters["stalls"] == 1
+
+
+class IdleTests(SynchronousTestCase):
+    """A member with nothing to gossip sleeps until its next probe."""
+
+    def idle(self) -> Bench:
+        """Make a bench whose member has told all that it knows, and whose probe has just been answered."""
+        bench = Bench("bcde")
+        for _ in range(20):
+            bench.hear(Ack(bench.wait_for(Ping)[0].seq_no))
+        return bench
+
+    def test_it_wakes_only_to_probe(self) -> None:
+        """And to sleep so long is no stall."""
+        bench = self.idle()
+        assert bench.swim.next_deadline() == pytest.approx(bench.now + LAN.probe_interval_s)
+        assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (0, 0)
+
+    def test_news_leave_with_the_next_round(self) -> None:
+        """The rounds keep their beat, and those that were left out are no stall."""
+        bench = self.idle()
+        bench.wait(0.7)
+        bench.hear(alive("b", 2))
+        assert 0 < bench.swim.next_deadline() - bench.now <= LAN.gossip_interval_s
+        bench.wait(LAN.gossip_interval_s)
+        assert len(bench.sent_of(Alive)) == LAN.gossip_nodes
+        assert bench.swim.counters["stalls"] == 0
+
+    def test_a_stall_shows_by_the_probe_that_is_late(self) -> None:
+        """Also if a packet is read before the timers run."""
+        for reads_first in (False, True):
+            bench = self.idle()
+            bench.now += 4.5
+            if reads_first:
+                bench.hear(alive("b", 2))
+            stand_still(bench, 0.0)
+            assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (4, 1)
