@@ -7,6 +7,7 @@ from onevalue.common.members import EVENT_NAME
 from onevalue.common.membership import IMembership
 from onevalue.replication.applied import Applied
 from onevalue.replication.core import Spread
+from onevalue.replication.fleet import FOLLOWING_S
 from onevalue.replication.health_report import HealthReport
 from onevalue.store.holding import TROUBLE_NAME, encode_holding
 from onevalue.store.journal import Journal
@@ -61,11 +62,16 @@ class OwnHolding:
         )
 
     def answer_trouble(self, payload: bytes) -> bytes:
-        """Return the answer if something is wrong here, or if this node lacks the state with this tag; else nothing."""
+        """Return the answer if something is wrong here, or if this node holds another state than that of this tag."""
         current, report = self._store.current, self._applied.report
-        try:
-            lacks_it = generation_of(payload.decode("ascii", "replace")) > current.generation
-        except RemoteProtocolError:
-            lacks_it = False
         has_trouble = self._journal.trouble or self._health.worry() or fails_on(current, self._store.host, report)
-        return self.answer(payload) if lacks_it or has_trouble else b""
+        return self.answer(payload) if has_trouble or self._differs(payload.decode("ascii", "replace")) else b""
+
+    def _differs(self, tag: str) -> bool:
+        current = self._store.current
+        try:
+            is_ahead = generation_of(tag) < current.generation
+        except RemoteProtocolError:
+            return False
+        # A write may have overtaken the question. Then all hosts are ahead for a moment, and that is no trouble.
+        return self._seconds() - self._since_s >= FOLLOWING_S if is_ahead else tag != current.tag

@@ -1,7 +1,7 @@
 """What each node answers to the query `onevalue`: the state that it holds, and how it and its programs are.
 
-To the query TROUBLE_NAME the same answer comes only from nodes where something is wrong, or that lack the state whose
-tag the query has. So thousands of nodes can be asked.
+To the query TROUBLE_NAME the same answer comes only from nodes where something is wrong, or that hold another state
+than the one whose tag the query has. So thousands of nodes can be asked.
 """
 
 import json

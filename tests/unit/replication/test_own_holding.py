@@ -61,3 +61,12 @@ class OwnHoldingTests(SynchronousTestCase):
         self.journal.fail(None)
         self.node.applied.take(Report(self.store.here.value_tag, ok=False, reason="no database"))
         assert decode_holding(self.own.answer_trouble(tag)).report.reason == "no database"
+
+    def test_who_holds_the_state_of_another_side_has_trouble(self) -> None:
+        """Whether its generation is the same or higher. But a write that has just come may be on its way to all."""
+        self.store.merge(State(Generation(9), "here"), Source.EVENT)
+        rival, older = (State(Generation(generation), "there").tag.encode() for generation in (9, 8))
+        assert decode_holding(self.own.answer_trouble(rival)).tag == self.store.current.tag
+        assert self.own.answer_trouble(older) == b""
+        self.clock.advance(1.0)
+        assert decode_holding(self.own.answer_trouble(older)).tag == self.store.current.tag
