@@ -27,7 +27,7 @@ class Watched:
     while no node answers. A server may make and use this object, and fork: in each process the first use waits again.
 
     The state never goes back, even if the next node is behind. So after a reset of the cluster to lower generations, a
-    new Watched is needed. During a rollout the value is the one for the host of the first node that answered.
+    new Watched is needed. While hosts read different values, it is that of the first node that answered.
 
     Args:
         nodes: the nodes to hear, one at a time.

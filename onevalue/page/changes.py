@@ -27,7 +27,7 @@ def change_told(before: State | None, state: State, others: Mapping[Path, Mark] 
     return {**told, "rollout": step} if step else told
 
 
-def rollout_told(state: State, *, whole: bool) -> dict[str, object]:
+def stage_told(state: State, *, whole: bool) -> dict[str, object]:
     """Return the rollout that is under way, by the name "rollout"; nothing without one. `whole` adds the new value."""
     if state.stage is None:
         return {}

@@ -11,7 +11,7 @@ from math import inf
 
 from twisted.internet.task import deferLater
 
-from onevalue.page.changes import change_told, rollout_told
+from onevalue.page.changes import change_told, stage_told
 from onevalue.replication.fleet import Fleet
 from onevalue.store.json_parts import Path
 from onevalue.store.past import Mark
@@ -178,7 +178,7 @@ class LiveTopics:
         self._left_off = left_off
 
     async def state(self) -> dict[str, object]:
-        """Return the state and its rollout, with the JSON text of the value without it unless that is large.
+        """Return the state and its stage, with the JSON text of the value without it unless that is large.
 
         A browser would round large integers in JSON, so the value goes as a text.
         """
@@ -186,7 +186,7 @@ class LiveTopics:
         small = len(state.text) <= VALUE_TOLD_SIZE_MAX
         told = {
             **facts_of(state),
-            **rollout_told(state, whole=small),
+            **stage_told(state, whole=small),
             "lost": lost_told(state, as_texts=True),
             "temporary": temporary_told(state, as_texts=True),
             "left_off": await self._left_off.told(),

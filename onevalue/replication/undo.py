@@ -29,7 +29,8 @@ from onevalue.store.json_parts import (
 from onevalue.store.json_values import Value, canonical
 from onevalue.store.merging import changed_parts, overruled, past_of
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
-from onevalue.store.state import ERA_SIZE, STAGE_PATH, State, generation_of
+from onevalue.store.stage import STAGE_PATH
+from onevalue.store.state import ERA_SIZE, State, generation_of
 from onevalue.store.store import Source, Store
 
 CANDIDATES_MAX = 10

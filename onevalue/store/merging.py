@@ -17,7 +17,8 @@ from onevalue.common.types import Generation
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, is_same
 from onevalue.store.past import DEPTH_MAX, LOST_SIZE_MAX, Lost, Mark, Past
-from onevalue.store.state import GENERATION_MAX, STAGE_PATH, State
+from onevalue.store.stage import STAGE_PATH, stage_member_of
+from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.temporary import OBJECT, begun, still_there
 
 BEGINNING_S = 10.0
@@ -199,7 +200,7 @@ def is_doubtful(one: State, other: State, result: State) -> bool:
 def changed_parts(old: State, new: State) -> list[Path]:
     """Return the parts that differ. With an object that is new or gone, all its members differ too."""
     found = _differences(old.value, new.value)
-    return found if is_same(old.stage_member, new.stage_member) else [*found, STAGE_PATH]
+    return found if is_same(stage_member_of(old.whole), stage_member_of(new.whole)) else [*found, STAGE_PATH]
 
 
 def credits_between(old: State, new: State) -> dict[Path, Mark]:
@@ -245,7 +246,7 @@ def _older_cluster(one: Past, other: Past) -> float:
 def _has_ended_stage(small: State, big: State) -> bool:
     """Return whether `big` has a stage that the other side has ended or changed without its knowledge."""
     ended = past_of(small).mark(STAGE_PATH)
-    return big.stage_member is not None and small != big and not past_of(big).has_seen(ended)
+    return stage_member_of(big.whole) is not None and small != big and not past_of(big).has_seen(ended)
 
 
 def _merged(small: State, big: State) -> tuple[State, Past]:

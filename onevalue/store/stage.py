@@ -15,10 +15,14 @@ from collections.abc import Mapping
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.lib.frozen import frozen
+from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
 
 ROLLOUT = "$rollout"
 """Name of the member that describes a rollout. Programs never read it."""
+
+STAGE_PATH: Path = (ROLLOUT,)
+"""Where the stage is in the whole value."""
 
 
 class UnfitRolloutError(OneValueError):
@@ -51,6 +55,11 @@ def stage_of(value: Value) -> Stage | None:
         case {"on": list(on), "next": dict(next_value), "from": str(tag)} if tag == tag_of(canonical(plain(value))):
             return Stage(tuple(name for name in on if isinstance(name, str)), next_value)
     return None
+
+
+def stage_member_of(value: Value) -> Value:
+    """Return what stands at STAGE_PATH, also if an older version has ended that stage; None if nothing does."""
+    return value.get(ROLLOUT) if isinstance(value, dict) else None
 
 
 def plain(value: Value) -> Value:

@@ -11,7 +11,6 @@ from typing import TypedDict, TypeGuard, Unpack
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import derived
-from onevalue.store.json_parts import Path
 from onevalue.store.json_values import (
     VALUE_DEPTH_MAX,
     VALUE_SIZE_MAX,
@@ -24,10 +23,7 @@ from onevalue.store.json_values import (
     tag_of,
 )
 from onevalue.store.past import Past, past_from_json
-from onevalue.store.stage import ROLLOUT, Stage, plain, stage_of
-
-STAGE_PATH: Path = (ROLLOUT,)
-"""Where the stage is in the whole value."""
+from onevalue.store.stage import Stage, plain, stage_of
 
 GENERATION_MAX = Generation(2**63 - 1)
 
@@ -79,7 +75,7 @@ class State:
 
     Attributes:
         generation: number of writes that led to this state, 0 .. 2**63-1.
-        whole: any JSON value within the bounds of json_values.py, with the rollout that is under way.
+        whole: any JSON value within the bounds of json_values.py, with the stage that is under way.
         origin: name of the node that took the write, "" if unknown.
         time: seconds since 1970 by the wall clock of the origin, 0.0 if unknown.
         author: who wrote the value, "" if unknown.
@@ -97,28 +93,23 @@ class State:
 
     @derived
     def value(self) -> Value:
-        """The value without a rollout: what hosts read that are in no stage."""
+        """What hosts read that are in no stage."""
         return plain(self.whole)
 
     @derived
     def stage(self) -> Stage | None:
-        """The stage of the rollout that is under way; None without one."""
+        """The stage that is under way; None without one."""
         return stage_of(self.whole)
 
     @property
-    def stage_member(self) -> Value:
-        """What stands at STAGE_PATH, also if an older version has ended that stage; None if nothing does."""
-        return self.whole.get(ROLLOUT) if isinstance(self.whole, dict) else None
-
-    @property
     def newest(self) -> Value:
-        """The value that hosts of the stage read. Without a rollout that is `value`."""
+        """The value that hosts of the stage read. Without a stage that is `value`."""
         return self.value if self.stage is None else dict(self.stage.next)
 
     def on(self, host: str) -> "State":
-        """Return the state as programs on a host read it. Without a rollout that is the state itself.
+        """Return the state as programs on a host read it. Without a stage that is the state itself.
 
-        During a rollout its tag is that of no state. So a program that changes what it reads, and writes under the
+        During a stage its tag is that of no state. So a program that changes what it reads, and writes under the
         condition of this tag, is refused, and cannot give the new value to all hosts.
         """
         return replace(self, whole=self.newest) if self.stage and host in self.stage.on else self.without_stage
@@ -126,8 +117,7 @@ class State:
     @property
     def without_stage(self) -> "State":
         """The state as hosts read it that are in no stage."""
-        has_one = isinstance(self.whole, dict) and ROLLOUT in self.whole
-        return replace(self, whole=self.value) if has_one else self
+        return self if self.value is self.whole else replace(self, whole=self.value)
 
     @derived
     def order(self) -> tuple[int, int, int, bytes]:

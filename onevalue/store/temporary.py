@@ -9,7 +9,7 @@ from onevalue.common.errors import TooLargeError
 from onevalue.store.json_parts import PartError, Path, part_of, with_json
 from onevalue.store.json_values import Value
 from onevalue.store.past import BEFORE_SIZE_MAX, DEPTH_MAX, TEMPORARY_MAX, TICK_S, Lost, Mark, Past, Temporary
-from onevalue.store.state import STAGE_PATH
+from onevalue.store.stage import STAGE_PATH
 
 OBJECT = b"{...}"
 """In place of the JSON of an object whose members are parts of their own."""

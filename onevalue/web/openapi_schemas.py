@@ -408,7 +408,7 @@ def hosts() -> Part:
         "failed": {**TEXT, "description": "why a program there has failed with the present value; missing if none has"},
         "trouble": {**TEXT, "description": "what is wrong there, such as a full disk; missing if nothing is"},
         "version": {**TEXT, "description": "version of OneValue there; missing if it is that of this node"},
-        "in_stage": {**FLAG, "description": "it has the new value of a rollout; missing without a rollout"},
+        "in_stage": {**FLAG, "description": "it has a new value before all others; missing while no host has"},
     }
     headline = record(
         {
