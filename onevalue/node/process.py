@@ -22,6 +22,7 @@ from twisted.application.service import Service
 from twisted.internet.error import ReactorNotRunning
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
+from twisted.python import log
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConfigError
@@ -42,6 +43,8 @@ SINCE_BOOT: Callable[[], float] = (
     partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
 )
 """Seconds of a clock that never goes back."""
+
+_LOG = Logger(namespace="onevalue")
 
 
 def use_monotonic_clock(reactor: Reactor) -> None:
@@ -73,13 +76,26 @@ def allow_open_files(wanted: int) -> None:
 
 
 def tune() -> None:
-    """Shorten the pauses that threads and the garbage collector cause.
+    """Shorten the pauses that threads and the garbage collector cause, and the way to each socket that is ready.
 
     Only `Collector` looks again at the objects that exist now. Hardly any of them is garbage.
     """
     sys.setswitchinterval(SWITCH_INTERVAL_S)
     gc.set_threshold(*GC_THRESHOLDS)
     gc.freeze()
+    log.callWithLogger = call_plainly  # type: ignore[assignment]  # reactors have no other way to do without it
+
+
+def call_plainly(_socket: object, function: Callable[..., object], *arguments: object, **keywords: object) -> object:
+    """Call a function for a socket that is ready, and log what it raises.
+
+    Twisted would first note the socket's name for its old way of logging, which takes a quarter of the time of a read.
+    """
+    try:
+        return function(*arguments, **keywords)
+    except Exception:  # noqa: BLE001  # the other sockets must be served
+        _LOG.failure("serving a socket failed")
+        return None
 
 
 def has_terminal() -> bool:

@@ -7,6 +7,7 @@ import time
 
 import pytest
 from twisted.internet.testing import MemoryReactorClock
+from twisted.python import log
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.node import process
@@ -47,7 +48,15 @@ class ProcessTests(SynchronousTestCase):
         self.addCleanup(sys.setswitchinterval, sys.getswitchinterval())
         self.addCleanup(gc.set_threshold, *gc.get_threshold())
         self.addCleanup(gc.unfreeze)
+        self.patch(log, "callWithLogger", log.callWithLogger)
         process.tune()
         assert abs(sys.getswitchinterval() - process.SWITCH_INTERVAL_S) < 1e-6
         assert gc.get_threshold() == process.GC_THRESHOLDS
         assert gc.get_freeze_count() > 0
+        assert log.callWithLogger is process.call_plainly
+
+    def test_an_error_at_one_socket_is_logged_and_does_not_stop_the_reactor(self) -> None:
+        """As with Twisted's own function."""
+        assert process.call_plainly("a socket", int, "ff", base=16) == 255
+        assert process.call_plainly("a socket", int, "no number") is None
+        assert len(self.flushLoggedErrors(ValueError)) == 1
