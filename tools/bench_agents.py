@@ -1,24 +1,33 @@
-"""Nodes beside real Serf agents, for `bench_nodes.py`. Needs the command `serf` (the Debian package of this name)."""
+"""Real Serf agents, and nodes beside them. Needs the command `serf` (the Debian package of this name)."""
 
 import contextlib
 import json
 import shutil
-import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
-from bench_cluster import TWISTD, Connection, addresses, running, until, wait_for
+import psutil
+from bench_cluster import TWISTD, Connection, addresses, listens, running, until, wait_for
 
 INSTALLED = shutil.which("serf") is not None
+
+
+def agents(hosts: Sequence[str], folder: Path, stack: contextlib.ExitStack) -> list[psutil.Process]:
+    """Start agents that join the first. All end with the stack."""
+    started = []
+    for i, host in enumerate(hosts):
+        agent = ["serf", "agent", f"-node=n{i}", f"-bind={host}:7946", f"-rpc-addr={host}:7373"]
+        joining = [f"-join={hosts[0]}"] if i else []
+        started.append(stack.enter_context(running([*agent, *joining], folder / f"a{i}.log")))
+        until(partial(listens, 7373, host), "a Serf agent does not listen")
+    return started
 
 
 def beside_agents(count: int, folder: Path, stack: contextlib.ExitStack) -> list[str]:
     """Start nodes, each beside an agent that joins the first; return their hosts. All end with the stack."""
     hosts = addresses(count)
-    for i, host in enumerate(hosts):
-        agent = ["serf", "agent", f"-node=n{i}", f"-bind={host}:7946", f"-rpc-addr={host}:7373"]
-        stack.enter_context(running([*agent, *([f"-join={hosts[0]}"] if i else [])], folder / f"a{i}.log"))
-        time.sleep(0.5)  # until the first can be joined
+    agents(hosts, folder, stack)
     for i, host in enumerate(hosts):
         node = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", "--engine", "agent", "--agent", host]
         node += ["--name", f"n{i}", "--http", f"tcp:8080:interface={host}", "--data-dir", str(folder / f"n{i}")]

@@ -143,9 +143,9 @@ def wait_for(host: str, path: str, port: int = HTTP_PORT) -> None:
     until(answers, f"http://{host}:{port}{path} does not answer with 200")
 
 
-def listens(port: int) -> bool:
-    """Return whether somebody listens at this port of 127.0.0.1."""
-    with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1):
+def listens(port: int, host: str = "127.0.0.1") -> bool:
+    """Return whether somebody listens at this port."""
+    with contextlib.suppress(OSError), socket.create_connection((host, port), timeout=1):
         return True
     return False
 
@@ -159,5 +159,4 @@ def free_port() -> int:
 
 def cpu_s(process: psutil.Process) -> float:
     """Return the processor seconds of a process so far, of all threads."""
-    times = process.cpu_times()
-    return float(times.user + times.system)
+    return time.clock_gettime(~process.pid << 3 | 2)  # Linux's clock of this process; psutil counts in steps of 10 ms

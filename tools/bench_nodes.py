@@ -9,6 +9,8 @@ import random
 import select
 import selectors
 import statistics
+import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator, Sequence
@@ -16,7 +18,7 @@ from pathlib import Path
 
 import bench_agents
 import psutil
-from bench_cluster import TWISTD, Connection, Nodes, cluster, cpu_s
+from bench_cluster import TWISTD, Connection, Nodes, addresses, cluster, cpu_s
 from bench_rows import head, row
 
 NODES = 8
@@ -26,6 +28,10 @@ PAUSE_S = 0.22
 REST_S = 5.0
 """Seconds until nodes that were busy have nothing to do."""
 IP_UDP_HEADERS = 28
+PACKAGES = """
+import twisted.scripts.twistd, klein, treq, psutil
+print(psutil.Process().memory_info().rss / 2**20)
+"""
 
 
 def alone(folder: Path, *, quick: bool) -> Iterator[str]:
@@ -34,10 +40,12 @@ def alone(folder: Path, *, quick: bool) -> Iterator[str]:
     yield head(f"One node alone, {len(starts)} starts", "median", "worst", "target")
     for (what, target), figures in zip(FIRST_STEPS.items(), zip(*starts, strict=True), strict=True):
         yield row(what, statistics.median(figures), max(figures), target)
+    sizes = [float(subprocess.check_output([sys.executable, "-c", PACKAGES], timeout=60)) for _ in range(3)]
+    yield row("resident size of twistd, Klein and treq alone, MiB", statistics.median(sizes), max(sizes), "")
 
 
 FIRST_STEPS = {
-    "from the start of the process to ready, s": "1.5",
+    "from the start of the process to ready, s": "0.45",
     "the first `GET /metrics`, ms": "",
     "the slowest `GET /get` meanwhile, ms": "10",
     "the next `GET /metrics`, ms": "",
@@ -83,34 +91,50 @@ def together(folder: Path, *, quick: bool) -> Iterator[str]:
         spread = {f"members themselves, {writes} writes": spread_ms(nodes.hosts, writes)}
         idle = idle_costs(nodes, idle_s)
     if bench_agents.INSTALLED:
+        idle |= idle_costs_of_agents(folder, idle_s / 2)
         writes = 5 if quick else 30
         spread[f"beside a Serf agent each, {writes} writes"] = spread_ms_beside_agents(writes)
     yield head(f"Acknowledged write to the last of {NODES} nodes, ms", "median", "worst", "target")
     for (name, times), target in zip(spread.items(), ("20 and 500", ""), strict=False):
         yield row(name, statistics.median(times), max(times), target)
     yield "\n" + head(f"One idle node of {NODES}, over {idle_s:.0f} s", "mean", "worst", "target")
-    for (name, figures), target in zip(idle.items(), ("75", "1", "3", "500"), strict=True):
+    for (name, figures), target in zip(idle.items(), ("64", "0.45", "3", "500", "", ""), strict=False):
         yield row(name, statistics.mean(figures), max(figures), target)
 
 
 def idle_costs(nodes: Nodes, seconds: float) -> dict[str, list[float]]:
     """Return what each node takes while nothing happens."""
     time.sleep(REST_S)
-    busy, sent = [cpu_s(each) for each in nodes.processes], [udp_sent(host) for host in nodes.hosts]
-    time.sleep(seconds)
-    busy = [cpu_s(each) - before for each, before in zip(nodes.processes, busy, strict=True)]
+    sent = [udp_sent(host) for host in nodes.hosts]
+    shares = _shares(nodes.processes, seconds)
     more = [
         (packets - before[0], size - before[1])
         for (packets, size), before in zip(map(udp_sent, nodes.hosts), sent, strict=True)
     ]
     return {
         "resident size, MiB": [size_mib(each) for each in nodes.processes],
-        "of one core, %": [100 * each / seconds for each in busy],
+        "of one core, %": shares,
         "UDP packets sent a second": [packets / seconds for packets, _ in more],
         "UDP bytes sent a second, with IP headers": [
             (size + IP_UDP_HEADERS * packets) / seconds for packets, size in more
         ],
     }
+
+
+def idle_costs_of_agents(folder: Path, seconds: float) -> dict[str, list[float]]:
+    """Return what each of as many Serf agents takes while nothing happens."""
+    with contextlib.ExitStack() as stack:
+        agents = bench_agents.agents(addresses(NODES), folder, stack)
+        time.sleep(REST_S)
+        shares = _shares(agents, seconds)
+        return {"a Serf agent: resident size, MiB": [*map(size_mib, agents)], "a Serf agent: of one core, %": shares}
+
+
+def _shares(processes: Sequence[psutil.Process], seconds: float) -> list[float]:
+    """Return the percent of one core that each process takes in the next seconds."""
+    before = [cpu_s(each) for each in processes]
+    time.sleep(seconds)
+    return [100 * (cpu_s(each) - busy_s) / seconds for each, busy_s in zip(processes, before, strict=True)]
 
 
 def size_mib(process: psutil.Process) -> float:

@@ -22,6 +22,7 @@ Load = Callable[[int], Speed]
 NODE = "a node"
 KLEIN = "a bare Klein route"
 GO = "Go, net/http"
+PUTTING = "a node, PUT /v1/value"
 SET = "a node, SET by the Redis protocol"
 ETCD = "etcd, put over HTTP"
 
@@ -50,7 +51,7 @@ def reads(folder: Path, *, quick: bool) -> Iterator[str]:
     yield head("GET /get a second", "1 connection", "32 connections", "32, per processor second", "target")
     for name, (one, many) in found.items():
         yield row(name, one.per_s, many.per_s, many.per_cpu_s, "")
-    for name, target in ((KLEIN, 8), (GO, 1)):
+    for name, target in ((KLEIN, 8), (GO, 1.24)):
         if name in found:
             (one, many), (its_one, its_many) = found[NODE], found[name]
             ratios = one.per_s / its_one.per_s, many.per_s / its_many.per_s, many.per_cpu_s / its_many.per_cpu_s
@@ -66,7 +67,7 @@ def writes(folder: Path, *, quick: bool) -> Iterator[str]:
     port, connections = free_port(), (32, 100)
     with ExitStack() as stack:
         [host], _, _ = stack.enter_context(cluster(1, folder, "--redis", str(port)))
-        loads: dict[str, Load] = {"a node, PUT /v1/value": _putting(host)}
+        loads: dict[str, Load] = {PUTTING: _putting(host)}
         if shutil.which("redis-benchmark"):
             its_port = stack.enter_context(redis(folder))
             loads[SET] = lambda count: by_redis_benchmark(port, count)
@@ -78,8 +79,9 @@ def writes(folder: Path, *, quick: bool) -> Iterator[str]:
         disk = syncs_a_second(folder)
     targets = ["4000 (75)", "", "", ""]
     yield from _rows("Durable writes a second (p99, ms)", connections, found, targets)
-    if SET in found and ETCD in found:
-        yield row("SET of a node to etcd", *_ratios(found[SET], found[ETCD]), "1")
+    for name, what, target in ((PUTTING, "PUT", "0.5"), (SET, "SET", "1.5")):
+        if name in found and ETCD in found:
+            yield row(f"{what} of a node to etcd", *_ratios(found[name], found[ETCD]), target)
     yield row("the disk: one small write and sync after the other", disk, "", "")
 
 
@@ -96,7 +98,7 @@ def strict(folder: Path, *, quick: bool) -> Iterator[str]:
         found = medians(loads, connections, quick=quick)
     yield from _rows("Strict writes a second (p99, ms)", connections, found, ["", ""])
     if ETCD in found:
-        yield row("the strict cluster to etcd", *_ratios(found[ours], found[ETCD]), "")
+        yield row("the strict cluster to etcd", *_ratios(found[ours], found[ETCD]), "0.4")
 
 
 def _putting(host: str) -> Load:
