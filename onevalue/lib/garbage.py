@@ -14,4 +14,7 @@ def uncollected() -> Iterator[None]:
         yield
     finally:
         if collecting:
+            # Both together make the new objects old. Else the next two collections would look at them all.
+            gc.freeze()
+            gc.unfreeze()
             gc.enable()
