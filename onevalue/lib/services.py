@@ -21,6 +21,9 @@ from onevalue.lib.metrics import ClientFigures
 from onevalue.lib.turns import cancel
 from onevalue.lib.types import Address, Reactor, host_port
 
+STOP_GRACE_S = 1.0
+"""Seconds that clients which stay connected have to take their answers when a service stops."""
+
 
 class ListeningService(Service):
     """Base of services that clients connect to. A subclass sets the three attributes without a value.
@@ -94,7 +97,10 @@ class ListeningService(Service):
 
 
 class ClientsService(ListeningService, ServerFactory):
-    """Base of servers, beside HTTP, whose clients stay connected. A subclass sets `name`, `meaning` and `requests`.
+    """Base of servers, beside HTTP, whose clients stay connected.
+
+    A subclass sets `name`, `meaning` and `requests`, and has a `buildProtocol` that admits at most `connections_max`.
+    Each of its connections enters itself in `connections`, and calls `forget` when it is lost.
 
     Args:
         reactor: delayed calls.
@@ -109,6 +115,9 @@ class ClientsService(ListeningService, ServerFactory):
     """
 
     noisy = False
+    stop_time_s = STOP_GRACE_S
+    _log = Logger()
+
     meaning: str
     """What people call it: "agent RPC"."""
 
@@ -127,6 +136,15 @@ class ClientsService(ListeningService, ServerFactory):
         self._at = ""
         self._emptied: Deferred[None] | None = None
 
+    def stopService(self) -> Deferred[None]:
+        """Close the port, then each connection after its last answer. Fire when they are gone, within `stop_time_s`."""
+        super().stopService()
+        return Deferred.fromCoroutine(self._stop())
+
+    async def _stop(self) -> None:
+        await self._close_port()
+        await self._finish_up()
+
     def figures(self) -> ClientFigures:
         """Return the counters since the start."""
         counts = len(self.connections), self.connections_max, self.requests, self.events
@@ -144,12 +162,12 @@ class ClientsService(ListeningService, ServerFactory):
         for connection in list(self.connections.values()):
             connection.cut_off()
 
-    async def _finish_up(self, grace_s: float) -> None:
-        """Close each connection when its client has read all. Cut those off that are left after `grace_s`."""
+    async def _finish_up(self) -> None:
+        """Close each connection when its client has read all. Cut those off that are left after STOP_GRACE_S."""
         for connection in list(self.connections.values()):
             connection.finish_up()
         if self.connections:
-            abort = self.reactor.callLater(grace_s, self.cut_all_off)
+            abort = self.reactor.callLater(STOP_GRACE_S, self.cut_all_off)
             self._emptied = Deferred()
             await self._emptied
             cancel(abort)

@@ -68,9 +68,9 @@ _SPREAD = SpreadSettings()
 _rpc_address = partial(split_host_port, default_port=RPC_PORT_DEFAULT)
 
 
-def _redis_address(text: str) -> Address:
+def _local_address(default_port: int, text: str) -> Address:
     """Read PORT, which is one of loopback, HOST:PORT or HOST."""
-    return split_host_port(f"{LOOPBACK}:{text}" if text.isdecimal() else everywhere(text), REDIS_PORT_DEFAULT)
+    return split_host_port(f"{LOOPBACK}:{text}" if text.isdecimal() else everywhere(text), default_port)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -222,7 +222,7 @@ class NodeConfig:
     redis: Address | None = option(
         "--redis [HOST:]PORT: where clients of Redis read and write the value ([redis.md](redis.md)), on loopback"
         " unless HOST is given. Their AUTH takes the tokens of `--token-file`",
-        _redis_address,
+        partial(_local_address, REDIS_PORT_DEFAULT),
         None,
         guest="redis",
     )

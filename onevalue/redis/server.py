@@ -2,7 +2,7 @@
 
 - `RedisService` listens, bounds the number of clients, and tells those that listen of changes.
 - `Connection` is one client: it shares the time with the others, and bounds what is kept for it.
-- `redis_commands` says what the commands do, `resp` what they look like.
+- `commands` says what the commands do, `resp` what they look like.
 """
 
 from typing import Any, Final
@@ -41,9 +41,6 @@ REQUEST_TIME_MAX_S: Final = 10.0
 BEHIND_TIME_MAX_S: Final = 30.0
 """Seconds after which a client that does not read its answers is cut off."""
 
-STOP_GRACE_S: Final = 1.0
-"""Seconds that clients have to take their answers when the service stops."""
-
 EVENTS: Final = (
     "refused",  # requests that were answered with an error
     "malformed",  # clients that were cut off because they sent no request of Redis, or one that is too large
@@ -70,7 +67,6 @@ class RedisService(ClientsService):
 
     name = "redis"
     meaning = "Redis protocol"
-    stop_time_s = STOP_GRACE_S
     _log = Logger(namespace="onevalue.redis")
 
     def __init__(self, reactor: Reactor, address: Address, database: Database, connections_max: int) -> None:
@@ -92,15 +88,9 @@ class RedisService(ClientsService):
             if not agree(before, self._tokens, session.token):
                 connection.cut_off()
 
-    def stopService(self) -> Deferred[None]:
-        """Close the port, then each connection after its last answer. Fire when they are gone, after STOP_GRACE_S."""
-        super().stopService()
-        return Deferred.fromCoroutine(self._stop())
-
     async def _stop(self) -> None:
-        await self._close_port()
+        await super()._stop()
         self._telling.stop()
-        await self._finish_up(STOP_GRACE_S)
         self.turn.stop()
 
     # Clients

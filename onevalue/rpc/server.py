@@ -26,7 +26,7 @@ from zope.interface import implementer
 from onevalue.common.errors import LocalProtocolError, OneValueError, RemoteProtocolError
 from onevalue.gossip.serf_tools import SerfSide
 from onevalue.lib.logs import LimitedLog
-from onevalue.lib.services import ClientsService
+from onevalue.lib.services import STOP_GRACE_S, ClientsService
 from onevalue.lib.turns import Turns, cancel, next_turn
 from onevalue.lib.types import Address, Reactor
 from onevalue.rpc.commands import Commands, HangUpError, Reply, refusal
@@ -43,9 +43,6 @@ DEPARTURE (rpc-clients): Serf has no bound here, nor for a handshake; for a clie
 
 GREETING_TIME_MAX_S: Final = 10.0
 """A client has so many seconds for its handshake, and for its key where one is needed; then it is cut off."""
-
-STOP_GRACE_S: Final = 1.0
-"""When the service stops, clients have so many seconds to take what was written."""
 
 LEFT_PAUSE_S: Final = 0.5
 """Seconds from the answer to `leave` until the node closes the connection.
@@ -117,13 +114,9 @@ class RpcService(ClientsService):
             lines=self.lines,
         )
 
-    def stopService(self) -> Deferred[None]:
-        """Answer the clients that made the node leave; fire when port and clients are gone, within `stop_time_s`."""
-        super().stopService()
-        globalLogPublisher.removeObserver(self._monitor)
-        return Deferred.fromCoroutine(self._stop())
-
     async def _stop(self) -> None:
+        """Answer the clients that made the node leave, before their connections close."""
+        globalLogPublisher.removeObserver(self._monitor)
         leaving, self._leaving = self._leaving, []
         for each in leaving:
             if not each.called:
@@ -134,7 +127,7 @@ class RpcService(ClientsService):
         await self._close_port()
         if leaving:
             await deferLater(self.reactor, LEFT_PAUSE_S)
-        await self._finish_up(STOP_GRACE_S)
+        await self._finish_up()
 
     def change_key(self, key: str) -> None:
         """Demand another key from now on, and cut off the clients that showed the old one."""

@@ -3,9 +3,10 @@
 from unittest.mock import patch
 
 from onevalue.common.secret_files import parse_tokens
+from onevalue.lib.services import STOP_GRACE_S
 from onevalue.lib.turns import TURN_TIME_S
 from onevalue.redis import server
-from onevalue.redis.server import BEHIND_TIME_MAX_S, GREETING_TIME_MAX_S, REQUEST_TIME_MAX_S, STOP_GRACE_S
+from onevalue.redis.server import BEHIND_TIME_MAX_S, GREETING_TIME_MAX_S, REQUEST_TIME_MAX_S
 from tests.support.journals import SlowJournal
 from tests.support.redis_node import RedisTestCase, connect, request
 from tests.support.web_node import logged_errors

@@ -4,7 +4,8 @@ import pytest
 from twisted.internet.error import CannotListenError
 from twisted.logger import globalLogPublisher
 
-from onevalue.rpc.server import LEAVE_TIME_MAX_S, LEFT_PAUSE_S, STOP_GRACE_S
+from onevalue.lib.services import STOP_GRACE_S
+from onevalue.rpc.server import LEAVE_TIME_MAX_S, LEFT_PAUSE_S
 from onevalue.serf_agent import rpc
 from onevalue.serf_agent.flow import BEHIND_TIME_MAX_S
 from onevalue.serf_agent.rpc import encode_request
