@@ -5,6 +5,7 @@ the length of the tag. It may still take long to compile an expression, so there
 within them that a random search found takes 11 ms for a tag of 512 bytes.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -25,8 +26,6 @@ UNICODE_CLASSES_MAX: Final = 8
 
 EXPRESSION_MEMORY_MAX: Final = 32 << 10
 """Bytes of the compiled expression. Compiling takes time by their square, matching in proportion."""
-
-_REPLACEMENT: Final = dict.fromkeys(range(0xD800, 0xE000), 0xFFFD)
 
 
 def matches(filters: Sequence[bytes], name: str, tags: Mapping[str, str]) -> bool:
@@ -84,4 +83,4 @@ class Expression:
 
     def found_in(self, text: str) -> bool:
         """Return whether the expression matches anywhere in the text; bytes that are not UTF-8 count as U+FFFD."""
-        return self._compiled.search(text.translate(_REPLACEMENT).encode()) is not None
+        return self._compiled.search(re.sub(r"[\ud800-\udfff]", "\ufffd", text).encode()) is not None
