@@ -107,13 +107,13 @@ class HealthReport:
         """Return a sentence that says why this node hears no other, though it should; None if it does."""
         if self._spread.learning:
             return None
-        others = [member for member in self._membership.members() if member.name != self._membership.local_name]
-        missed = [member for member in (*others, *self._membership.lost()) if member.status is not Status.LEFT]
+        members, me = self._membership.members(), self._membership.local_name
         last_contact_s = self._membership.last_contact_s()  # None if the node has heard nobody since its start
-        if not missed:
+        # Of thousands of members the first ones tell.
+        if all(each.status is Status.LEFT or each.name == me for each in members) and not self._membership.lost():
             unmet = self._expects_others and last_contact_s is None
             return "None of the other nodes has answered: this node is alone." if unmet else None
-        if not any(member.is_present for member in missed):
+        if not any(each.is_present and each.name != me for each in members):
             return "No other member answers: this node is cut off, or all the others are down."
         if last_contact_s is not None and last_contact_s > ISOLATED_AFTER_S:
             return f"No other member was heard for {last_contact_s:.0f} s: this node may be cut off."
