@@ -47,8 +47,8 @@ from tests.simulation.campaign import FRESH_SEEDS, prepare
 from tests.simulation.run import Run, Verdict
 from tests.simulation.scenario import Scenario, draw
 
-SEEDS = 200
-"""Each bug must be found within so many fresh seeds."""
+SEEDS = 600
+"""Each bug must be found within so many fresh seeds. Of the rarest ones, one seed in fifty finds each."""
 
 _Patch = tuple[Any, str, Any]
 

@@ -88,7 +88,7 @@ class RolloutReferee:
     def _changed(self, node: SimNode, change: Change) -> None:
         old, new = change.old, change.new
         if change.source is Source.SET:
-            self._written[new] = None
+            self._written[change.got] = None  # `new` may be its merge with a write that came during the commit
         before, stage = old.stage, new.stage
         if stage is None:
             if isinstance(new.whole, dict) and ROLLOUT in new.whole:

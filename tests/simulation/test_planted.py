@@ -54,3 +54,8 @@ def test_without_the_bug_there_is_no_complaint(scenario: Scenario) -> None:
 def test_each_bug_has_its_seed() -> None:
     """Leave out no bug."""
     assert sorted(KNOWN) == sorted(planted.BUGS)
+
+
+def test_a_kill_switch_that_is_merged_with_the_end_of_a_rollout_is_no_complaint() -> None:
+    """Both are written within 15 ms, and both stand."""
+    assert Run(planted.scenario_of("a return ends any rollout", 463652323)).play().complaint is None
