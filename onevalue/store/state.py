@@ -224,7 +224,7 @@ class State:
         kept = {"text": self.text, **self.__dict__, **changes}
         for name in _OF_FACTS.intersection(kept):
             del kept[name]
-        state = object.__new__(State)  # `replace` takes five times as long, and each write comes here twice
+        state = object.__new__(State)  # `replace` takes twice as long, and would drop the text
         object.__setattr__(state, "__dict__", kept)
         return state
 
