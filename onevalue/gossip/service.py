@@ -33,11 +33,11 @@ from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.serf_tools import SerfSide
 from onevalue.gossip.swim.events import NameConflict, PacketRefused, Refuted
-from onevalue.gossip.swim.timers import earliest
 from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
+from onevalue.lib.deadlines import earliest
 from onevalue.lib.logs import LimitedLog
 from onevalue.lib.turns import cancel
 from onevalue.lib.types import Address, Reactor

@@ -18,6 +18,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Member, UserEvent
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
+from onevalue.lib.deadlines import earliest
 from onevalue.lib.types import Rng
 from onevalue.replication.acknowledgements import Confirmed, Confirming
 from onevalue.replication.admission import refuse_pulled, refuse_pushed
@@ -340,9 +341,8 @@ class Spread:
         """Return when to call `handle_timer` next, in seconds of `now`; None if there is nothing to wait for."""
         question = self._learning.next_question(self._agenda.idle(), self._agenda.questions) if self.learning else None
         tie = None if self.learning else self._ties.deadline
-        times = [self._learning.deadline, question, tie, self._outgoing.deadline]
-        times += [self._fetching.deadline, self._confirming.deadline]
-        return min((time for time in times if time is not None), default=None)
+        parts = self._learning, self._outgoing, self._fetching, self._confirming
+        return earliest(question, tie, *(part.deadline for part in parts))
 
     def exchanges_to_start(self) -> list[Exchange]:
         """Return the exchanges to start now. The caller ends each with `answered` or `failed`."""

@@ -19,6 +19,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import Member
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
+from onevalue.lib.deadlines import earliest
 from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.bases import Bases, Basis, basis_from_json, basis_texts
@@ -98,7 +99,7 @@ class OutgoingRumour:
     @property
     def deadline(self) -> float | None:
         """When to call `to_send` next, in seconds of `now`; None if nothing waits."""
-        return min((time for time in (self._event_wait, self._copies_wait) if time is not None), default=None)
+        return earliest(self._event_wait, self._copies_wait)
 
     def written(self, state: State) -> None:
         """Send this state, which this node has written, in place of any older one that waits."""

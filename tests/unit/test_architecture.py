@@ -43,6 +43,7 @@ PURE = (
         "common.voters",
         "lib.types",
         "lib.frozen",
+        "lib.deadlines",
         "common.limits",
         "lib.metrics",
         "common.members",

@@ -46,11 +46,12 @@ from onevalue.gossip.swim.events import (
 )
 from onevalue.gossip.swim.members import KnownMembers, to_address, to_bytes
 from onevalue.gossip.swim.stream_requests import Reason, StreamRequest
-from onevalue.gossip.swim.timers import Backlog, Timers, earliest
+from onevalue.gossip.swim.timers import Backlog, Timers
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage, UserState
 from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, SerfState, encode_tags
 from onevalue.gossip.wire.streams import Outgoing
+from onevalue.lib.deadlines import earliest
 from onevalue.lib.types import Address, Rng
 
 VSN: Final = bytes((1, 5, 2, 2, 5, 5))

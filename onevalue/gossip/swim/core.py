@@ -30,7 +30,6 @@ from onevalue.gossip.swim.probe import Prober, Relays
 from onevalue.gossip.swim.push_pull import PushPulls
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.swim.stream_requests import Reason, StreamFailed, StreamOutcome, StreamRequest, Streams
-from onevalue.gossip.swim.timers import earliest
 from onevalue.gossip.swim.unreadable import ANY_PORT
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import (
@@ -52,6 +51,7 @@ from onevalue.gossip.wire.memberlist_messages import (
 from onevalue.gossip.wire.packets import Packet, decode_packet, encode_message
 from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.gossip.wire.streams import Outgoing
+from onevalue.lib.deadlines import earliest
 from onevalue.lib.metrics import Histogram
 from onevalue.lib.types import Address, Rng
 

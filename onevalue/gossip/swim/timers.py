@@ -20,11 +20,6 @@ _STALE_MAX: Final = 64
 Action = Callable[[float], None]
 
 
-def earliest(one: float | None, other: float | None) -> float | None:
-    """Return the earlier of two deadlines; None if there is neither."""
-    return other if one is None or (other is not None and other < one) else one
-
-
 class Timers:
     """One deadline and action for each key; equal deadlines run in the order in which they were set."""
 
