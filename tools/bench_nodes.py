@@ -90,6 +90,7 @@ def together(folder: Path, *, quick: bool) -> Iterator[str]:
     with cluster(NODES, folder) as nodes:
         spread = {f"members themselves, {writes} writes": spread_ms(nodes.hosts, writes)}
         idle = idle_costs(nodes, idle_s)
+    targets = dict(zip(idle, ("64", "0.45", "3", "500"), strict=True))
     if bench_agents.INSTALLED:
         idle |= idle_costs_of_agents(folder, idle_s / 2)
         writes = 5 if quick else 30
@@ -98,8 +99,8 @@ def together(folder: Path, *, quick: bool) -> Iterator[str]:
     for (name, times), target in zip(spread.items(), ("20 and 500", ""), strict=False):
         yield row(name, statistics.median(times), max(times), target)
     yield "\n" + head(f"One idle node of {NODES}, over {idle_s:.0f} s", "mean", "worst", "target")
-    for (name, figures), target in zip(idle.items(), ("64", "0.45", "3", "500", "", ""), strict=False):
-        yield row(name, statistics.mean(figures), max(figures), target)
+    for name, figures in idle.items():
+        yield row(name, statistics.mean(figures), max(figures), targets.get(name, ""))
 
 
 def idle_costs(nodes: Nodes, seconds: float) -> dict[str, list[float]]:
