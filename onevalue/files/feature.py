@@ -1,6 +1,6 @@
 """What `--value-file` and `--value-dir` bring to a node."""
 
-from functools import partial
+from collections.abc import Iterator
 
 from twisted.internet.defer import gatherResults
 
@@ -8,6 +8,7 @@ from onevalue.files.value_dir import ValueDir
 from onevalue.files.value_file import ValueFile
 from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
+from onevalue.replication.health import Trouble
 from onevalue.web.feature import Feature
 
 HEALTHY = "1: the last write of the value into this place succeeded."
@@ -21,7 +22,14 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         for name, (kind, path) in kinds.items()
         if path is not None
     }
-    parts.health.copies = {f"the {copy.name}": partial(getattr, copy, "trouble") for copy in copies.values()}
+
+    def stale_copies() -> Iterator[Trouble]:
+        for copy in copies.values():
+            if copy.trouble is not None:
+                text = f"the {copy.name} of {config.name} is old: {copy.trouble.rstrip('. ')}"
+                yield Trouble(text, "fix its directory: the node retries by itself", here=True)
+
+    parts.health.checks.append(stale_copies)
     return Feature(
         copies=[*copies.values()],
         status=lambda: {name: copy.status() for name, copy in copies.items()},

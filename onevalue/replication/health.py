@@ -1,7 +1,7 @@
 """Judge how a node and its fleet are. All who tell it, from `/readyz` to the live page, print this one report."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
@@ -34,7 +34,7 @@ class Here:
         unreached: a clause that says who does not reach whom at an advertised address; None if all do.
         missed: a clause that says which newer state it cannot get, and from where; None if it has the newest.
         disk: why its disk takes no writes; None if it does.
-        copies: why a copy of the value is old, by what holds it: "the value file".
+        problems: what the checks of other components have found (`HealthReport.checks`).
         up_s: for how many seconds it is up, if that is news; else None.
         voters: the nodes that decide the writes of a strict cluster; none in an open one.
     """
@@ -46,7 +46,7 @@ class Here:
     missed: str | None = None
     unreached: str | None = None
     disk: str | None = None
-    copies: Mapping[str, str] = field(default_factory=dict)
+    problems: Sequence["Trouble"] = ()
     up_s: float | None = None
     voters: Sequence[str] = ()
 
@@ -103,12 +103,6 @@ def judge(here: Here, hosts: Hosts, *, asked: bool = True) -> Health:
 # What is wrong --------------------------------------------------------------------------------------------------------
 
 
-def copies_troubles(name: str, copies: Mapping[str, str]) -> list[Trouble]:
-    """Return what is wrong with the copies of the value on the host of this name (`Here.copies`)."""
-    mend = "mend its folder: the node tries again by itself"
-    return [Trouble(f"{what} of {name} is old: {_clause(why)}", mend, here=True) for what, why in copies.items()]
-
-
 def _own(here: Here, *, strangers: bool) -> Iterator[Trouble]:
     """Yield what is wrong with this node. `strangers`: other hosts have another key, which says why it is alone."""
     if here.learning:
@@ -126,7 +120,7 @@ def _own(here: Here, *, strangers: bool) -> Iterator[Trouble]:
         yield Trouble(here.unreached, "give each node an --advertise address that all the others reach", here=True)
     if here.disk is not None:
         yield _disk_trouble(here.name, here.disk, here=True)
-    yield from copies_troubles(here.name, here.copies)
+    yield from here.problems
 
 
 def _faults(name: str, hosts: Hosts) -> Iterator[Trouble]:

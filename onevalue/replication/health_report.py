@@ -1,12 +1,12 @@
 """Gather how this node is, and have `health.judge` say it. Nobody else looks at these facts to call a node well."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from onevalue.common.members import Status
 from onevalue.common.membership import IMembership
 from onevalue.replication.core import Spread
 from onevalue.replication.fleet import Fleet
-from onevalue.replication.health import Health, Here, copies_troubles, judge
+from onevalue.replication.health import Health, Here, Trouble, judge
 from onevalue.store.journal import Journal
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -32,7 +32,8 @@ class HealthReport:
 
     Attributes:
         voters: the nodes that decide writes; none in an open cluster.
-        copies: return why a copy of the value on this host is old, or None, by what holds it: "the value file".
+        checks: functions that return the current problems of other components. They must be cheap and never raise. A
+            problem with `here=True` is also reported to other hosts, so its text must name this host.
     """
 
     def __init__(
@@ -49,7 +50,7 @@ class HealthReport:
         expects_others: bool = False,
     ) -> None:
         self.voters: Sequence[str] = ()
-        self.copies: Mapping[str, Callable[[], str | None]] = {}
+        self.checks: list[Callable[[], Iterable[Trouble]]] = []
         self._seconds = seconds
         self._wall_clock = wall_clock
         self._started_s = seconds()
@@ -77,7 +78,7 @@ class HealthReport:
             missed=self.missed(),
             unreached=self._membership.unreached(),
             disk=self._journal.trouble,
-            copies=self._old_copies(),
+            problems=self._problems(),
             up_s=up_s if is_news else None,
             voters=self.voters,
         )
@@ -97,11 +98,11 @@ class HealthReport:
 
     def worry(self) -> str:
         """Return what is wrong on this host besides its disk, for those who ask from elsewhere; "" if nothing is."""
-        copies = copies_troubles(self._membership.local_name, self._old_copies())
-        return "; ".join(filter(None, [self.missed(), self._membership.unreached(), *(each.text for each in copies)]))
+        own = [each.text for each in self._problems() if each.here]
+        return "; ".join(filter(None, [self.missed(), self._membership.unreached(), *own]))
 
-    def _old_copies(self) -> dict[str, str]:
-        return {what: why for what, trouble in self.copies.items() if (why := trouble()) is not None}
+    def _problems(self) -> list[Trouble]:
+        return [problem for check in self.checks for problem in check()]
 
     def isolated(self) -> str | None:
         """Return a sentence that says why this node hears no other, though it should; None if it does."""

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
-from onevalue.replication.health import Here, judge
+from onevalue.replication.health import Here, Trouble, judge
 from onevalue.replication.hosts import MISSED_MAX_S, Absences, Hosts
 from tests.support.fakes import make_member
 
@@ -173,7 +173,8 @@ class TroubleTests(SynchronousTestCase):
 
     def test_all_trouble_of_this_host_is_marked_as_its_own(self) -> None:
         """Of another host it is not. What may pass in a moment comes last."""
-        here = Here(name="n1", disk="it is full.", copies={"the value file": "no such folder."})
+        stale = Trouble("the value file of n1 is old: no such folder", here=True)
+        here = Here(name="n1", disk="it is full.", problems=[stale])
         hosts = Hosts(have=1, behind=["n2"], down={"n3": 300.0}, failing={"n1": "no database"})
         assert [(trouble.text, trouble.here, trouble.waits) for trouble in judge(here, hosts).troubles] == [
             ("the disk of n1 takes no writes: it is full", True, False),

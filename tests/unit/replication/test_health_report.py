@@ -4,6 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import EVENT_NAME, Member, Status, UserEvent
 from onevalue.common.types import Generation
+from onevalue.replication.health import Trouble
 from onevalue.replication.health_report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_TOLD_S
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
@@ -62,19 +63,20 @@ class IsolatedTests(SynchronousTestCase):
 class HereTests(SynchronousTestCase):
     """What is wrong with this node."""
 
-    def test_disk_copies_and_engine_are_looked_at_each_time(self):
+    def test_disk_checks_and_engine_are_evaluated_each_time(self):
         journal = FailingJournal()
         node = WebNode(journal, serves=False)
         assert (node.health.health().level, node.health.worry()) == ("good", "")
         journal.fail("the disk is full")
-        old = ["no such folder"]
-        node.health.copies = {"the value file": lambda: old[-1], "the value folder": lambda: None}
+        problems = [Trouble("the value file of n1 is old: no such folder", here=True), Trouble("a voter is down")]
+        node.health.checks.append(lambda: problems)
         assert [trouble.text for trouble in node.health.health().troubles] == [
             "the disk of n1 takes no writes: the disk is full",
             "the value file of n1 is old: no such folder",
+            "a voter is down",
         ]
         assert node.health.worry() == "the value file of n1 is old: no such folder"
-        old.append(None)
+        problems.clear()
         journal.fail(None)
         node.membership.engine_trouble = "The Serf agent is away."
         assert [trouble.text for trouble in node.health.health().troubles] == ["The Serf agent is away"]

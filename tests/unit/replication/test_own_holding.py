@@ -4,6 +4,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
+from onevalue.replication.health import Trouble
 from onevalue.replication.own_holding import OwnHolding
 from onevalue.store.holding import decode_holding
 from onevalue.store.reports import Report
@@ -48,7 +49,7 @@ class OwnHoldingTests(SynchronousTestCase):
         assert troubles == ["the disk is full", ""]
 
     def test_it_says_what_else_is_wrong_on_its_host(self) -> None:
-        self.node.health.copies = {"the value file": lambda: "no such folder"}
+        self.node.health.checks.append(lambda: [Trouble("the value file of n1 is old: no such folder", here=True)])
         assert decode_holding(self.own.answer(b"")).worry == "the value file of n1 is old: no such folder"
 
     def test_asked_for_trouble_only_who_has_it_answers(self) -> None:
