@@ -158,7 +158,7 @@ PEAK_AGE_MAX_S = 60.0
 """How long the largest lag is remembered."""
 
 LINE_PAUSE_S = 10.0
-"""From one line of the log about stalls to the next."""
+"""Minimum time between two stall warnings, unless the second stall is at least twice as long."""
 
 BUCKETS_S = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 5.0)
 """Upper bounds of the histogram."""
@@ -180,6 +180,7 @@ class LagProbe(RepeatingService):
         self._lags = Histogram(BUCKETS_S)
         self._peaks: deque[tuple[float, float]] = deque()  # time and lag; each lag is larger than all behind it
         self._line_at = float("-inf")
+        self._logged_lag_s = 0.0
         self._untold = 0
 
     def figures(self) -> LagFigures:
@@ -201,12 +202,12 @@ class LagProbe(RepeatingService):
             self._tell(lag_s, now)
 
     def _tell(self, lag_s: float, now: float) -> None:
-        if now - self._line_at < LINE_PAUSE_S:
+        if now - self._line_at < LINE_PAUSE_S and lag_s < 2 * self._logged_lag_s:
             self._untold += 1
             return
         more = f"; {self._untold} times since the last such line" if self._untold else ""
         self._log.warn("this node stood still for {lag_s:.2f} s{more}", lag_s=lag_s, more=more)
-        self._line_at, self._untold = now, 0
+        self._line_at, self._logged_lag_s, self._untold = now, lag_s, 0
 
 
 Reload = Callable[[], None]

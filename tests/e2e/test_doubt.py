@@ -36,13 +36,14 @@ async def test_a_node_that_stood_still_calls_nobody_failed(house: House) -> None
     await pause(SUSPICION_MAX_S + 2.0)
     sleeper.process.signal("CONT")
 
-    async def has_heard() -> bool:
-        return f"{suspect.name} is alive after all" in sleeper.output[before:]
+    async def has_logged_both() -> bool:
+        # The refutation is a datagram and the stall warning comes from a timer, so either may be first.
+        return all(
+            line in sleeper.output[before:] for line in (f"{suspect.name} is alive after all", "stood still for")
+        )
 
-    await eventually(has_heard, 10, "the one hears that the other is alive")
-    woken = sleeper.output[before:]
-    assert "stood still for" in woken
-    assert f"member failed: {suspect.name} " not in woken
+    await eventually(has_logged_both, 10, "the sleeper logs the refutation and its own stall")
+    assert f"member failed: {suspect.name} " not in sleeper.output[before:]
     alive = {node.name: "alive" for node in nodes}
     await at_once(*(node.sees(alive) for node in (sleeper, suspect, *others)))
     status = (await sleeper.call("GET", "/v1/status")).json()

@@ -75,6 +75,13 @@ class LagTests(SynchronousTestCase):
         self.clock.late(4.0)
         assert self.lines[1:] == ["this node stood still for 4.00 s; 11 times since the last such line"]
 
+    def test_a_short_stall_does_not_hide_a_long_one(self) -> None:
+        """A node that starts on a busy host often stalls briefly."""
+        self.clock.late(STALL_MIN_S + 0.1)
+        self.clock.late(6.0)
+        assert len(self.lines) == 2
+        assert "6.00 s" in self.lines[1]
+
     def test_what_it_remembers_is_bounded(self) -> None:
         """Also when each lag is smaller than the one before, for an hour."""
         for look in range(7200):
