@@ -42,6 +42,7 @@ from onevalue.node.service import Node, make_node
 from onevalue.node.systemd import Manager, Notices, take_manager
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
 from onevalue.replication.guest_calls import CALL_TIME_MAX_S, call_member
+from onevalue.replication.health import Trouble
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.signing import Signer
 from onevalue.web.security import Access, names_of_this_host
@@ -114,6 +115,7 @@ def build_node(config: NodeConfig, reactor: Reactor, manager: Manager | None = N
         warn([f"unknown variables in the environment, which have no effect: {', '.join(config.ignored)}"])
     notices = None if manager is None else Notices(reactor, manager, parts)
     reloading = Reloading(reactor, notices.reloading if notices else nullcontext)
+    parts.health.checks.append(partial(_reload_problems, config.name, reloading))
     web = WebService(
         reactor,
         endpoint_of(reactor, config.http.description),
@@ -145,6 +147,14 @@ def build_node(config: NodeConfig, reactor: Reactor, manager: Manager | None = N
         onlookers=[lag, Collector(reactor), *own_address(config, reactor, engine)],
         notices=notices,
     )
+
+
+def _reload_problems(name: str, reloading: Reloading) -> list[Trouble]:
+    """Report files that the last reload rejected. SIGHUP has no exit status, and a revoked token may still be valid."""
+    return [
+        Trouble(f"the reload of {name} failed, {error}", "correct the file and reload again", here=True)
+        for error in reloading.errors
+    ]
 
 
 def _reload_keys(file: KeyFile, envelope: Envelope) -> None:

@@ -1,10 +1,12 @@
 """`make packages`: the Debian package on a bare Debian 12 that runs its own systemd, and has no network.
 
 On a new host it gives a node that other hosts cannot reach. Up, down, removed and purged, the value stays. A host where
-OneValue was installed by hand goes on with its value and settings.
+OneValue was installed by hand goes on with its value and settings. A reload never leaves a changed file unapplied
+without failing.
 """
 
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -14,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from build_debian import CLONE, output
+from build_debian import CLONE, output, put
 
 BUILD = CLONE / "build" / "debian"
 BARE = BUILD / "bare"
@@ -24,6 +26,13 @@ SPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private
 WAIT_TIME_MAX_S = 60.0
 UNIT_BEFORE = "992de76:dist/onevalue.service"
 """What people have copied who installed by hand."""
+
+MAIN_PID = ("systemctl", "show", "--property=MainPID", "onevalue")
+DROP_IN = """\
+[Service]
+LoadCredential=rpc:/etc/onevalue.rpc
+Environment=ONEVALUE_RPC=127.0.0.1 ONEVALUE_RPC_AUTH_FILE=%d/rpc ONEVALUE_SCHEMA=/etc/onevalue.schema.json
+"""
 
 DATA = "var/lib/private/onevalue"
 SETTINGS = "etc/default/onevalue"
@@ -70,6 +79,14 @@ class Host:
         """Return what a command prints there. End this program if it fails."""
         enter = ["nsenter", f"--target={self._pid}", "--all", "--root", "--wdns=/"]
         return output(*enter, "env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", *command)
+
+    def succeeds(self, *command: str) -> bool:
+        """Return whether a command exits with status 0 there."""
+        return self.run("sh", "-c", '"$@" >/dev/null 2>&1; echo $?', "sh", *command) == "0\n"
+
+    def log(self) -> str:
+        """Return the journal of the service."""
+        return self.run("journalctl", "--unit=onevalue", "--output=cat")
 
     def install(self, package: Path) -> None:
         """Install a package, with nobody there who answers questions, and wait until its node is ready."""
@@ -163,15 +180,13 @@ def check_new_host(before: Path, today: Path) -> None:
         for package in (today, before, today):
             host.install(package)
             expect(host.run("onevalue", "get"), '"as it was"\n', f"after a change to {package.name}, the value")
-        log = host.run("journalctl", "--unit=onevalue", "--output=cat")
+        log = host.log()
         expect([line for line in log.splitlines() if "plugin cache" in line or "State: " in line], [], "the log has")
 
         host.run("onevalue", "init")
         host.run("systemctl", "restart", "onevalue")
         token = "--token-file=/etc/onevalue.tokens"
-        expect(
-            host.run("sh", "-c", "onevalue set 1 2>/dev/null || echo refused"), "refused\n", "a write without a token"
-        )
+        expect(host.succeeds("onevalue", "set", "1"), False, "a write without a token succeeds")
         host.run("onevalue", "set", '"closed"', token)
         expect(host.status()["exposure"], [], "with a key and tokens, open is")
 
@@ -182,6 +197,45 @@ def check_new_host(before: Path, today: Path) -> None:
         expect(host.run("onevalue", "get"), '"closed"\n', "installed again, a node holds")
         host.run("dpkg", "--purge", "onevalue")
         expect([(root / path).exists() for path in (SETTINGS, DATA)], [False, True], "a purge leaves settings, data")
+
+
+def check_reload(package: Path) -> None:
+    """Check that `systemctl reload` applies each changed file, or fails and says to restart. The host has no procps."""
+    root = bare_copy("reload")
+    kept, leaked = "kept-0123456789abcdef", "leaked-0123456789abcdef"
+
+    def expect_restart(path: str) -> None:
+        advice = re.compile(rf"/{path} .* systemctl restart onevalue")
+        before, pid = len(advice.findall(host.log())), host.run(*MAIN_PID)
+        expect(host.succeeds("systemctl", "reload", "onevalue"), False, f"after a change of /{path}, a reload succeeds")
+        until(lambda: len(advice.findall(host.log())) > before, f"the journal says to restart for /{path}")
+        expect(host.run(*MAIN_PID), pid, "after a failed reload, the node's pid is")
+        host.run("systemctl", "restart", "onevalue")
+        host.run("systemctl", "reload", "onevalue")
+
+    def accepts(token: str, value: str = "1") -> bool:
+        return host.succeeds("env", f"ONEVALUE_TOKEN={token}", "onevalue", "set", value)
+
+    put(root, "etc/onevalue.schema.json", "{}")
+    put(root, "etc/onevalue.rpc", kept, 0o600)
+    put(root, "etc/systemd/system/onevalue.service.d/more.conf", DROP_IN)
+    with booted(root) as host:
+        host.install(package)
+        put(root, "etc/onevalue.schema.json", '{"type": "integer"}')
+        host.run("systemctl", "reload", "onevalue")
+        until(lambda: not accepts(kept, "true"), "a reload applies the schema")
+
+        put(root, "etc/onevalue.tokens", f"write {kept}\nwrite {leaked}\n", 0o600)
+        expect_restart("etc/onevalue.tokens")
+        expect([accepts(kept), accepts(leaked)], [True, True], "both tokens write")
+        put(root, "etc/onevalue.tokens", f"write {kept}\n", 0o600)
+        expect_restart("etc/onevalue.tokens")
+        expect([accepts(kept), accepts(leaked)], [True, False], "the kept and the revoked token write")
+
+        host.run("onevalue", "init")
+        expect_restart("etc/onevalue.key")
+        put(root, "etc/onevalue.rpc", leaked, 0o600)
+        expect_restart("etc/onevalue.rpc")
 
 
 def files_of(root: Path) -> set[str]:
@@ -219,6 +273,7 @@ def main() -> None:
     )
     check_new_host(before, today)
     check_host_by_hand(before, today)
+    check_reload(today)
     print(f"{today.relative_to(CLONE)} works on a bare Debian, from {before.name} and back, and after a start by hand")
 
 

@@ -220,12 +220,16 @@ class Reloading(Service):
     Args:
         reactor: makes the calls.
         around: a context in which the calls are made.
+
+    Attributes:
+        errors: a message for each file that the last reload rejected.
     """
 
     name = "reloading"
     log = Logger()
 
     def __init__(self, reactor: Reactor, around: Callable[[], AbstractContextManager[None]] = nullcontext) -> None:
+        self.errors: list[str] = []
         self._reactor = reactor
         self._around = around
         self._observers: list[tuple[Reload, str]] = []
@@ -257,6 +261,7 @@ class Reloading(Service):
         if not self.running:
             return
         self.log.info("SIGHUP: reading again what can change while the node runs")
+        self.errors = []
         with self._around():
             for observer, kept in self._observers:
                 self._call(observer, kept)
@@ -266,6 +271,7 @@ class Reloading(Service):
             observer()
         except ConfigError as error:
             self.log.error("{kept}: {why}", kept=kept, why=str(error))  # noqa: TRY400  # the line says all
+            self.errors.append(f"{kept}: {error}")
         except Exception:  # noqa: BLE001  # the other observers must be called
             self.log.failure("a part could not reload", Failure())
 

@@ -94,15 +94,20 @@ async def test_tokens_are_read_again_at_sighup(house: House) -> None:
             for headers in ({}, bearer(READ), bearer(WRITE), bearer(OTHER))
         ]
 
+    async def level() -> str:
+        return (await node.call("GET", "/v1/fleet", headers=bearer(WRITE))).json()["health"]["level"]
+
     assert await statuses() == [401, 200, 200, 401]
     for content, words in [(f"write {OTHER}\nred {READ}\n", "is wrong in line 2"), ("", "holds no token")]:
         path.write_text(content)
         node.process.signal("HUP")
         await shown(node, words)
     assert await statuses() == [401, 200, 200, 401]
+    assert await level() == "bad", "the file and the valid tokens differ"
     path.write_text(f"write {WRITE}\nread {OTHER}\n")
     node.process.signal("HUP")
     await shown(node, "tokens from now on: 1 to write and 1 to read")
+    assert await level() == "good"
     assert await statuses() == [401, 401, 200, 200]
     path.write_text(f"write {WRITE}\n")
     node.process.signal("HUP")

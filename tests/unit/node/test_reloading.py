@@ -95,6 +95,20 @@ class ReloadingTests(SynchronousTestCase):
         [line] = [line for line in lines if line["log_level"] is LogLevel.error]
         assert formatEvent(line) == "the tokens stay as they were: --token-file: /t is wrong in line 3"
 
+    def test_an_error_is_remembered_until_a_reload_succeeds(self) -> None:
+        errors = [ConfigError("line 3")]
+
+        def reload_tokens() -> None:
+            if errors:
+                raise errors.pop()
+
+        self.reloading.observe_reload(reload_tokens, "old tokens")
+        self.reloading.startService()
+        self.reloading.reload()
+        assert self.reloading.errors == ["old tokens: line 3"]
+        self.reloading.reload()
+        assert self.reloading.errors == []
+
     def test_the_signal_is_taken_only_while_the_reactor_runs(self) -> None:
         """Before, and after the stop, it does what it did before."""
         self.reloading.startService()
