@@ -207,4 +207,5 @@ def _trouble(answer: Holding | None, reports: bool, tag: str, next_tag: str) -> 
         return ""
     if answer.report is None or answer.report.etag != next_tag:
         return "has not reported that it works with the new value"
-    return "" if answer.report.ok else f"does not work with the new value: {answer.report.reason}"
+    # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
+    return "" if answer.report.ok else "does not work with the new value"

@@ -96,6 +96,10 @@ class RolloutRoutes:
         if ok is None:
             raise ProblemError(400, "ok is missing: true if the program has applied the value, else false")
         reason = "".join(char if char.isprintable() else " " for char in body.optional("reason", (str,), ""))
-        report = Report(etag.removeprefix("W/").strip('"'), ok, shortened(reason, REASON_SIZE_MAX))
-        self._context.applied.take(report)
+        context, tag = self._context, etag.removeprefix("W/").strip('"')
+        report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous=context.access.is_anonymous(request))
+        stage = context.store.current.stage
+        # Outside the stage no program has read the new value. If kept, such a report would count in a later stage.
+        if stage is None or tag != stage.next_tag or context.name in stage.on:
+            context.applied.take(report)
         return answer_json(request, report.to_json())

@@ -11,13 +11,16 @@ from onevalue.lib.turns import cancel
 from onevalue.replication.applied import Applied
 from onevalue.rollouts.plan import TAKEN_BACK
 from onevalue.rollouts.stages import NoRolloutError, end_rollout
-from onevalue.store.reports import Report, has_failed
+from onevalue.store.reports import Report, fails_on, has_failed
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 
 RETRY_S = 1.0
 """Pause after a return that was not written: the disk fails for example, or another write is faster."""
+
+ANONYMOUS_REASON = "a client without a token reported a failure; see that node's log"
+"""Replaces the reason in the history, which only clients with a token may write to."""
 
 
 class RolloutReturn(Service):
@@ -53,19 +56,24 @@ class RolloutReturn(Service):
     def _look_soon(self, pause_s: float = 0.0) -> None:
         """Take the rollout back soon if it has failed. An observer of the store must not write at once."""
         idle = self.running and not self._writes and self._next_look is None
-        if idle and has_failed(self._store.current, self._applied.report):
+        if idle and self._failure() is not None:
             self._next_look = self._reactor.callLater(pause_s, self._look)
+
+    def _failure(self) -> Report | None:
+        """Return the last report if it says that the new value has failed, and this host is in the stage."""
+        state, report = self._store.current, self._applied.report
+        return report if has_failed(state, report) and fails_on(state, self._store.host, report) else None
 
     def _look(self) -> None:
         self._next_look = None
-        report = self._applied.report
-        if report is not None and has_failed(self._store.current, report):
+        if (report := self._failure()) is not None:
             self._writes = True
             Deferred.fromCoroutine(self._take_back(report)).addErrback(self._log_bug)
 
     async def _take_back(self, report: Report) -> None:
         pause_s = 0.0
-        why = shortened(f"{TAKEN_BACK}{self._store.host}: {report.reason}", MESSAGE_SIZE_MAX)
+        reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
+        why = shortened(f"{TAKEN_BACK}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
         try:
             await end_rollout(self._writer, report.etag, message=why)
             self._log.info("the rollout was taken back, as its new value failed here: {why}", why=report.reason)

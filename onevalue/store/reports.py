@@ -19,11 +19,13 @@ class Report:
         etag: tag of the value, as in the ETag of /v1/value.json.
         ok: whether the program has applied the value.
         reason: why not; "" if it has.
+        is_anonymous: the node has tokens, and the caller presented no valid one. Not sent to other nodes.
     """
 
     etag: str
     ok: bool
     reason: str = ""
+    is_anonymous: bool = False
 
     def to_json(self) -> dict[str, Value]:
         """Return the report as a JSON object."""

@@ -137,6 +137,11 @@ class Access:
         bearer = _bearer_of(request)
         return self.tokens is None or (bearer is not None and self.tokens.right_of(bearer) is Right.WRITE)
 
+    def is_anonymous(self, request: IRequest) -> bool:
+        """Return whether the node has tokens and the request carries no valid one."""
+        bearer = _bearer_of(request)
+        return self.tokens is not None and (bearer is None or self.tokens.right_of(bearer) is None)
+
     def comment_on(self, request: IRequest) -> str:
         """Return the comment of the token in a request; "" if there is none."""
         if self.tokens is None or (bearer := _bearer_of(request)) is None:

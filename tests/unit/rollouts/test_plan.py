@@ -91,7 +91,7 @@ class PlanTests(SynchronousTestCase):
             (old, "a does not have the new value"),
             (held, "a has not reported that it works with the new value"),
             (Holding(held.tag, Report(HASH, ok=True)), "a has not reported that it works with the new value"),
-            (Holding(held.tag, Report(NEXT_TAG, False, "no")), "a does not work with the new value: no"),
+            (Holding(held.tag, Report(NEXT_TAG, False, "no")), "a does not work with the new value"),
         ):
             self.setUp()
             self.observe()

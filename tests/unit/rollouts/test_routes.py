@@ -5,10 +5,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from twisted.internet.defer import fail, succeed
+from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import BusyError, JournalError
 from onevalue.common.members import QueryResult
+from onevalue.common.secret_files import parse_tokens
 from onevalue.common.types import Generation
 from onevalue.replication.applied import SILENT_S
 from onevalue.rollouts.service import RETRY_S
@@ -206,6 +208,36 @@ class ReportTests(RolloutTestCase):
         self.node.clock.advance(0)
         assert self.value == OLD
         assert self.node.store.current.message == "rollout taken back: n1: ./apply.sh failed with status 1"
+
+    def test_a_failure_reported_outside_the_stage_is_ignored_also_in_later_stages(self) -> None:
+        self.begin("n2")
+        assert self.report(NEXT, ok=False).status == 200
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+        self.begin("n1", "n2")
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+
+    def test_an_earlier_failure_does_not_abort_a_stage_of_other_hosts(self) -> None:
+        self.report(NEXT, ok=False)
+        self.begin("n2")
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+
+    def test_with_tokens_only_an_authenticated_reason_enters_the_history(self) -> None:
+        """A report without a token still aborts the rollout: pods and `watch --exec` often have none."""
+        token, report = "w" * 16, {"etag": tag_of(canonical(dict(NEXT))), "ok": False, "reason": "call 555"}
+        self.node.context.access.tokens = parse_tokens(f"write {token}")
+        valid = {"Authorization": f"Bearer {token}"}
+        for headers, is_recorded in (({}, False), ({"Authorization": "Bearer wrong"}, False), (valid, True)):
+            self.report(NEXT, ok=True)
+            assert self.begin("n1", **valid).status == 200
+            with capturedLogs() as events:
+                self.send("POST", "/v1/applied", report, **headers)
+                self.node.clock.advance(0)
+            assert self.value == OLD
+            assert ("call 555" in self.node.store.current.message) is is_recorded
+            assert any("call 555" in formatEvent(event) for event in events)
 
     def test_success_and_reports_about_other_values_change_nothing(self) -> None:
         self.begin("n1")
