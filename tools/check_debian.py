@@ -207,7 +207,8 @@ def check_reload(package: Path) -> None:
     def expect_restart(path: str) -> None:
         advice = re.compile(rf"/{path} .* systemctl restart onevalue")
         before, pid = len(advice.findall(host.log())), host.run(*MAIN_PID)
-        expect(host.succeeds("systemctl", "reload", "onevalue"), False, f"after a change of /{path}, a reload succeeds")
+        for attempt in ("first", "second"):
+            expect(host.succeeds("systemctl", "reload", "onevalue"), False, f"the {attempt} reload of /{path} succeeds")
         until(lambda: len(advice.findall(host.log())) > before, f"the journal says to restart for /{path}")
         expect(host.run(*MAIN_PID), pid, "after a failed reload, the node's pid is")
         host.run("systemctl", "restart", "onevalue")
@@ -228,9 +229,13 @@ def check_reload(package: Path) -> None:
         put(root, "etc/onevalue.tokens", f"write {kept}\nwrite {leaked}\n", 0o600)
         expect_restart("etc/onevalue.tokens")
         expect([accepts(kept), accepts(leaked)], [True, True], "both tokens write")
+        pid = host.run(*MAIN_PID)
+        put(root, "etc/onevalue.tokens", f"wirte {kept}\n", 0o600)
+        expect(host.succeeds("systemctl", "reload", "onevalue"), False, "with invalid tokens, a reload succeeds")
         put(root, "etc/onevalue.tokens", f"write {kept}\n", 0o600)
-        expect_restart("etc/onevalue.tokens")
+        host.run("systemctl", "reload", "onevalue")
         expect([accepts(kept), accepts(leaked)], [True, False], "the kept and the revoked token write")
+        expect(host.run(*MAIN_PID), pid, "after a reload, the node's pid is")
 
         host.run("onevalue", "init")
         expect_restart("etc/onevalue.key")

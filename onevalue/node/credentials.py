@@ -1,16 +1,25 @@
-"""Make `systemctl reload` fail when a credential of the service is out of date.
+"""Make `systemctl reload` either apply a changed credential or fail.
 
-systemd copies each `LoadCredential=` file when the service starts, and the node can read only that copy. Without this
-check a reload would re-read the copy and succeed, and a revoked token would keep working. The unit runs this module as
-root (dist/onevalue.service):
+The node can read only the copies that systemd makes of the `LoadCredential=` files. systemd 252 refreshes them before
+each `ExecReload=` command but the first; it does not document this, and other versions differ. So the unit
+(dist/onevalue.service) runs this module twice, as root, before it sends SIGHUP:
 
-    systemctl cat UNIT | python -m onevalue.node.credentials UNIT CREDENTIALS_DIRECTORY
+    systemctl cat UNIT | python -m onevalue.node.credentials before|after UNIT CREDENTIALS_DIRECTORY
+
+`before` rejects changes that the node cannot apply while it runs. That also prevents the refresh, so reloads keep
+failing until a restart. `after` verifies that the refresh has happened.
 """
 
-import filecmp
 import re
 import sys
 from pathlib import Path
+
+from onevalue.common.errors import ConfigError
+from onevalue.common.secret_files import named, parse_tokens
+from onevalue.lib.text_files import text_of
+
+TOKENS = "onevalue.tokens"
+"""The one credential that every node re-reads at SIGHUP."""
 
 PLACEHOLDER = b"none"
 """The credential that the unit supplies when its source file does not exist."""
@@ -33,29 +42,46 @@ def credential_sources(unit_text: str) -> dict[str, Path]:
     return sources
 
 
-def is_current(copy: Path, source: Path) -> bool:
+def _is_current(copy: Path, source: Path) -> bool:
     """Return whether a restart would give the service the same credential. If that cannot be verified, return False."""
+    expected = PLACEHOLDER if source.is_absolute() and not source.exists() else _content(source)
+    return expected is not None and _content(copy) == expected
+
+
+def _content(path: Path) -> bytes | None:
     try:
-        if source.is_absolute() and not source.exists():
-            return copy.read_bytes() == PLACEHOLDER
-        return filecmp.cmp(copy, source, shallow=False)
+        return path.read_bytes()
     except OSError:
-        return False
+        return None
 
 
-def check(unit: str, directory: Path, unit_text: str) -> str | None:
-    """Return an error message that names the outdated credentials in `directory`; None if all are current."""
+def check(unit: str, directory: Path, unit_text: str, *, is_refreshed: bool) -> str | None:
+    """Return why the reload must fail; None if it may continue.
+
+    Args:
+        unit: the name of the service.
+        directory: the copies, as the node sees them in its mount namespace.
+        unit_text: the unit and its drop-ins.
+        is_refreshed: systemd has had its chance to refresh the copies.
+    """
     if not unit_text:
         return f"cannot read {unit} to verify its credentials. Run: systemctl restart {unit}"
     sources = credential_sources(unit_text)
-    outdated = [str(source) for name, source in sources.items() if not is_current(directory / name, source)]
+    outdated = {name: source for name, source in sources.items() if not _is_current(directory / name, source)}
+    if TOKENS in outdated and not is_refreshed:
+        try:
+            with named(str(outdated[TOKENS])):
+                parse_tokens(text_of(outdated[TOKENS].read_bytes(), "replace"))
+        except ConfigError as error:
+            return f"nothing was reloaded, and the old tokens are still valid: {error}"
+        if _content(directory / TOKENS) != PLACEHOLDER:  # a node that started without tokens never reads any
+            del outdated[TOKENS]
     if not outdated:
         return None
-    return (
-        f"changes to {', '.join(outdated)} are NOT in effect: systemd passes credentials to the node only when it"
-        f" starts. Run: systemctl restart {unit}"
-    )
+    paths = ", ".join(map(str, outdated.values()))
+    return f"nothing was reloaded: the change to {paths} needs a restart. Run: systemctl restart {unit}"
 
 
 if __name__ == "__main__":
-    sys.exit(check(sys.argv[1], Path(sys.argv[2]), sys.stdin.buffer.read().decode(errors="surrogateescape")))
+    text = sys.stdin.buffer.read().decode(errors="surrogateescape")
+    sys.exit(check(sys.argv[2], Path(sys.argv[3]), text, is_refreshed=sys.argv[1] == "after"))

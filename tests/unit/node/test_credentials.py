@@ -5,8 +5,11 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.credentials import PLACEHOLDER, check, credential_sources
+from onevalue.node.credentials import PLACEHOLDER, TOKENS, check, credential_sources
 
+NAME = "onevalue.service"
+RESTART = f"systemctl restart {NAME}"
+OLD, NEW = b"write " + b"a" * 16, b"write " + b"b" * 16
 UNIT = (Path(__file__).parents[3] / "dist" / "onevalue.service").read_text(encoding="utf-8")
 
 
@@ -33,28 +36,42 @@ class CheckTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.directory = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        self.source, self.copy = self.directory / "source", self.directory / "tokens"
+        self.source = self.directory / "source"
 
-    def error(self, copy: bytes | None, source: bytes | None) -> str | None:
-        """Check a credential with these contents. None stands for a missing file."""
-        for path, content in ((self.copy, copy), (self.source, source)):
+    def error(self, name: str, copy: bytes | None, source: bytes | None, *, is_refreshed: bool = False) -> str:
+        """Check a credential with these contents, where None is a missing file. Return the error, or ""."""
+        for path, content in ((self.directory / name, copy), (self.source, source)):
             path.unlink(missing_ok=True)
             if content is not None:
                 path.write_bytes(content)
-        return check("onevalue.service", self.directory, f"LoadCredential=tokens:{self.source}\n")
+        return check(NAME, self.directory, f"LoadCredential={name}:{self.source}\n", is_refreshed=is_refreshed) or ""
 
     def test_an_unchanged_or_still_missing_file_passes(self) -> None:
-        assert self.error(b"write A", b"write A") is None
-        assert self.error(PLACEHOLDER, None) is None
+        for is_refreshed in (False, True):
+            assert not self.error(TOKENS, OLD, OLD, is_refreshed=is_refreshed)
+            assert not self.error(TOKENS, PLACEHOLDER, None, is_refreshed=is_refreshed)
 
-    def test_a_changed_created_or_deleted_file_needs_a_restart(self) -> None:
-        for copy, source in ((b"write A", b"write B"), (PLACEHOLDER, b"write A"), (b"write A", None), (None, b"new")):
-            error = self.error(copy, source) or ""
+    def test_changed_tokens_pass_only_if_systemd_refreshes_the_copy(self) -> None:
+        assert not self.error(TOKENS, OLD, NEW)
+        assert RESTART in self.error(TOKENS, OLD, NEW, is_refreshed=True)
+
+    def test_the_first_tokens_need_a_restart(self) -> None:
+        assert RESTART in self.error(TOKENS, PLACEHOLDER, NEW)
+
+    def test_an_invalid_or_deleted_token_file_fails_without_advising_a_restart(self) -> None:
+        for source in (b"wirte" + NEW[5:], b"", None):
+            error = self.error(TOKENS, OLD, source)
+            assert str(self.source) in error, source
+            assert RESTART not in error
+            assert NEW[6:].decode() not in error
+
+    def test_any_change_to_another_credential_needs_a_restart(self) -> None:
+        for copy, source in ((OLD, NEW), (PLACEHOLDER, NEW), (OLD, None), (None, NEW)):
+            error = self.error("onevalue.key", copy, source)
             assert str(self.source) in error, (copy, source)
-            assert "systemctl restart onevalue.service" in error
-            assert "write" not in error
+            assert RESTART in error
 
     def test_what_cannot_be_verified_needs_a_restart(self) -> None:
-        self.copy.write_bytes(PLACEHOLDER)
-        for unit_text in ("", "LoadCredential=tokens\n", f"LoadCredential=tokens:{self.directory}\n"):
-            assert check("onevalue.service", self.directory, unit_text) is not None, unit_text
+        (self.directory / "pem").write_bytes(PLACEHOLDER)
+        for unit_text in ("", "LoadCredential=pem\n", f"LoadCredential=pem:{self.directory}\n"):
+            assert RESTART in (check(NAME, self.directory, unit_text, is_refreshed=False) or ""), unit_text
