@@ -28,6 +28,9 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         journal = open_journal(config.data_dir / FOLDER, world.reactor, history_max=0)
     else:
         journal = memory_journal(world.reactor, history_max=0)
+    # Earlier releases recorded the identity only in the journal of the value.
+    last_home = journal.contents.home or world.journal.contents.home
+    journal.save_home(last_home)
     service = Tasks(
         reactor=world.reactor,
         wall_clock=world.wall_clock,
@@ -38,6 +41,8 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         rng=world.rng,
         new_id=world.new_id,
         sleeps=config.task_voters == config.voters,
+        copied=bool(world.home.stranger(last_home)),
+        admitted=partial(journal.save_home, world.home.text),
     )
     return Feature(
         services=[service],

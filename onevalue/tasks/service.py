@@ -7,6 +7,8 @@ wait get their answers from the memory of a voter.
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
@@ -26,6 +28,7 @@ from onevalue.store.store import Store
 from onevalue.strict.decider import Decider
 from onevalue.strict.readiness import Words
 from onevalue.strict.voting import Calls
+from onevalue.tasks.admission import LINEAGE_CALL, Admission
 from onevalue.tasks.register import Document, Request, Run, decide
 
 WORDS = Words("tasks", "--task-voters", "stop all nodes, and remove the folder `tasks` in their data folders")
@@ -67,6 +70,8 @@ class Tasks(Service):
         rng: for pauses.
         new_id: returns 16 random hex digits.
         sleeps: look at the other voters only once somebody has asked for a task, here or elsewhere.
+        copied: the data directory was last used elsewhere.
+        admitted: called when the stored vote has been verified or discarded.
 
     Attributes:
         decider: has the voters decide.
@@ -75,7 +80,7 @@ class Tasks(Service):
     name = "tasks"
     stop_time_s = CLOSE_TIMEOUT_S
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # all keyword-only; the simulator supplies each dependency
         self,
         *,
         reactor: IReactorTime,
@@ -87,6 +92,8 @@ class Tasks(Service):
         rng: Rng,
         new_id: Callable[[], str],
         sleeps: bool = False,
+        copied: bool = False,
+        admitted: Callable[[], None] = lambda: None,
     ) -> None:
         self._sleeps = sleeps and not journal.contents.vote
         self._reactor = reactor
@@ -94,28 +101,51 @@ class Tasks(Service):
         self._host = name
         self._journal = journal
         self._calls = calls = _Marked(calls)
-        self._store = Store(state_at_start(journal.contents) or State(Generation(0), {}), name)
-        self.decider = Decider(
+        self._on_admission = admitted
+        self._new_decider = partial(
+            Decider,
             reactor=reactor,
             name=name,
             names=voters,
-            store=self._store,
             journal=journal,
             calls=calls,
             rng=rng,
             new_id=new_id,
             words=WORDS,
         )
+        self._admission = Admission(
+            reactor=reactor,
+            name=name,
+            voters=voters,
+            journal=journal,
+            calls=calls,
+            new_id=new_id,
+            copied=copied,
+            admitted=self._admitted,
+        )
+        self._load()
+
+    def _load(self) -> None:
+        # Only the vote counts. The journal's state is a cache, and may be left over from a discarded vote.
+        kept = state_at_start(replace(self._journal.contents, state=None))
+        self._store = Store(kept or State(Generation(0), {}), self._host)
+        self.decider = self._new_decider(store=self._store)
 
     def startService(self) -> None:
-        """Vote, if this node is a voter."""
+        """Vote, if this node is a voter, as soon as its stored vote is verified."""
         super().startService()
+        self._admission.startService()
+
+    def _admitted(self) -> None:
+        self._load()
+        self._on_admission()
         if not self._sleeps:
-            self.decider.startService()
+            self._wake()
 
     def stopService(self) -> Deferred[None]:
         """Decide nothing more. The result fires when the journal is closed."""
         super().stopService()
+        self._admission.stopService()
         if self.decider.running:
             self.decider.stopService()
         return self._journal.close()
@@ -144,6 +174,9 @@ class Tasks(Service):
         return {name: run for name in document if (run := Run.of(document, name)) is not None}
 
     def _wake(self) -> None:
+        """Start deciding. Raise NotReadyError while the stored vote may be another cluster's."""
+        if self._admission.pending is not None:
+            raise NotReadyError(self._admission.pending, AGAIN_S)
         if self.running and not self.decider.running:
             self.decider.startService()
 
@@ -192,6 +225,8 @@ class Tasks(Service):
         if not body.startswith(MARK):
             raise RemoteProtocolError("this call is not about tasks")
         body = body.removeprefix(MARK)
+        if body.startswith(LINEAGE_CALL) and self.decider.votes:
+            return self._admission.answer(self.decider.voting.me.disk, self.decider.voting.vote)
         self._wake()
         if not body.startswith(_SHOW):
             return await self.decider.receive(body)

@@ -79,6 +79,7 @@ PURE = (
         "client.event_stream",
         "client.task_turn",
         "tasks.register",
+        "tasks.lineage",
         "rollouts.plan",
     ),
     *("client.flag_documents", "client.flag_rules", "client.flag_switch"),
