@@ -59,6 +59,10 @@ class LimitedLog:
         if self._passes():
             self._log.failure(line, failure, LogLevel.critical, **fields)
 
+    def observer_failed(self, error: Exception) -> None:
+        """Log the exception of a `Signal`'s observer."""
+        self.failure("an observer failed; the node continues", Failure(error))
+
     def _emit(self, level: Any, line: str, fields: dict[str, object]) -> None:
         if self._passes():
             self._write(level, line, fields)

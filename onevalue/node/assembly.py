@@ -11,6 +11,7 @@ from importlib import import_module
 from types import ModuleType
 
 from twisted.internet.endpoints import HostnameEndpoint
+from twisted.logger import Logger
 
 from onevalue.common.data_folder import close_to_writers
 from onevalue.common.errors import ConfigError
@@ -28,6 +29,7 @@ from onevalue.gossip.streams import TakeCall
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.gossip.transport import Sockets, Transport
 from onevalue.gossip.wire.encryption import Envelope, Keyring
+from onevalue.lib.logs import LimitedLog
 from onevalue.lib.metrics import Histogram, LagFigures
 from onevalue.lib.types import Reactor, Rng, host_port
 from onevalue.node.config import OPTIONS, NodeConfig
@@ -162,7 +164,8 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
             guest.prepare(config, journal)
     copied = copied_folder(journal, world.home)
     kept = state_at_start(journal.contents) if copied is None else copied.first
-    store = Store(kept or State(Generation(0), config.initial), config.name, world.new_id()[:START_LENGTH])
+    on_error = LimitedLog(Logger(namespace="onevalue"), reactor.seconds).observer_failed
+    store = Store(kept or State(Generation(0), config.initial), config.name, world.new_id()[:START_LENGTH], on_error)
     settings = replace(
         config.spread,
         members_to_notify=config.members_to_notify,

@@ -19,6 +19,7 @@ from onevalue.common.members import EVENT_NAME, Member, UserEvent
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.lib.deadlines import earliest
+from onevalue.lib.signals import Signal
 from onevalue.lib.types import Rng
 from onevalue.replication.acknowledgements import Confirmed, Confirming
 from onevalue.replication.admission import refuse_pulled, refuse_pushed
@@ -81,8 +82,8 @@ class Spread:
         self._rng = rng
         self._members: Sequence[Member] = ()
         self._contacts = Contacts(name, settings, rng)
-        self._learning = Learning(settings, self._tell_ready)
-        self._ready_observers: list[Callable[[], None]] = []
+        self._ready: Signal[[]] = Signal(store.on_error)
+        self._learning = Learning(settings, self._ready.send)
         self._ties = TieWatch(settings.tie_patience_s)
         self._fetching = Fetching(rng)
         self._confirming = Confirming(rng, store.writer)
@@ -107,8 +108,8 @@ class Spread:
         return self._learning.ended_because
 
     def observe_ready(self, observer: Callable[[], None]) -> None:
-        """Call `observer` when learning has ended. The observer must not raise or write."""
-        self._ready_observers.append(observer)
+        """Call `observer` when learning has ended. The observer must not write."""
+        self._ready.connect(observer)
 
     def retry_after_s(self, now: float) -> float:
         """Return the seconds until learning ends at the latest; 0 if learning has ended."""
@@ -180,7 +181,7 @@ class Spread:
         if somebody_to_ask:
             self._learning.start(now)
         else:
-            self._tell_ready()
+            self._ready.send()
         self.wake()
 
     def addresses_tried(self, now: float, *, nobody_else: bool) -> None:
@@ -482,10 +483,6 @@ class Spread:
         if self.learning:
             for contact in self._learning.whom_to_ask(self._agenda.idle(), self._agenda.questions, now):
                 self._agenda.ask(contact)
-
-    def _tell_ready(self) -> None:
-        for observer in self._ready_observers:
-            observer()
 
     def _changed(self, change: Change) -> None:
         self._fetching.holds_now(change.new)

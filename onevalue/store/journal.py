@@ -23,6 +23,7 @@ from onevalue.common.data_folder import lock_folder
 from onevalue.common.errors import JournalError
 from onevalue.lib.logs import reason
 from onevalue.lib.metrics import Histogram
+from onevalue.lib.signals import Signal
 from onevalue.lib.turns import cancel
 from onevalue.lib.types import Reactor
 from onevalue.store import sqlite_file
@@ -157,7 +158,7 @@ class Journal:
         self._retry_s = 0.0  # 0: the last transaction went well
         self._readings = HistoryReadings(storage, reactor, STALL_S, self._name, _NO_ANSWER)
         self._failures = 0
-        self._observers: list[Callable[[], None]] = []
+        self._trouble_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
 
     @property
     def durable(self) -> State | None:
@@ -275,8 +276,8 @@ class Journal:
         }
 
     def observe_trouble(self, observer: Callable[[], None]) -> None:
-        """Call `observer` after each change of `trouble`. It must not raise."""
-        self._observers.append(observer)
+        """Call `observer` after each change of `trouble`."""
+        self._trouble_changed.connect(observer)
 
     def close(self) -> Deferred[None]:
         """Write all that waits, then release file and folder. The result fires after about CLOSE_TIMEOUT_S at most.
@@ -426,8 +427,7 @@ class Journal:
             self._log.info("{path}: the journal works again", path=self._name)
         else:
             self._log.error("The journal cannot write. {trouble}", trouble=trouble)
-        for observer in self._observers:
-            observer()
+        self._trouble_changed.send()
 
     # The end --------------------------------------------------------------------------------------------------------
 

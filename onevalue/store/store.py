@@ -10,6 +10,7 @@ from enum import Enum
 from typing import Self
 
 from onevalue.lib.frozen import frozen
+from onevalue.lib.signals import OnError, Signal, reraise
 from onevalue.store.merging import joined, rooted
 from onevalue.store.state import State
 
@@ -100,20 +101,22 @@ class Store:
         host: name of this node.
         start: some characters that tell this start of the node from others. A node that lost its disk may use a
             generation twice.
+        on_error: receives the exception of a failing observer.
 
     Attributes:
         host: the same. A stage names the hosts whose programs read the new value.
         start: the same.
+        on_error: the same.
         writer: name of this node and this start, for the pasts of its writes.
     """
 
-    def __init__(self, initial: State, host: str = "", start: str = "") -> None:
-        self.host, self.start = host, start
+    def __init__(self, initial: State, host: str = "", start: str = "", on_error: OnError = reraise) -> None:
+        self.host, self.start, self.on_error = host, start, on_error
         self.writer = writer_of(host, start)
         self._current = rooted(initial)
         self._here = self._current.on(host)
-        self._observers: list[Observer] = []
-        self._explanation_observers: list[Callable[[State], None]] = []
+        self._changed: Signal[[Change]] = Signal(on_error)
+        self._explained: Signal[[State]] = Signal(on_error)
 
     @property
     def current(self) -> State:
@@ -128,14 +131,13 @@ class Store:
     def observe(self, observer: Observer) -> Callable[[], None]:
         """Call `observer` at each change of `current`, in order; return a function that ends this.
 
-        An observer must not raise, and must not write or merge before it returns.
+        An observer must not write or merge before it returns.
         """
-        self._observers.append(observer)
-        return lambda: self._observers.remove(observer)
+        return self._changed.connect(observer)
 
     def observe_explanations(self, observer: Callable[[State], None]) -> None:
-        """Call `observer` with `current` when more has become known of it: author, message, past. It must not raise."""
-        self._explanation_observers.append(observer)
+        """Call `observer` with `current` when more has become known of it: author, message, past."""
+        self._explained.connect(observer)
 
     def merge(self, state: State, source: Source) -> bool:
         """Go on with the state that follows from `current` and this one; return whether that is a larger one.
@@ -148,10 +150,8 @@ class Store:
         if new == old:
             self._explain(new, state)
             return False
-        change = Change(old, new, source, state)
         self._set_current(new)
-        for observer in tuple(self._observers):
-            observer(change)
+        self._changed.send(Change(old, new, source, state))
         return True
 
     def _explain(self, new: State, state: State) -> None:
@@ -164,8 +164,7 @@ class Store:
             new = new.changed(author=new.author or state.author, message=new.message or state.message)
         if (new.author, new.message, new.past) != (current.author, current.message, current.past):
             self._set_current(new)
-            for observer in self._explanation_observers:
-                observer(new)
+            self._explained.send(new)
 
     def _set_current(self, state: State) -> None:
         self._current, self._here = state, state.on(self.host)

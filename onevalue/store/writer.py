@@ -338,13 +338,17 @@ class Writer:
         if made := [outcome for _, outcome in judged if isinstance(outcome, State)]:
             try:
                 await self._journal.commit(made)
+                self._store.merge(made[-1], Source.SET)
             except JournalError as error:
                 trouble = error
-            else:
-                self._store.merge(made[-1], Source.SET)
-        # Who is refused hears it only now, as the state that was in the way is visible now.
+            except Exception as error:  # noqa: BLE001  # a bug must not block all later writes
+                self._log_bug(Failure(error))
+                trouble = JournalError("internal error; see the node's log", in_doubt=True)
+        # Refusals are sent only now, when the state that caused them is visible.
+        depends_on_commit = False
         for write, outcome in judged:
-            self._end(write, outcome, trouble)
+            depends_on_commit |= isinstance(outcome, State)
+            self._end(write, outcome, trouble if depends_on_commit else None)
         if trouble is not None:
             self._give_up_waiting(str(trouble))
         if self._waiting:
@@ -394,7 +398,8 @@ class Writer:
     def _end(self, write: WaitingWrite, outcome: State | Exception, trouble: JournalError | None) -> None:
         """Tell a client how its write has ended; or make a change anew if an older version has won whole against it."""
         if isinstance(outcome, Exception):
-            self._fail(write, outcome)
+            # After a failed commit, the state that the write was checked against never existed.
+            self._fail(write, outcome if trouble is None else NotDurableError(str(trouble)))
         elif trouble is not None:
             self._fail(write, InDoubtError(str(trouble)) if trouble.in_doubt else NotDurableError(str(trouble)))
         elif write.attempts and not leads_to(outcome, self._store.writer, self._store.current):

@@ -44,6 +44,7 @@ PURE = (
         "lib.types",
         "lib.frozen",
         "lib.deadlines",
+        "lib.signals",
         "common.limits",
         "lib.metrics",
         "common.members",

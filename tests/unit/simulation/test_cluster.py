@@ -51,6 +51,17 @@ class ClusterTests(SynchronousTestCase):
             ((each.status, each.address) for each in node.embedded.service.members() if each.name == name), None
         )
 
+    def test_a_failing_store_observer_is_logged_and_blocks_nothing(self) -> None:
+        """Writes are acknowledged and replicated, and later observers still run."""
+        self.build()
+        store, seen = self.cluster.nodes[0].parts.store, []
+        store.observe(lambda _: 1 / 0)
+        store.observe(lambda change: seen.append(change.new.value))
+        for value in (7, 8):
+            self.write(self.cluster.hosts[0], value)
+        assert (seen, self.held()) == ([7, 8], [8, 8, 8])
+        assert len(self.flushLoggedErrors(ZeroDivisionError)) == 2
+
     def test_nodes_meet_and_hold_one_value(self) -> None:
         """Spread values also where UDP is blocked, and with encryption."""
         for keys in ((), (KEY,)):

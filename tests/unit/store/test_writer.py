@@ -165,6 +165,40 @@ class WriterTests(WriterRig):
         self.refused(later, NotDurableError)
         assert self.store.current == state(6, 60)
 
+    def test_a_condition_is_not_refused_for_a_state_that_was_never_committed(self) -> None:
+        """Only a refusal that precedes every write of the failed commit is about a real state."""
+        self.writer.write(0)
+        current = Condition.of(state(6, 0).tag)
+        stale = self.writer.write(1, Condition.of(state(5, 50).tag))
+        first, second = self.writer.write(60, current), self.writer.write(70, current)
+        self.disk.end()
+        self.disk.end(FULL)
+        self.refused(stale, ConflictError)
+        self.refused(first, NotDurableError)
+        self.refused(second, NotDurableError)
+
+    def test_a_bug_during_a_commit_does_not_block_later_writes(self) -> None:
+        """This store has no error handler, so its observer's exception reaches the writer."""
+        disconnect = self.store.observe(lambda _: 1 / 0)
+        first = self.writer.write(60)
+        self.disk.end()
+        self.refused(first, InDoubtError)
+        assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
+        disconnect()
+        second = self.writer.write(70)
+        self.disk.end()
+        assert self.successResultOf(second) == state(7, 70)
+
+    def test_a_failing_observer_of_the_journal_does_not_stop_it(self) -> None:
+        self.journal.observe_trouble(lambda: 1 / 0)
+        first = self.writer.write(60)
+        self.disk.end(FULL)
+        self.refused(first, NotDurableError)
+        second = self.writer.write(70)
+        self.disk.end()
+        assert self.successResultOf(second) == state(6, 70)
+        assert len(self.flushLoggedErrors(ZeroDivisionError)) == 2
+
     def test_a_conditional_write_that_comes_too_late_is_refused(self) -> None:
         """Refuse the write at once, without the journal."""
         self.refused(self.writer.write(60, Condition.of(state(5, 49).tag)), ConflictError)
