@@ -7,6 +7,7 @@ needs no history for that, and no state that both sides have known.
 import hashlib
 from collections.abc import Mapping
 from dataclasses import field, replace
+from itertools import chain
 from typing import NamedTuple
 
 from onevalue.common.errors import RemoteProtocolError
@@ -27,13 +28,22 @@ LOST_SIZE_MAX = 256
 """Bytes of a lost value. A longer one is only in the history of the hosts that had it."""
 
 TEMPORARY_MAX = 32
-"""Changes for a while that a past remembers. Another one is refused."""
+"""Keys with a TTL above which a write with a TTL is refused. A merge may exceed this."""
+
+TEMPORARY_SIZE_MAX = 24 * 1024
+"""The same limit in bytes of their JSON. Below a quarter of PRUNED_SIZE_MAX they are never pruned."""
 
 BEFORE_SIZE_MAX = 256
 """Bytes of the value to which such a change goes back."""
 
 PAST_SIZE_MAX = 160 * 1024
-"""Bytes of the JSON of a past, at most, when names are not very long."""
+"""Bytes of a causal context's JSON that every release accepts from a peer."""
+
+PRUNED_SIZE_MAX = 128 * 1024
+"""Bytes to which a context is pruned. Authors do not count: an event may lack them, and all nodes must prune alike."""
+
+_ENTRY_OVERHEAD = 64
+"""Upper bound on the bytes of numbers and punctuation that one stamp or one writer adds to the JSON."""
 
 DIGEST_LENGTH = 16
 """Hex digits of a digest."""
@@ -159,21 +169,55 @@ class Past:
         return max(clock, max([mark.time for mark in self.marks.values()], default=0.0) + TICK_S)
 
     def bounded(self) -> "Past":
-        """Return the past without the oldest of what is too much."""
-        if len(self.seen) <= WRITERS_MAX and len(self.marks) <= MARKS_MAX and len(self.lost) <= LOST_MAX:
+        """Return the context pruned to its limits on entries and bytes, oldest entries first."""
+        if len(self.seen) > WRITERS_MAX or len(self.marks) > MARKS_MAX or len(self.lost) > LOST_MAX:
+            counts = {"seen": WRITERS_MAX, "parts": MARKS_MAX, "lost": LOST_MAX, "temporary": len(self.temporary)}
+            return self._pruned(**counts).bounded()
+        if self._is_clearly_small():
             return self
-        seen, forgotten, marks, older, lost = self.seen, self.forgotten, self.marks, self.older, self.lost
-        if len(seen) > WRITERS_MAX:
-            forgotten = max(forgotten, sorted(seen.values(), reverse=True)[WRITERS_MAX])
-            seen = {writer: last for writer, last in seen.items() if last > forgotten}
-        if len(marks) > MARKS_MAX:
-            going_back = {each.path for each in self.temporary}  # without their marks they would stay
-            order = sorted(marks, key=lambda path: (path in going_back, marks[path].key, path), reverse=True)
-            older = max(older, *(marks[path].generation for path in order[MARKS_MAX:]))
-            marks = {path: marks[path] for path in order[:MARKS_MAX]}
-        if len(lost) > LOST_MAX:
-            lost = frozenset(sorted(lost, key=lambda each: (each.mark.key, each.path), reverse=True)[:LOST_MAX])
-        return replace(self, seen=seen, forgotten=forgotten, marks=marks, older=older, lost=lost)
+        sizes = {name: len(canonical(each)) for name, each in self.to_json(with_authors=False).items()}
+        if sum(sizes.values()) <= PRUNED_SIZE_MAX:
+            return self
+        entries = {"seen": self.seen, "parts": self.marks, "lost": self.lost, "temporary": self.temporary}
+        counts = {name: len(each) for name, each in entries.items()}
+        largest = max(counts, key=lambda name: sizes.get(name, 0))
+        return self._pruned(**{**counts, largest: counts[largest] * 7 // 8}).bounded()
+
+    def _is_clearly_small(self) -> bool:
+        """Return whether a cheap upper bound on the size is within the limit. This runs for every write."""
+        strings = chain(self.seen, chain.from_iterable(self.marks), [mark.writer for mark in self.marks.values()])
+        size = len(canonical("".join(strings))) + _ENTRY_OVERHEAD * (len(self.seen) + len(self.marks))
+        if self.lost or self.temporary:
+            size += len(canonical(Past(lost=self.lost, temporary=self.temporary).to_json()))
+        return size <= PRUNED_SIZE_MAX
+
+    def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> "Past":
+        """Return the context with at most so many entries of each kind, named as in its JSON."""
+        writers, forgotten, marks, older = self.seen, self.forgotten, self.marks, self.older
+        if len(writers) > seen:
+            forgotten = max(forgotten, sorted(writers.values(), reverse=True)[seen])
+            writers = {writer: last for writer, last in writers.items() if last > forgotten}
+        ttls = sorted(self.temporary, key=lambda each: (sum(map(len, each.path)), each))[:temporary]
+        if len(marks) > parts:
+            expiring = {each.path for each in ttls}  # without its stamp, an override would become permanent
+            order = sorted(marks, key=lambda path: (path in expiring, marks[path].key, path), reverse=True)
+            older = max(older, *(marks[path].generation for path in order[parts:]))
+            marks = {path: marks[path] for path in order[:parts]}
+        conflicts = sorted(self.lost, key=lambda each: (each.mark.key, each.path), reverse=True)[:lost]
+        return replace(
+            self,
+            seen=writers,
+            forgotten=forgotten,
+            marks=marks,
+            older=older,
+            lost=frozenset(conflicts),
+            temporary=frozenset(ttls),
+        )
+
+    def encoded(self) -> bytes:
+        """Return the canonical JSON, without the authors if they would make it larger than peers accept."""
+        text = canonical(self.to_json())
+        return text if len(text) <= PAST_SIZE_MAX else canonical(self.to_json(with_authors=False))
 
     def digest(self, tag: str) -> str:
         """Return 16 hex digits that tell this past of the state `tag` from others. Authors do not count."""
@@ -222,7 +266,7 @@ def past_from_json(obj: object) -> Past:
                     Lost(_path(path), None if text is None else _text(text).encode(), _mark(*mark))
                     for path, text, mark in obj.get("lost", ())
                 )
-                temporary = frozenset(_temporary(*each) for each in obj.get("temporary", ())[:TEMPORARY_MAX])
+                temporary = frozenset(_temporary(*each) for each in obj.get("temporary", ()))
                 seen = {_text(writer): _count(last) for writer, last in obj.get("seen", {}).items()}
                 floors = _count(obj.get("forgotten", 0)), _count(obj.get("older", 0))
                 begun = seconds_from_json(obj.get("cluster", 0.0))

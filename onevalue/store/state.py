@@ -195,7 +195,7 @@ class State:
     @derived
     def past_text(self) -> bytes:
         """The canonical JSON of the past; b"" without one."""
-        return b"" if self.past is None else canonical(self.past.to_json())
+        return b"" if self.past is None else self.past.encoded()
 
     @derived
     def digest(self) -> str:

@@ -7,8 +7,18 @@ from collections.abc import Collection, Iterable, Mapping
 
 from onevalue.common.errors import TooLargeError
 from onevalue.store.json_parts import PartError, Path, part_of, with_json
-from onevalue.store.json_values import Value
-from onevalue.store.past import BEFORE_SIZE_MAX, DEPTH_MAX, TEMPORARY_MAX, TICK_S, Lost, Mark, Past, Temporary
+from onevalue.store.json_values import Value, canonical
+from onevalue.store.past import (
+    BEFORE_SIZE_MAX,
+    DEPTH_MAX,
+    TEMPORARY_MAX,
+    TEMPORARY_SIZE_MAX,
+    TICK_S,
+    Lost,
+    Mark,
+    Past,
+    Temporary,
+)
 from onevalue.store.stage import STAGE_PATH
 
 OBJECT = b"{...}"
@@ -52,12 +62,16 @@ def still_there(temporary: frozenset[Temporary], marks: Mapping[Path, Mark]) -> 
     )
 
 
-def demand_room(temporary: Collection[Temporary]) -> None:
-    """Raise TooLargeError if a past cannot remember all these."""
+def demand_room(temporary: frozenset[Temporary], written: Iterable[Path] = ()) -> None:
+    """Raise TooLargeError if the TTLs after a write exceed a limit, or if one of its `written` keys was pruned."""
     if len(temporary) > TEMPORARY_MAX:
         raise TooLargeError(f"at most {TEMPORARY_MAX} parts can go back by themselves: write it for good")
     if any(len(each.before) > BEFORE_SIZE_MAX for each in temporary):
         raise TooLargeError(f"a part of over {BEFORE_SIZE_MAX} bytes cannot go back by itself: write it for good")
+    is_pruned = not set(written) <= {STAGE_PATH, *(each.path for each in temporary)}
+    if is_pruned or len(canonical(Past(temporary=temporary).to_json())) > TEMPORARY_SIZE_MAX:
+        limit = f"the names and previous values of all keys with a TTL may take {TEMPORARY_SIZE_MAX} bytes"
+        raise TooLargeError(f"cannot use a TTL: {limit}. Use shorter names, or write without a TTL")
 
 
 def way_back(past: Past, temporary: Collection[Temporary], generation: int, writer: str, author: str) -> Mark:

@@ -35,7 +35,7 @@ from onevalue.common.voters import NO_WRITES
 from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.merging import built, leads_to, past_of
+from onevalue.store.merging import built, changed_parts, leads_to, past_of
 from onevalue.store.past import Temporary
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
@@ -392,7 +392,7 @@ class Writer:
             return built(base, draft, writer)
         noted = draft.changed(message=_with_note(draft.message, note(write.for_s)))
         made = built(base, noted, writer, for_s=write.for_s)
-        demand_room(past_of(made).temporary)
+        demand_room(past_of(made).temporary, changed_parts(base, made))
         return made
 
     def _end(self, write: WaitingWrite, outcome: State | Exception, trouble: JournalError | None) -> None:
