@@ -4,15 +4,14 @@ A token that may read is enough.
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import NamedTuple, TextIO
 
-from onevalue.client.answers import Document, Reading, document_of
+from onevalue.client.answers import Document, document_of
 from onevalue.client.command.text import Style, styled
 from onevalue.client.command.verb import Exit, cell
 from onevalue.client.nodes import Nodes
-from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError
+from onevalue.common.errors import RemoteProtocolError
 
 SETTLE_TIME_S = 1.0
 """Seconds that the hosts have to say that they hold the value. A host that is down, and not known as failed, takes all.
@@ -100,21 +99,6 @@ def fleet_in(document: Document) -> FleetAnswer:
     if not isinstance(expected, int) or not isinstance(have, int | None) or not isinstance(asked, int):
         raise RemoteProtocolError("the answer does not count the hosts")
     return FleetAnswer(expected, have, asked, troubles, document)
-
-
-def fleet_after(nodes: Nodes, written: Reading) -> FleetAnswer | None:
-    """Return how the hosts are after a write; None if no node says so, since the write is made all the same.
-
-    Raises:
-        OvertakenError: another write at the same moment has won, so that no host has this one any more.
-    """
-    fleet = None
-    with suppress(ClientError, RemoteProtocolError):
-        fleet = fleet_of(nodes)
-    newest = {} if fleet is None else fleet.document.get("state") or {}
-    if newest.get("generation") == written.generation and newest.get("tag") != written.tag:
-        raise OvertakenError("another write at the same moment has won, and yours is gone")
-    return fleet
 
 
 def tell_troubles(troubles: Iterable[ToldTrouble], out: TextIO) -> None:

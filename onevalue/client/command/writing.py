@@ -10,24 +10,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TextIO
 
-from onevalue.client.answers import Reading, document_of, reading, reading_of
+from onevalue.client.answers import Reading, reading, reading_of
 from onevalue.client.command.asking import ask
 from onevalue.client.command.cautions import tell_cautions
 from onevalue.client.command.changes import brief, changes
-from onevalue.client.command.fleet import ANSWERS_TIME_S, FleetAnswer, fleet_after, fleet_of, tell_troubles
+from onevalue.client.command.conflicts import check_overwritten
+from onevalue.client.command.fleet import ANSWERS_TIME_S, FleetAnswer, fleet_of, tell_troubles
 from onevalue.client.command.text import span, write_json
 from onevalue.client.command.verb import CommandError, printable
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
 from onevalue.client.write_request import wants_others, write_request
-from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError, UnconfirmedError
+from onevalue.common.errors import ClientError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.store.json_parts import changed_paths, text_at
 from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
-
-TRIES_MAX = 5
-"""How often parts are set when other writes win."""
 
 SILENCE_MAX_S = 2.0
 """If the node has heard no other one for this time, a script hears whether its write reaches anybody."""
@@ -60,10 +57,6 @@ def author() -> str:
         user = str(os.getuid()) if hasattr(os, "getuid") else "somebody"
     name = printable(f"{user}@{socket.gethostname().partition('.')[0]}")
     return name.encode(errors="replace")[:AUTHOR_SIZE_MAX].decode(errors="ignore")
-
-
-class LostError(OvertakenError):
-    """A change of the same part at the same moment stands in place of this one."""
 
 
 @dataclass(frozen=True)
@@ -140,14 +133,18 @@ def carry_out(
 ) -> None:
     """Write, and print the new state: its tag or, on a terminal, a sentence.
 
-    `before` is the last state that was read before; None if none was. Raise what `Write.send` and `fleet_after` raise.
+    `before` is the last state that was read before; None if none was. Raise as `Write.send` and
+    `check_overwritten`.
     """
     old = None if before is None else before.value
     try:
-        written, fleet = _made(write, before, nodes, counts_hosts=out.isatty() and not as_json)
+        written = write.send(nodes)
     except UnconfirmedError as error:  # the write stands
         tell_cautions(write.makes, "written", err, before=old)
         raise UnconfirmedError(f"{error}{_who_lacks_it(nodes)}", error.status, error.document) from None
+    depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
+    waits = (out.isatty() and not as_json) or depends_on_state or _hears_nobody(written)
+    fleet, notice = _wait_for_fleet(written, before, nodes) if waits else (None, "")
     if as_json:
         write_json(written.document, out)
     elif out.isatty():
@@ -165,28 +162,18 @@ def carry_out(
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
         err.write(f"onevalue: written, and superseded by {newer}\n")
+    if notice:
+        err.write(f"onevalue: {notice}\n")
     tell_cautions(written.value, "written", err, written.document, old)
 
 
-def _made(
-    write: Write, before: Reading | None, nodes: Nodes, *, counts_hosts: bool, tries: int = TRIES_MAX
-) -> tuple[Reading, FleetAnswer | None]:
-    """Write, and return the new state and how the hosts are then; None if nobody needs to know."""
-    try:
-        written = write.send(nodes)
-        changes_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
-        fleet = fleet_after(nodes, written) if counts_hosts or changes_state or _hears_nobody(written) else None
-        if changes_state and before is not None:
-            _demand_parts(write, before.value, written, nodes)
-    except LostError:
-        raise
-    except OvertakenError:  # by a node of an earlier release, which does not merge
-        if write.method != "PATCH" or write.if_match is not None or tries == 1:
-            raise
-    else:
-        return written, fleet
-    # Parts that were set at the same moment as others on another node are set again, so that both changes stand.
-    return _made(write, before, nodes, counts_hosts=counts_hosts, tries=tries - 1)
+def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> tuple[FleetAnswer | None, str]:
+    """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
+    fleet = None
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        fleet = fleet_of(nodes)
+    is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
+    return fleet, "" if is_newest else check_overwritten(written, before, nodes)
 
 
 def _hears_nobody(written: Reading) -> bool:
@@ -201,28 +188,6 @@ def _who_lacks_it(nodes: Nodes) -> str:
         if troubles := fleet_of(nodes, ANSWERS_TIME_S).troubles:
             return f" ({'; '.join(trouble.text for trouble in troubles)})"
     return ""
-
-
-def _demand_parts(write: Write, before: Value, written: Reading, nodes: Nodes) -> None:
-    """Raise OvertakenError if a part is again as it was before the write, or LostError if the node says that it lost.
-
-    Then somebody has written at the same moment without knowing of it, and further writes may stand above both.
-    """
-    try:
-        newest = nodes.whole()
-        if newest.state <= written.state:
-            return
-        told = document_of(nodes.read("/v1/status"))
-    except (ClientError, RemoteProtocolError):  # the write is made all the same
-        return
-    for each in told.get("lost") or ():  # missing in answers of earlier releases
-        if (each.get("origin"), each.get("generation")) == (written.state.origin, written.state.generation):
-            who = printable((each.get("by") or {}).get("author") or "somebody")
-            what = f"{who} has changed {printable(each.get('path', ''))} at the same time, and that stands"
-            raise LostError(f"{what}. To bring your change back, see `onevalue status`")
-    paths = changed_paths(before, write.makes)
-    if any(text_at(path, newest.value) == text_at(path, before) for path in paths):
-        raise OvertakenError("another write at the same moment has won, and yours is gone")
 
 
 def _sentence(written: Reading, before: Reading | None, fleet: FleetAnswer | None) -> str:

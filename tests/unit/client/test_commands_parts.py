@@ -2,12 +2,10 @@
 
 import json
 
-from onevalue.client.failover import Outcome, Request
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
-from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.fakes import make_member
 from tests.support.web_node import WebNode
@@ -152,40 +150,3 @@ class SentenceTests(PartsTestCase):
         assert (status, out, len(self.asked)) == (0, self.node.store.current.tag + "\n", 1)
         assert json.loads(self.at_terminal("set", "26", "--json")[1])["value"] == 26
         assert len(self.asked) == 2
-
-
-class SameMomentTests(PartsTestCase):
-    """Two hosts that write at the same moment. The larger state wins everywhere."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.losses, self.writes_after, self.base = 1, 0, {}
-        self.others_answer(n2={})
-
-    def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
-        """Let the write of n2 win just after that of the command."""
-        if request.path.startswith("/v1/fleet") and self.losses:
-            current = self.node.store.current
-            self.losses -= 1
-            for above in range(self.writes_after + 1):
-                winner = State(Generation(current.generation + above), {**self.base, "won": above}, "n2")
-                assert self.node.store.merge(winner, Source.EVENT)
-        return super().exchange(url, request, timeout_s, ca_file)
-
-    def test_a_part_is_set_again(self) -> None:
-        """Keep what the other host has written, also in a script."""
-        assert self.run_("set", ".percent=25")[0] == 0
-        assert self.value == {"percent": 25, "won": 0}
-
-    def test_a_part_is_set_again_although_somebody_else_has_written_since(self) -> None:
-        """Then no host has a state of the lost generation any more."""
-        self.writes_after, self.base = 2, {**self.value, "name": "v2"}  # which is larger
-        assert self.run_("set", ".percent=25")[0] == 0
-        assert self.value == {**self.base, "percent": 25, "won": 2}
-
-    def test_a_whole_value_that_has_lost_is_status_3(self) -> None:
-        """Do not overwrite the other one, and do not say that the value was written."""
-        status, out, err = self.at_terminal("set", '{"a": 1}')
-        assert (status, out) == (3, "")
-        assert "another write at the same moment has won" in err
-        assert self.value == {"won": 0}

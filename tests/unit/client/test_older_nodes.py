@@ -57,7 +57,7 @@ class OlderNodeTests(CommandTestCase):
         winner = State(Generation(5), "won", "n2")
         self.node.clock.callLater(0.05, lambda: self.node.store.merge(winner, Source.EVENT))
         status, out, err = self.at_terminal("set", "25")
-        assert (status, out, "another write at the same moment has won" in err) == (3, "", True)
+        assert (status, out, "overwritten" in err) == (3, "", True)
 
     def test_an_answer_that_is_none_is_an_error(self) -> None:
         self.hosts()
