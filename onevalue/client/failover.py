@@ -28,12 +28,16 @@ TAG = re.compile(r"([0-9]{1,19})-[0-9a-f]{16}")
 
 @dataclass(frozen=True)
 class Request:
-    """A request to any node. `path` begins with a slash and includes the query."""
+    """A request to any node.
+
+    `path` begins with a slash and includes the query. `has_ttl` marks a write that only nodes with TTL support may get.
+    """
 
     method: str
     path: str
     body: bytes | None = None
     headers: Mapping[str, str] = field(default_factory=dict)
+    has_ttl: bool = False
 
 
 @dataclass(frozen=True)
@@ -108,6 +112,22 @@ def write(
     if is_open:
         raise OutcomeOpenError(f"whether {deed} is not known: " + "; ".join(tried))
     raise UnreachableError("; ".join(tried))
+
+
+def ttl_refusal(url: str, status: Outcome) -> Outcome | None:
+    """Return the outcome of a write with a TTL that must not be sent to a node; None if it may be sent.
+
+    Releases before 0.2.0 ignore `?for=` and would keep the change indefinitely. `status` is the outcome of
+    GET /v1/status at this node.
+    """
+    if not isinstance(status, Answer) or status.status >= 500:
+        return NotSent(_reason(status))
+    if status.status != 200:
+        return status
+    if "temporary" in problem_of(status):
+        return None
+    detail = f"cannot use --for: {url} runs a release that would never revert the change. Upgrade it, or omit --for"
+    return Answer(409, None, json.dumps({"detail": detail}).encode())
 
 
 def proposed_state(if_match: str | None, value: Value) -> State | None:

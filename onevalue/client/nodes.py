@@ -21,7 +21,7 @@ from onevalue.client import failover
 from onevalue.client import http as wire
 from onevalue.client.answers import Answer, Place, Reading, reading
 from onevalue.client.event_stream import SILENCE_MAX_S
-from onevalue.client.failover import Plan, Request
+from onevalue.client.failover import Outcome, Plan, Request
 from onevalue.client.write_request import text_of, wants_others, write_request
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.lib.option_text import bare, items
@@ -213,11 +213,19 @@ class Nodes:
         try:
             url = next(plan)
             while True:
-                url = plan.send(wire.exchange(url, request, self.timeout_s + more_s, self.ca_file))
+                url = plan.send(self._exchange(url, request, more_s))
         except StopIteration as end:
             at = urls.index(url)
             self.urls = [*urls[at:], *urls[:at]]  # another list, because other threads may go through the old one
             return url, end.value
+
+    def _exchange(self, url: str, request: Request, more_s: float) -> Outcome:
+        """Send a request to one node, unless that node would ignore its TTL."""
+        if request.has_ttl:
+            status = self._exchange(url, self._complete(Request("GET", "/v1/status")), 0.0)
+            if (refusal := failover.ttl_refusal(url, status)) is not None:
+                return refusal
+        return wire.exchange(url, request, self.timeout_s + more_s, self.ca_file)
 
     def _complete(self, request: Request) -> Request:
         """Add the headers that do not depend on the request: the token, and the type of the body."""

@@ -43,7 +43,7 @@ def write_request(  # noqa: PLR0913  # one for each thing that a write can say
     asked |= {} if for_s is None else {"for": f"{for_s:g}"}
     method, _, path = route.partition(" ")
     path = f"{path or '/v1/value'}?{urlencode(asked)}".removesuffix("?")
-    return Request(method, path, body, {"Content-Type": "application/json", **headers})
+    return Request(method, path, body, {"Content-Type": "application/json", **headers}, has_ttl=for_s is not None)
 
 
 def wants_others(ack: int | str | None) -> bool:

@@ -3,6 +3,7 @@
 from typing import Any
 
 from onevalue.client.answers import Answer
+from onevalue.client.failover import Lost
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -63,3 +64,26 @@ class OlderNodeTests(CommandTestCase):
         self.hosts()
         self.script["GET /v1/members"] = [Answer(200, None, b'{"members": [7]}')]
         assert self.run_("status") == (1, "", "onevalue: the answer is no list of members\n")
+
+    def test_a_ttl_is_refused_before_writing(self) -> None:
+        """The node would ignore the parameter and keep the change."""
+        self.hosts("alive")
+        status, out, err = self.run_("set", "25", "--for", "2s")
+        assert (status, out, "--for" in err, self.node.store.current.value) == (1, "", True, 42)
+
+    def test_a_ttl_is_refused_after_failover_to_an_older_node(self) -> None:
+        self.script["GET /v1/status"] = [answer(200, {"temporary": []}), answer(200, {})]
+        self.script["PUT /v1/value"] = [answer(503, {"detail": "stopping"})]
+        status, _, err = self.run_("set", "25", "--for", "2s", "--url", "new,old")
+        assert (status, "http://old:8080" in err, self.node.store.current.value) == (1, True, 42)
+
+    def test_a_ttl_fails_over_past_a_node_whose_release_is_unknown(self) -> None:
+        """Nothing was written there, so the outcome is not in doubt."""
+        self.script["GET /v1/status"] = [Lost("timeout"), answer(502, {})]
+        assert self.run_("set", "25", "--for", "2s", "--url", "a,b,c")[0] == 0
+        assert [url for url, request, _ in self.asked if request.method == "PUT"] == ["http://c:8080"]
+
+    def test_a_ttl_without_a_valid_token_reports_the_token(self) -> None:
+        self.script["GET /v1/status"] = [answer(401, {"detail": "no token"})]
+        status, _, err = self.run_("set", "25", "--for", "2s")
+        assert (status, "ONEVALUE_TOKEN" in err, self.node.store.current.value) == (1, True, 42)
