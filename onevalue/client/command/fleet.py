@@ -61,6 +61,11 @@ class FleetAnswer:
         return f"{self.have} of {self.expected} hosts"
 
     @property
+    def cluster(self) -> str:
+        """The cluster's name (`--cluster-name`), safe to print; "" if it has none."""
+        return cell(self.document.get("cluster") or "")
+
+    @property
     def is_alone(self) -> bool:
         """Whether no other host has the value of this node, though there should be others."""
         return self.have is not None and self.have < 2 <= self.expected

@@ -193,6 +193,7 @@ def _who_lacks_it(nodes: Nodes) -> str:
 def _sentence(written: Reading, before: Reading | None, fleet: FleetAnswer | None) -> str:
     """Return `25, on 3 of 3 hosts (was 50)`. Below it stand the parts of an object that have changed."""
     where = f", on {fleet.count}" if fleet is not None and fleet.count else ""
+    where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
     if before is None or before.generation + 1 != written.generation:  # somebody else has written in between
         return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):

@@ -134,6 +134,13 @@ class SentenceTests(PartsTestCase):
         self.script = {"GET /v1/fleet": [answer(200, told)]}
         assert "25, on 30 of the 31 hosts that were asked (was " in self.at_terminal("set", "25")[1]
 
+    def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
+        """A pipe still gets only the tag."""
+        fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
+        self.script = {"GET /v1/fleet": [answer(200, fleet)] * 2}
+        assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
+        assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
+
     def test_of_an_object_it_shows_what_changed(self) -> None:
         """Do not count hosts if there is only one."""
         assert self.at_terminal("set", ".percent=25", ".name=null") == (
