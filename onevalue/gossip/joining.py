@@ -161,7 +161,7 @@ class Joiner:
 
     def _log_change(self, target: str, errors: Errors) -> None:
         answers = None in errors
-        if answers == self._answers.get(target):
+        if answers == self._answers.get(target) or (not answers and self._dialler.is_satisfied(target)):
             return
         self._answers[target] = answers
         if answers:
@@ -218,7 +218,7 @@ class _Receiver:
 
     def __init__(self, ended: Callable[[], object]) -> None:
         self._ended = ended
-        self._hosts: list[str] = []
+        self._hosts: dict[str, None] = {}
         self.done: Deferred[list[str]] = Deferred()
 
     def resolutionBegan(self, resolutionInProgress: IHostResolution) -> None:
@@ -227,11 +227,10 @@ class _Receiver:
     def addressResolved(self, address: IAddress) -> None:
         """See IResolutionReceiver."""
         found: Any = address
-        if found.host not in self._hosts:
-            self._hosts.append(found.host)
+        self._hosts[found.host] = None
 
     def resolutionComplete(self) -> None:
         """See IResolutionReceiver."""
         self._ended()
         if not self.done.called:
-            self.done.callback(self._hosts)
+            self.done.callback(list(self._hosts))

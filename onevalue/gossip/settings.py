@@ -215,6 +215,8 @@ class SerfSettings:
     join_retry_max_s: float = 30.0
     """Seconds up to which that pause grows. A join address is dialled until it leads to an alive member.
 
+    After that, this is the interval at which a DNS name is resolved again.
+
     Smaller joins sooner after a long outage; larger sends less to dead hosts.
     """
 

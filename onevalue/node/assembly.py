@@ -137,7 +137,7 @@ def embed(config: NodeConfig, world: World, transport: Transport, keep_keys: Kee
         reactor=world.reactor,
         name=config.name,
         serf=serf,
-        dialler=Dialler(config.join, config.serf, [config.advertise, config.bind], in_random_order),
+        dialler=Dialler(config.join, config.serf, [config.advertise, config.bind], in_random_order, rng=world.rng),
         transport=transport,
         envelope=world.envelope,
         keep_keys=keep_keys,

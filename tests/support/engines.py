@@ -74,7 +74,7 @@ def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = Non
         reactor=reactor,
         name=name,
         serf=serf,
-        dialler=Dialler(join, SerfSettings(), [(host, GOSSIP_PORT)], {}),
+        dialler=Dialler(join, SerfSettings(), [(host, GOSSIP_PORT)], {}, rng=random.Random(1)),
         transport=Sockets(
             reactor=reactor, bind=(host, GOSSIP_PORT), envelope=envelope, stream_time_max_s=LAN.stream_timeout_s
         ),

@@ -109,7 +109,7 @@ class RpcTestCase(SynchronousTestCase):
             reactor=self.reactor,
             name="n1",
             serf=self.serf,
-            dialler=Dialler([], SerfSettings(), [OWN]),
+            dialler=Dialler([], SerfSettings(), [OWN], rng=random.Random(1)),
             transport=Sockets(
                 reactor=self.reactor, bind=OWN, envelope=self.envelope, stream_time_max_s=LAN.stream_timeout_s
             ),

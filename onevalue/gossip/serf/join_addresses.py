@@ -5,6 +5,10 @@ its addresses and dials them. A target is satisfied while one of its addresses i
 unsatisfied target is dialled again and again, with pauses that double up to `join_retry_max_s`, or up to ALONE_PAUSE_S
 while no other member is alive.
 
+A satisfied DNS name is refreshed every `join_retry_max_s`: it is resolved again, and a few of its addresses that belong
+to no member are dialled. Otherwise two groups that formed during a partition would never meet. In a large cluster only
+a random sample of the nodes refreshes in each interval, so the total load does not grow with the cluster.
+
 This node never dials itself. A name that leads only to this node is still looked up again: a name for many nodes may at
 first have the address of one.
 
@@ -16,14 +20,16 @@ DEPARTURE (dial-for-ever): Serf tries its join addresses once, at start (gossip-
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from ipaddress import ip_address
 from itertools import islice
 from typing import Final
 
 from onevalue.common.errors import ConfigError
 from onevalue.gossip.settings import SerfSettings
 from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
+from onevalue.lib.types import Address, Rng
 
 TARGETS_MAX: Final = 1024
 """Different join addresses of one node."""
@@ -36,13 +42,20 @@ ALONE_PAUSE_S: Final = 3.0
 back. A lookup that began before may take 5 s more."""
 
 ADDRESSES_PER_TARGET_MAX: Final = 32
-"""Addresses of one name that are dialled; a name server may return any number."""
+"""Addresses of one name that one attempt dials, chosen at random; a name server may return any number."""
+
+REFRESH_NODES_MAX: Final = 8
+"""Expected number of nodes of a cluster that refresh a name in each interval."""
+
+REFRESH_DIALS_MAX: Final = 3
+"""Addresses that one refresh dials, chosen at random."""
 
 
 @dataclass(slots=True)
 class _Target:
     pause_s: float
     is_peer: bool = False
+    is_name: bool = False
     next_at: float = float("-inf")
     in_flight: bool = False
     was_tried: bool = False
@@ -82,6 +95,8 @@ class Dialler:
         settings: SerfSettings,
         own: Sequence[Address],
         peers: Mapping[str, Address] | None = None,
+        *,
+        rng: Rng,
     ) -> None:
         """Make one target of each different text.
 
@@ -90,13 +105,15 @@ class Dialler:
             settings: of Serf.
             own: addresses of this node, first the one that it advertises.
             peers: members of the last run with their addresses; those above TARGETS_MAX are left out.
+            rng: samples addresses, and decides whether this node refreshes a name.
 
         Raises:
             ConfigError: more than TARGETS_MAX targets.
         """
         self._settings = settings
+        self._rng = rng
         self.own = tuple(own)
-        self._targets = {target: _Target(settings.join_retry_min_s) for target in targets}
+        self._targets = {text: _Target(settings.join_retry_min_s, is_name=_is_name(text)) for text in targets}
         if len(self._targets) > TARGETS_MAX:
             raise ConfigError(f"at most {TARGETS_MAX} join addresses, not {len(self._targets)}")
         for text, address in islice((peers or {}).items(), TARGETS_MAX - len(self._targets)):
@@ -104,7 +121,7 @@ class Dialler:
             self._targets[text] = _Target(
                 settings.join_retry_min_s, is_peer=True, is_self=is_self, is_over=is_self, addresses=(address,)
             )
-        self._somebody_is_alive = False
+        self._alive: frozenset[Address] = frozenset()
         self._in_flight = 0
         self._deadline: float | None = float("-inf") if self._targets else None
 
@@ -129,6 +146,7 @@ class Dialler:
         """Begin an attempt at each target that is due, and return their texts; call `over` for each at its end."""
         if not self.is_due(now):
             return []
+        self._skip_refreshes(now)
         waiting = [text for text, target in self._targets.items() if self._is_waiting(target) and target.next_at <= now]
         waiting.sort(key=lambda text: self._targets[text].next_at)
         begun = waiting[: ATTEMPTS_MAX - self._in_flight]
@@ -146,10 +164,19 @@ class Dialler:
         target = self._targets[text]
         if not addresses:
             return []
-        others = tuple(dict.fromkeys(address for address in addresses if address not in self.own))
-        target.addresses = others[:ADDRESSES_PER_TARGET_MAX]
+        others = [address for address in dict.fromkeys(addresses) if address not in self.own]
         target.is_self = not others
+        members = [address for address in others if address in self._alive]
+        if target.is_satisfied and members:
+            target.addresses = tuple(members[:ADDRESSES_PER_TARGET_MAX])
+            return self._sample([address for address in others if address not in self._alive], REFRESH_DIALS_MAX)
+        target.is_satisfied = False
+        target.addresses = tuple(self._sample(others, ADDRESSES_PER_TARGET_MAX))
         return list(target.addresses)
+
+    def is_satisfied(self, text: str) -> bool:
+        """Return whether a target leads to an alive member, so that a failed attempt does not matter."""
+        return self._targets[text].is_satisfied
 
     def over(self, text: str, now: float, *, answered: bool = False) -> None:
         """End the attempt at a target, and begin its pause; `answered`: one of its addresses answered a push/pull."""
@@ -158,26 +185,30 @@ class Dialler:
         target.in_flight = False
         target.was_tried = True
         target.has_answered = answered
-        is_urgent = not (self._somebody_is_alive or target.is_peer)
-        target.next_at = now + (min(target.pause_s, ALONE_PAUSE_S) if is_urgent else target.pause_s)
-        if target.is_peer and (self._somebody_is_alive or target.pause_s >= self._settings.join_retry_max_s):
+        if target.is_peer and (self._alive or target.pause_s >= self._settings.join_retry_max_s):
             target.is_over = True
-        target.pause_s = min(2 * target.pause_s, self._settings.join_retry_max_s)
+        if target.is_satisfied:
+            target.next_at = now + self._settings.join_retry_max_s
+        else:
+            is_urgent = not (self._alive or target.is_peer)
+            target.next_at = now + (min(target.pause_s, ALONE_PAUSE_S) if is_urgent else target.pause_s)
+            target.pause_s = min(2 * target.pause_s, self._settings.join_retry_max_s)
         self._set_deadline()
 
     def observe(self, alive: Sequence[Address], now: float) -> None:
         """Note the addresses of all other alive members: a target that has lost its member is dialled again soon."""
-        present = dict.fromkeys(alive)
-        self._somebody_is_alive = bool(present)
+        self._alive = frozenset(alive)
         for target in self._targets.values():
             was_satisfied = target.is_satisfied
-            target.is_satisfied = any(address in present for address in target.addresses)
+            target.is_satisfied = any(address in self._alive for address in target.addresses)
             if target.is_satisfied:
                 target.is_forgotten = False
                 target.pause_s = self._settings.join_retry_min_s
+                if not was_satisfied:
+                    target.next_at = now + self._settings.join_retry_max_s
             elif was_satisfied:
                 target.next_at = now + target.pause_s
-            if target.is_peer and (target.is_satisfied or (target.was_tried and self._somebody_is_alive)):
+            if target.is_peer and (target.is_satisfied or (target.was_tried and self._alive)):
                 target.is_over = True
         self._set_deadline()
 
@@ -210,6 +241,26 @@ class Dialler:
         waiting = (target.next_at for target in self._targets.values() if self._is_waiting(target))
         self._deadline = min(waiting, default=None) if self._in_flight < ATTEMPTS_MAX else None
 
+    def _skip_refreshes(self, now: float) -> None:
+        """Postpone each due refresh by one interval, unless this node is in this interval's sample of the cluster."""
+        for target in self._targets.values():
+            is_due = target.is_satisfied and self._is_waiting(target) and target.next_at <= now
+            if is_due and self._rng.randrange(len(self._alive) + 1) >= REFRESH_NODES_MAX:
+                target.next_at = now + self._settings.join_retry_max_s
+
+    def _sample(self, addresses: list[Address], count: int) -> list[Address]:
+        """Return at most `count` addresses. A fixed choice could consist of dead ones indefinitely."""
+        return addresses if len(addresses) <= count else self._rng.sample(addresses, count)
+
     @staticmethod
     def _is_waiting(target: _Target) -> bool:
-        return not (target.in_flight or target.is_satisfied or target.is_over)
+        return not (target.in_flight or target.is_over) and (target.is_name or not target.is_satisfied)
+
+
+def _is_name(text: str) -> bool:
+    """Return whether a join address has a DNS name, which may lead to other hosts later."""
+    for host in (text, text.rpartition(":")[0]):  # the port is optional
+        with suppress(ValueError):
+            ip_address(host.strip("[]"))
+            return False
+    return True

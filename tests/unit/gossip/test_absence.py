@@ -1,5 +1,7 @@
 """Who should be there and is not: join addresses that lead to nobody, and members that left or have another key."""
 
+from random import Random
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Member, Status
@@ -23,7 +25,7 @@ class AbsentTests(SynchronousTestCase):
 
     def absent(self, text: str, found: list[Address], *members: Member, answered: bool = False) -> dict[str, str]:
         """Return who is absent after one attempt at a join address, whose name has these addresses."""
-        dialler = Dialler([text], SerfSettings(), [OWN], {"old/10.0.0.9:7946": ("10.0.0.9", 7946)})
+        dialler = Dialler([text], SerfSettings(), [OWN], {"old/10.0.0.9:7946": ("10.0.0.9", 7946)}, rng=Random(1))
         for target in dialler.due(0.0):
             dialler.resolved(target, found if target == text else [("10.0.0.9", 7946)])
         for target in (text, "old/10.0.0.9:7946"):
@@ -36,7 +38,7 @@ class AbsentTests(SynchronousTestCase):
 
     def test_nothing_is_said_before_the_first_attempt_is_over(self) -> None:
         """Be silent while the name is looked up, and while the host is dialled."""
-        dialler = Dialler(["web-3"], SerfSettings(), [OWN])
+        dialler = Dialler(["web-3"], SerfSettings(), [OWN], rng=Random(1))
         assert self.of(dialler) == {}
         assert dialler.due(0.0) == ["web-3"]
         assert self.of(dialler) == {}
@@ -47,7 +49,7 @@ class AbsentTests(SynchronousTestCase):
 
     def test_who_was_removed_is_missed_again_after_coming_back(self) -> None:
         """Its address still stands in the options."""
-        dialler = Dialler(["web-3"], SerfSettings(), [OWN])
+        dialler = Dialler(["web-3"], SerfSettings(), [OWN], rng=Random(1))
         dialler.due(0.0)
         dialler.resolved("web-3", [A])
         dialler.over("web-3", 0.0)
@@ -97,7 +99,7 @@ class AbsentTests(SynchronousTestCase):
 
     def test_a_name_keeps_its_addresses_while_the_name_server_is_away(self) -> None:
         """Compare with the last ones that were found, and dial none meanwhile."""
-        dialler = Dialler(["web-1", "web-2"], SerfSettings(), [OWN])
+        dialler = Dialler(["web-1", "web-2"], SerfSettings(), [OWN], rng=Random(1))
         for now, addresses in ((0.0, {"web-1": [OWN], "web-2": [A]}), (1.0, {"web-1": [], "web-2": []})):
             for text in dialler.due(now):
                 dialled = dialler.resolved(text, addresses[text])

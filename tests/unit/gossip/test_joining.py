@@ -1,5 +1,7 @@
 """The joiner dials join addresses, and logs when one begins or ceases to answer."""
 
+from random import Random
+
 from twisted.internet.task import Clock
 from twisted.logger import Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
@@ -35,7 +37,7 @@ class JoinerLinesTests(SynchronousTestCase):
         """Return a joiner with these join addresses."""
         return Joiner(
             reactor=self.clock,  # numeric hosts need no more of it
-            dialler=Dialler(targets, SerfSettings(), [OWN]),
+            dialler=Dialler(targets, SerfSettings(), [OWN], rng=Random(1)),
             lines=self.log,
             begin=self.begin,
             changed=lambda: None,

@@ -1,12 +1,21 @@
 """The `Dialler`: join addresses are dialled until they lead to an alive member."""
 
+from random import Random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError
-from onevalue.gossip.serf.join_addresses import ADDRESSES_PER_TARGET_MAX, ATTEMPTS_MAX, TARGETS_MAX, Dialler
+from onevalue.gossip.serf.join_addresses import (
+    ADDRESSES_PER_TARGET_MAX,
+    ATTEMPTS_MAX,
+    REFRESH_DIALS_MAX,
+    REFRESH_NODES_MAX,
+    TARGETS_MAX,
+    Dialler,
+)
 from onevalue.gossip.settings import SerfSettings
 from onevalue.lib.types import Address
 
@@ -16,7 +25,7 @@ B: Address = ("10.0.0.3", 7946)
 
 
 def _dialler(*targets: str) -> Dialler:
-    return Dialler(targets, SerfSettings(), [OWN])
+    return Dialler(targets, SerfSettings(), [OWN], rng=Random(1))
 
 
 class DiallerTests(SynchronousTestCase):
@@ -68,17 +77,79 @@ class DiallerTests(SynchronousTestCase):
         assert self._attempt(dialler, "a", [OWN, B], 200.1) == [OWN]
         assert dialler.next_deadline() == 200.1 + 0.25
 
-    def test_a_target_that_led_to_an_alive_member_rests_until_that_is_gone(self) -> None:
+    def test_a_numeric_address_of_an_alive_member_rests_until_that_is_gone(self) -> None:
         """Begin again with short pauses after that."""
-        dialler = _dialler("a")
+        dialler = _dialler(B[0])
         for now in (0.0, 10.0, 20.0):
-            self._attempt(dialler, "a", [A, B], now)
+            self._attempt(dialler, B[0], [B], now)
         dialler.observe([B], 21.0)
         assert dialler.next_deadline() is None
         assert dialler.due(1000.0) == []
         dialler.observe([], 1000.0)
         assert dialler.next_deadline() == 1000.25
-        assert dialler.due(1000.25) == ["a"]
+        assert dialler.due(1000.25) == [B[0]]
+
+    def test_only_names_are_refreshed(self) -> None:
+        numeric = ("10.0.0.2:7000", "fd00::2", "[fd00::2]", "[fd00::2]:7000")
+        dialler = _dialler("web", "web.example:7000", *numeric)
+        for text in dialler.due(0.0):
+            dialler.resolved(text, [A])
+            dialler.over(text, 0.0)
+        dialler.observe([A], 0.0)
+        assert dialler.due(30.0) == ["web", "web.example:7000"]
+
+    def _joined(self, members: list[Address]) -> Dialler:
+        """Return a dialler whose name "all" led to these members at time 0."""
+        dialler = _dialler("all")
+        self._attempt(dialler, "all", members, 0.0)
+        dialler.observe(members, 0.0)
+        return dialler
+
+    def test_a_name_is_refreshed_and_its_other_addresses_are_dialled(self) -> None:
+        """They may be a second cluster that formed during a partition. Members are not dialled."""
+        dialler = self._joined([A])
+        for now in (30.0, 60.0, 90.0):
+            dialler.observe([A], now - 1)  # membership changes must not postpone the refresh
+            assert dialler.next_deadline() == now
+            assert self._attempt(dialler, "all", [OWN, A, B], now) == [B]
+        dialler.observe([A, B], 91.0)
+        assert self._attempt(dialler, "all", [OWN, A, B], 120.0) == []
+        dialler.observe([], 121.0)
+        assert dialler.next_deadline() == 121.25
+
+    def test_a_failed_refresh_keeps_the_name_satisfied(self) -> None:
+        dialler = self._joined([A])
+        assert self._attempt(dialler, "all", [], 30.0) == []
+        assert (dialler.is_satisfied("all"), dialler.next_deadline()) == (True, 60.0)
+
+    def test_a_name_that_has_moved_away_from_all_members_is_retried_quickly(self) -> None:
+        dialler = self._joined([A])
+        assert self._attempt(dialler, "all", [B], 30.0) == [B]
+        assert dialler.next_deadline() == 30.25
+
+    def test_dead_addresses_do_not_hide_a_live_one(self) -> None:
+        """Each attempt is bounded, both before and after the node has joined anybody."""
+        found = [*(("10.1.0.1", port) for port in range(1, 100)), B]
+        for dialler, members, bound in (
+            (_dialler("all"), [], ADDRESSES_PER_TARGET_MAX),
+            (self._joined([A]), [A], REFRESH_DIALS_MAX),
+        ):
+            attempts = [self._attempt(dialler, "all", [*found, *members], 30.0 * n) for n in range(1, 500)]
+            assert {len(each) for each in attempts} == {bound}
+            assert any(B in each for each in attempts)
+
+    def test_few_nodes_of_a_large_cluster_refresh_in_each_interval(self) -> None:
+        """One node over 2000 intervals refreshes as often as 2000 nodes do in one interval."""
+        members = [("10.1.0.1", port) for port in range(1, 2000)]
+        dialler, refreshes = self._joined(members), 0
+        for now in range(30, 30 * 2001, 30):
+            assert dialler.next_deadline() == now
+            if dialler.due(now):
+                refreshes += 1
+                assert dialler.resolved("all", [*members, B]) == [B]
+                dialler.over("all", now)
+                dialler.observe(members, now)
+        assert 1 <= refreshes <= 3 * REFRESH_NODES_MAX
 
     def test_an_alive_member_elsewhere_satisfies_nobody(self) -> None:
         """Go on dialling if the target leads to another address."""
@@ -132,7 +203,7 @@ class DiallerTests(SynchronousTestCase):
 
     def test_a_peer_is_dialled_until_the_pauses_are_the_longest(self) -> None:
         """Give the peer up then, but go on with a join address."""
-        dialler, now, dialled = Dialler(["a"], SerfSettings(), [OWN], {"n2/x": A}), 0.0, []
+        dialler, now, dialled = Dialler(["a"], SerfSettings(), [OWN], {"n2/x": A}, rng=Random(1)), 0.0, []
         while (deadline := dialler.next_deadline()) is not None and now < 1000.0:
             now = max(now, deadline)
             for text in dialler.due(now):
@@ -144,7 +215,7 @@ class DiallerTests(SynchronousTestCase):
 
     def test_a_peer_that_was_seen_alive_needs_no_dialling(self) -> None:
         """Skip it before its first attempt, and also after it is gone again."""
-        dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A, "n3/x": B})
+        dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A, "n3/x": B}, rng=Random(1))
         dialler.observe([B], 0.0)
         assert dialler.due(0.0) == ["n2/x"]
         dialler.over("n2/x", 0.1)
@@ -154,7 +225,7 @@ class DiallerTests(SynchronousTestCase):
 
     def test_each_peer_is_dialled_once_where_somebody_is_alive(self) -> None:
         """Try each peer once: it may be in another part of a cluster that restarts."""
-        dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A})
+        dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A}, rng=Random(1))
         dialler.observe([B], 0.0)
         assert dialler.due(0.0) == ["n2/x"]
         dialler.over("n2/x", 0.1)
@@ -163,7 +234,7 @@ class DiallerTests(SynchronousTestCase):
     def test_peers_come_after_join_addresses_and_take_the_room_that_is_left(self) -> None:
         """Leave out peers above the bound, so that a node of a large cluster can start again."""
         peers = {f"n{index}/x": ("10.1.0.1", index) for index in range(1, 2 * TARGETS_MAX)}
-        dialler, dialled, now = Dialler(["a"], SerfSettings(), [OWN], peers), [], 0.0
+        dialler, dialled, now = Dialler(["a"], SerfSettings(), [OWN], peers, rng=Random(1)), [], 0.0
         dialler.observe([A], 0.0)
         while found := dialler.due(now):
             assert len(found) <= ATTEMPTS_MAX
@@ -175,7 +246,7 @@ class DiallerTests(SynchronousTestCase):
 
     def test_a_peer_at_the_address_of_this_node_is_not_dialled(self) -> None:
         """Skip it: this node had that name before."""
-        dialler = Dialler([], SerfSettings(), [OWN], {"old/x": OWN})
+        dialler = Dialler([], SerfSettings(), [OWN], {"old/x": OWN}, rng=Random(1))
         assert (dialler.due(0.0), dialler.first_round_done, dialler.leads_nowhere_else) == ([], True, True)
 
     @given(st.lists(st.tuples(st.sampled_from(["due", "over", "seen", "lost"]), st.floats(0, 100)), max_size=40))

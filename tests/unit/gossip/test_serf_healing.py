@@ -3,6 +3,7 @@
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
+from random import Random
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -142,7 +143,7 @@ class PartitionTests(SynchronousTestCase):
         peers = [each for each in net.serfs[name].members() if each.name != name] + net.serfs[name].lost()
         net.begin(int(name[1:]), clocks=net.serfs[name].clocks, lost=peers)
         targets = {f"{peer.name}/{peer.address}:{PORT}": peer.gossip_address for peer in peers}
-        return Dialler([], SHORT, [net.nodes[name].address], targets)
+        return Dialler([], SHORT, [net.nodes[name].address], targets, rng=Random(1))
 
     def dial(self, net: SerfNet, diallers: dict[str, Dialler]) -> None:
         """Dial the peers that are due, without waiting for the answers."""

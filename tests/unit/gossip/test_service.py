@@ -107,7 +107,7 @@ class GossipTestCase(SynchronousTestCase):
             reactor=self.reactor,
             name="n1",
             serf=self.serf,
-            dialler=Dialler(targets, SerfSettings(), [OWN]),
+            dialler=Dialler(targets, SerfSettings(), [OWN], rng=random.Random(1)),
             transport=Sockets(
                 reactor=self.reactor, bind=(host, OWN[1]), envelope=envelope, stream_time_max_s=LAN.stream_timeout_s
             ),
@@ -458,6 +458,22 @@ class JoinTests(GossipTestCase):
         assert [host for host, _ in self.names.asked] == ["somewhere.example"] * 2
         self.names.answer(1, "10.0.0.2", "10.0.0.3")
         assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.2", "10.0.0.3"]
+
+    def test_a_name_is_refreshed_although_it_leads_to_a_member(self) -> None:
+        """Dial the address that has appeared since, and not the member."""
+        self.gossip = self.make(["all.example"])
+        self.gossip.startService()
+        self.names.answer(0, OTHER[0])
+        for incarnation in range(1, 600):  # the member refutes every suspicion
+            self.receive(
+                encode_message(Alive(Incarnation(incarnation), "n2", bytes([10, 0, 0, 2]), OTHER[1], b"", VSN))
+            )
+            self.reactor.advance(0.1)
+            if len(self.names.asked) > 1:
+                break
+        self.reactor.tcpClients.clear()
+        self.names.answer(1, OTHER[0], "10.0.0.3")
+        assert [client[0] for client in self.reactor.tcpClients] == ["10.0.0.3"]
 
     def test_a_join_counts_who_answered(self) -> None:
         """Count neither silent addresses nor texts that are no addresses."""

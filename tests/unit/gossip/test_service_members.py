@@ -41,7 +41,7 @@ class TellingOfMembersTest(SynchronousTestCase):
             reactor=self.clock,
             name="n1",
             serf=self.serf,
-            dialler=Dialler([], SerfSettings(), [OWN]),
+            dialler=Dialler([], SerfSettings(), [OWN], rng=random.Random(1)),
             transport=Sockets(reactor=self.clock, bind=OWN, envelope=envelope, stream_time_max_s=LAN.stream_timeout_s),
             envelope=envelope,
         )

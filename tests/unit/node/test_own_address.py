@@ -62,7 +62,7 @@ class OwnAddressTests(SynchronousTestCase):
             reactor=self.clock,
             name="n1",
             serf=serf,
-            dialler=Dialler(config.join, SerfSettings(), [config.advertise]),
+            dialler=Dialler(config.join, SerfSettings(), [config.advertise], rng=Random(1)),
             transport=Sockets(reactor=self.clock, bind=config.bind, envelope=envelope, stream_time_max_s=1.0),
             envelope=envelope,
         )
