@@ -29,6 +29,9 @@ LOST_SHOWN_S = 7 * 86400.0
 LEFT_OFF_SHOWN_MAX = 3
 """Switches that were left off and are named. The others are only counted."""
 
+DEPARTED_SHOWN_MAX = 5
+"""Hosts that are named as down, and as having left. The others are only counted."""
+
 LABEL_WIDTH = 9
 """Characters in front of the text of each line."""
 
@@ -100,6 +103,7 @@ def _summary(document: Document, fleet: FleetAnswer, out: TextIO) -> dict[str, s
         "hosts": _hosts(document, fleet),
         "node": f"{me}, up for {span(document.get('uptime_s'))}",
         "open": _open(document.get("exposure") or []),
+        **({"cluster": fleet.cluster} if fleet.cluster else {}),  # last, so that the other lines keep their positions
     }
 
 
@@ -204,13 +208,29 @@ def _hosts(document: Document, fleet: FleetAnswer) -> str:
     told = f"{fleet.have} of {fleet.expected} {know}"
     if fleet.have is None:
         told = f"{fleet.asked} up, {fleet.expected - fleet.asked} down; who has the value is not known"
-    for each in fleet.document.get("members", ()):
-        name, condition, since = (each.get(key) for key in ("name", "condition", "since"))
-        if condition == "down":
-            told += f"; {cell(name)} is down{_since(since)}"
-        elif condition == "left" and isinstance(since, int | float):
-            told += f"; {cell(name)} left {ago(time.time() - since)}"
-    return told
+    members = sorted(fleet.document.get("members", ()), key=lambda each: -(_departure_time(each) or 0))
+    down = [
+        f"{cell(each.get('name'))} is down{_since(each.get('since'))}"
+        for each in members
+        if each.get("condition") == "down"
+    ]
+    left = [
+        f"{cell(each.get('name'))} left {ago(time.time() - since)}"
+        for each in members
+        if each.get("condition") == "left" and (since := _departure_time(each)) is not None
+    ]
+    return "; ".join([told, *_first_few(down, "down"), *_first_few(left, "left")])
+
+
+def _departure_time(member: Document) -> float | None:
+    since = member.get("since")
+    return since if isinstance(since, int | float) else None
+
+
+def _first_few(clauses: Sequence[str], condition: str) -> Sequence[str]:
+    """Return the first DEPARTED_SHOWN_MAX clauses, followed by a count of the rest."""
+    more = len(clauses) - DEPARTED_SHOWN_MAX
+    return [*clauses[:DEPARTED_SHOWN_MAX], f"{more} more {condition}"] if more > 0 else clauses
 
 
 def _since(when: object) -> str:

@@ -185,6 +185,20 @@ class StatusTests(CommandTestCase):
         hosts = self.lines(fleet={"expected": 900, "members": members, "headline": headline})["hosts"]
         assert hosts == f"{headline['text']} n2 is down."
 
+    def test_of_many_departed_hosts_only_the_latest_are_named(self) -> None:
+        """Autoscaling leaves dozens of them behind."""
+        now, shown = time.time(), status_.DEPARTED_SHOWN_MAX
+        for condition in ("left", "down"):
+            members = [{"name": f"n{n}", "condition": condition, "since": now - 1000 + n} for n in range(40)]
+            _, *named, rest = self.lines(fleet={"members": members})["hosts"].split("; ")
+            assert [each.split()[0] for each in named] == [f"n{39 - n}" for n in range(shown)]
+            assert rest == f"{40 - shown} more {condition}"
+
+    def test_the_name_of_the_cluster_follows_the_other_lines(self) -> None:
+        for cluster, last in (("production", ["cluster  production"]), ("", [])):
+            self.script = {"GET /v1/fleet": [answer(200, FLEET | {"cluster": cluster})]}
+            assert self.at_terminal("status")[1].splitlines()[len(LINES) :] == last
+
     def test_who_changed_it_and_why_is_on_a_line(self) -> None:
         """Prefer the last write that changed the value. Leave out what is not known. Print no control characters."""
         when = time.time() - 301
