@@ -1,16 +1,16 @@
-# On a fresh machine with Python >= 3.11 and its venv module, `make run` starts a node and `make test` passes all tests.
+# On a fresh machine with Python >= 3.11 and its venv module, `make run` starts a node and `make test` passes.
 
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
 ARGS ?=
-WORKERS ?= 4
+WORKERS ?= 3
 SEEDS ?= 200
 
 # Each process would compile all modules again, and tests start hundreds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run demo drills test clients alone unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
+.PHONY: run demo drills test test-all unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
 
 # The value stays in this clone: what somebody tries here must not become the first value of his fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -23,16 +23,14 @@ demo: $(VENV)/installed ## start three nodes on 127.0.0.1: http://127.0.0.1:8080
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list
 	$(BIN)/python -m tests.drills $(ARGS)
 
-test: $(VENV)/installed-test ## all tests but those below, each once, and the lines that the unit tests do not reach
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal --cov -m "not alone and not clients and not interop"
+test: $(VENV)/installed-test ## unit and smoke tests, in about two minutes; ARGS=--cov adds coverage
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow" $(ARGS)
 
-# These tests wait half of the time, so more of them run at once.
-clients: WORKERS = 5
-clients: $(VENV)/installed-test ## tests with browsers, Serf agents and other programs; skipped where those are missing
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "(clients or interop) and not alone" tests/e2e
-
-alone: $(VENV)/installed-test ## tests that measure, so nothing else may run
-	$(BIN)/python -m pytest -m alone tests/e2e
+# These tests mostly wait, so more of them run at once. Those that need a missing program, such as a browser, skip.
+test-all: WORKERS = 5
+test-all: $(VENV)/installed-test ## all remaining tests: simulations, failures, browsers, and last those that measure
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone" $(ARGS)
+	$(BIN)/python -m pytest -m alone tests/e2e $(ARGS)
 
 unit: $(VENV)/installed-test ## the unit tests by trial
 	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp tests.unit

@@ -1,4 +1,4 @@
-"""Order of the tests, the unit tests first, whatever was asked for; and coverage, which is theirs alone."""
+"""Order the tests, divide them between `make test` and `make test-all`, and measure coverage of unit tests only."""
 
 import pytest
 
@@ -11,9 +11,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     tests come the long ones: a long test at the end would run alone.
     """
     items.sort(key=lambda item: ("unit" not in item.path.parts, item.get_closest_marker("long") is None))
-    for item in items:  # coverage finds no other lines there, and makes simulations take four times as long
-        if "unit" not in item.path.parts:
-            item.add_marker("no_cover")
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark every test outside tests/unit as slow, unless it is a smoke test."""
+    if "unit" not in item.path.parts:
+        item.add_marker("no_cover")  # coverage finds no other lines there, and makes simulations four times as slow
+        if item.get_closest_marker("smoke") is None:
+            item.add_marker("slow")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -50,6 +50,7 @@ def assert_silent(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_cluster_with_tokens_and_a_key(house: House) -> None:
     """Writes need a token to write, reads one of either kind; the nodes themselves need none; no log shows one."""
     path = token_file(house, f"write {WRITE} deploys", f"read {READ}", "# end")

@@ -31,6 +31,7 @@ from tests.support.waiting import ensure_deferred, eventually, reactor
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_get_and_set_at_a_node(house: House) -> None:
     """As docs/python-client.md shows it: value, tag, condition, failed condition."""
     node = await house.node("n").start()
@@ -299,6 +300,7 @@ async def test_https_is_for_nodes_that_are_trusted(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_twisted_program_gets_and_sets(house: House) -> None:
     """Also when the first node is down."""
     node = await house.node("n").start()

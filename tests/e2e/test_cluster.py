@@ -3,6 +3,7 @@
 import signal
 from typing import Any
 
+import pytest
 from twisted.internet.defer import gatherResults
 
 from tests.support.harness import House, Node, free_address
@@ -23,6 +24,7 @@ async def all_hold_one_state(nodes: list[Node], within_s: float) -> Any:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_write_on_one_is_read_on_all(house: House) -> None:
     """A write on any of three nodes is soon read on all of them."""
     nodes = await house.cluster(3)
@@ -33,6 +35,7 @@ async def test_a_write_on_one_is_read_on_all(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_killed_node_returns_with_what_was_written_meanwhile(house: House) -> None:
     """After `kill -9` the others list it as failed; it restarts and holds what was written while it was down."""
     one, two, three = await house.cluster(3)
@@ -48,6 +51,7 @@ async def test_a_killed_node_returns_with_what_was_written_meanwhile(house: Hous
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_the_value_survives_the_death_of_all(house: House) -> None:
     """All three are killed and restarted: the value is still there, with its generation."""
     nodes = await house.cluster(3)
@@ -68,6 +72,7 @@ async def test_the_value_survives_the_death_of_all(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_node_joins_one_that_starts_later(house: House) -> None:
     """A node started with the address of one that starts 5 s later joins it. (The original never does.)"""
     late = free_address()
@@ -132,6 +137,7 @@ async def test_a_node_that_can_only_ask_itself_is_ready_at_once(house: House) ->
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_stopped_node_leaves(house: House) -> None:
     """SIGTERM: the others list it as left, within its budget, and it ends cleanly."""
     one, two, three = await house.cluster(3)

@@ -14,6 +14,7 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 
 @pytest.mark.parametrize("name", sorted(path.stem for path in FOLDERS.glob("*.json")))
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_data_folder_of_an_earlier_version_is_whole(house: House, name: str) -> None:
     """Find the value, the history and the keys that the node of then had, and join the members that it knew."""
     told = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))

@@ -101,6 +101,7 @@ async def test_as_many_are_kept_as_the_node_is_told(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_write_can_be_undone(house: House) -> None:
     """The value before is in the history, and is written upon the state that was wrong (docs/undo-and-reset.md)."""
     one, two = await house.cluster(2)
@@ -117,6 +118,7 @@ async def test_a_write_can_be_undone(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_the_value_file_follows_writes_on_another_node(house: House) -> None:
     """It is there from the start, for everybody to read, also after a crash, and has what was held last at a stop."""
     path = house.folder / "run" / "value"

@@ -3,6 +3,8 @@
 import re
 import sys
 
+import pytest
+
 from tests.support.every_option import OF_AGENTS
 from tests.support.harness import House, free_address, request
 from tests.support.processes import Process
@@ -12,6 +14,7 @@ LINE = re.compile(r"\d\d:\d\d:\d\d \S.*")
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_the_same_line_on_two_hosts_makes_a_cluster(house: House) -> None:
     """Each log is a few short lines, and ends with the address of the page; nothing is left but the data folder."""
     hosts = [free_address(), free_address()]

@@ -35,6 +35,7 @@ async def all_show(nodes: Sequence[Node], value: Any, within_s: float) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_values_of_any_kind_are_read_on_all(house: House) -> None:
     """Small and large ones, one after the other, by events and by fetching; the same bytes everywhere."""
     nodes = await house.cluster(3)
@@ -50,6 +51,7 @@ async def test_values_of_any_kind_are_read_on_all(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_large_value_is_soon_everywhere_and_survives_restarts(house: House) -> None:
     """Without a round of anti-entropy: all hear of it, and fetch it."""
     nodes = await house.cluster(3, options=["--broadcast-interval", "3600"])
@@ -77,6 +79,7 @@ async def test_what_is_too_large_is_413_and_nothing_changes(house: House) -> Non
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_writes_wait_for_as_many_nodes_as_they_want(house: House) -> None:
     """Small and large values; all, a number, the majority of a size that is known; each then holds it on its disk."""
     nodes = await house.cluster(3, options=["--cluster-size", "3"])
@@ -108,6 +111,7 @@ async def test_too_few_in_time_is_504_and_the_write_stands(house: House) -> None
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_a_confirmed_write_survives_the_loss_of_its_node(house: House) -> None:
     """The node is killed in the moment of its answer: of the others, who did not all hear of it, one has the write."""
     one, two, three = await house.cluster(3)
@@ -120,6 +124,7 @@ async def test_a_confirmed_write_survives_the_loss_of_its_node(house: House) -> 
 
 
 @ensure_deferred
+@pytest.mark.smoke
 async def test_of_many_conditional_writers_at_one_node_one_wins(house: House) -> None:
     """All name the same tag at the same time; the others get 412 and the state that stands."""
     one, two = await house.cluster(2)

@@ -12,10 +12,16 @@ from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, play
 from tests.simulation.scenario import FAULTS, draw
 
-SEEDS = range(20)
+SMOKE_SEEDS = (2, 4, 14, 16)
+"""Short runs that cover rollouts, encryption, large values and writes of single keys."""
+
+SEEDS = (*(seed for seed in range(20) if seed != 9), 141)
+"""Seed 9 has no faults and takes longer than ten others. Seed 141 adds a WAN."""
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=[pytest.mark.smoke] * (seed in SMOKE_SEEDS)) for seed in SEEDS]
+)
 def test_nothing_is_complained_about(seed: int) -> None:
     """Keep every promise at every step, and agree in time."""
     verdict = play(seed)

@@ -10,10 +10,8 @@ _Test = TypeVar("_Test", bound=Callable[..., Any])
 
 
 def takes_long(test: _Test) -> _Test:
-    """Mark a test, or a class of tests, of much virtual time or thousands of inputs: coverage makes it take four times
-    as long, and finds no line that shorter tests do not reach.
-    """
-    marked: _Test = pytest.mark.no_cover(test)
+    """Leave a unit test or class to `make test-all`, and run it without coverage, which would quadruple its time."""
+    marked: _Test = pytest.mark.slow(pytest.mark.no_cover(test))
     return marked
 
 

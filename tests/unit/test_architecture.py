@@ -104,6 +104,7 @@ LIBRARIES = {
 
 
 @cache
+@cache
 def modules() -> dict[str, ast.Module]:
     """Return the syntax tree of each module, by its name within the package."""
     found = {}
