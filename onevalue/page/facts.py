@@ -83,7 +83,7 @@ class RecentStates:
 
     def explain(self, state: State) -> None:
         """Take over author and message of the newest state, which have become known later."""
-        if self._seen and self._seen[-1].state == state:
+        if self._seen and self._seen[-1].state == state and not state.is_merged:  # a merge is listed `as_news`
             self._seen[-1].state = state
 
     def settle(self, others: Collection[str], now: float) -> bool:

@@ -206,7 +206,7 @@ class Lookout:
 
     def _explained(self, state: State) -> None:
         self._recent.explain(state)
-        self._touch(self._state, self._history)
+        self._touch(self._state, self._hosts, self._history)
 
     def _members_changed(self) -> None:
         if self._pages:

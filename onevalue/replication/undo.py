@@ -24,14 +24,14 @@ from onevalue.store.json_parts import (
     path_text,
     text_at,
     with_json,
-    with_part_of,
 )
-from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import changed_parts, overruled, past_of
+from onevalue.store.json_values import Value, canonical, is_same
+from onevalue.store.merging import changed_parts, credited_to, overruled, past_of, texts_at
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.stage import STAGE_PATH
 from onevalue.store.state import ERA_SIZE, State, generation_of
 from onevalue.store.store import Source, Store
+from onevalue.store.temporary import restored
 
 CANDIDATES_MAX = 10
 """States that an error offers instead."""
@@ -139,7 +139,7 @@ class Undo:
                 raise UnknownStateError(f"the history of this node has no state {tag}; ask the node that wrote it")
             write, before = found, await self._before(found, history)
         try:
-            value = merged(write.value, current.value, before.value)
+            value = merged(write.value, current.value, _with_shared_objects(before.value, write.value, current.value))
         except MergeConflictError as error:
             what = "the value" if not error.path else path_text(error.path)
             why = f"{what} was changed again after {write.tag}"
@@ -158,14 +158,13 @@ class Undo:
         if before is None:
             why = f"it is not known what stood before the newest change, which was made at {newest.host}; ask that node"
             raise CannotUndoError(why, history)
-        value = current.value
-        for path in sorted(path for path, mark in marks.items() if mark.key == newest.key and path != STAGE_PATH):
-            value = with_part_of(value, path, before.value)
+        written = [path for path, mark in marks.items() if mark.key == newest.key and path != STAGE_PATH]
+        value = restored(current.value, texts_at(before, written))
         # What somebody else had made of a part at the same moment was on all other hosts before this change came.
         for each in reversed(overruled(current)):
             if each.by.key == newest.key and each.lost.text is not None:
                 value = with_json(value, each.lost.path, each.lost.text)
-        return Reversal(current, current, before, value)
+        return Reversal(current, credited_to(current, newest), before, value)
 
     async def _last_change(self, current: State, history: Sequence[State]) -> tuple[State, State]:
         """Return the last write that changed the value, and what stood before it."""
@@ -222,6 +221,17 @@ def _meeting(tag: str | None, history: Sequence[State], entries: Sequence[Histor
             if changed and (state.is_merged or (entry is not None and changed <= entry.changes.keys())):
                 return (state if entry is None else entry.state), before
     return None
+
+
+def _with_shared_objects(before: Value, written: Value, current: Value) -> Value:
+    """Return `before` with an empty object for each one that the write created and others have changed since.
+
+    Undo then removes the write's keys from that object, and not the object with everybody's keys.
+    """
+    if not (isinstance(before, dict) and isinstance(written, dict) and isinstance(current, dict)):
+        return before
+    objects = (name for name, each in written.items() if isinstance(each, dict) and isinstance(current.get(name), dict))
+    return {**{name: {} for name in objects if not is_same(written[name], current[name])}, **before}
 
 
 def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:

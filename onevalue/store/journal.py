@@ -212,9 +212,10 @@ class Journal:
         self._add(Backlog(decided=tuple(HistoryEntry(state, Source.VOTE) for state in states)))
 
     def explain(self, state: State) -> None:
-        """Write author and message of a state that the journal has already."""
-        if self._backlog.learnt is None:  # else a larger state waits, and matters more
-            self._add(Backlog(learnt=HistoryEntry(state, Source.ANTI_ENTROPY)))
+        """Write the author, message and causal context of a state that the journal has already."""
+        waiting = self._backlog.learnt or HistoryEntry(state, Source.ANTI_ENTROPY)
+        if waiting.state == state:  # else a larger state waits, and matters more
+            self._add(Backlog(learnt=HistoryEntry(state, waiting.source)))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
         """Replace the known peers soon by the first PEERS_MAX of `peers`."""
@@ -367,15 +368,16 @@ class Journal:
     def _attributed(self, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
         """Return the entries with the changes of others: of writes that this node has missed, or of another side."""
         before = [self._written, *(entry.state for entry in entries)]
-        pairs = zip(before, entries, strict=False)
         return [
-            HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
-            for older, entry in pairs
+            entry
+            if entry.state == older  # from `explain`: the history has it, with its changes
+            else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
+            for older, entry in zip(before, entries, strict=False)
         ]
 
     def _succeeded(self, entries: Sequence[HistoryEntry]) -> None:
         for entry in entries:
-            if self._written is None or self._written < entry.state:
+            if self._written is None or self._written <= entry.state:
                 self._written = entry.state
             self._replaces &= not entry.state.generation
         self._retry_s = 0.0

@@ -73,8 +73,7 @@ def built(
     seen = {**past.seen, writer: state.generation}
     temporary = still_there(past.temporary, marks)
     if for_s:
-        before = {path: _text(base, path) for path in changed}
-        temporary |= begun(before, past.temporary, mark, state.time, for_s)
+        temporary |= begun(texts_at(base, changed), past.temporary, mark, state.time, for_s)
     return state.changed(past=Past(seen, past.forgotten, marks, past.older, cluster, lost, temporary).bounded())
 
 
@@ -96,7 +95,9 @@ def joined(current: State, state: State) -> State:
         return _with_past(big, past)
     merged, past = _merged(small, big)
     lacks_nothing = merged.text == big.without_stage.text and not _has_ended_stage(small, big)
-    if lacks_nothing or big.generation >= GENERATION_MAX:
+    # A merged state that absorbed a write of its own generation would pass for that write.
+    is_ambiguous = big.generation in past.seen.values() and any(side == big and side.is_merged for side in (small, big))
+    if (lacks_nothing and not is_ambiguous) or big.generation >= GENERATION_MAX:
         return _with_past(big, past)
     newest = _newest(past.marks.values())
     told = next((side for side in (big, small) if tells_of(side, newest)), None)
@@ -127,16 +128,28 @@ def leads_to(write: State, writer: str, current: State) -> bool:
 
 
 def as_news(before: State | None, state: State) -> State:
-    """Return a merged state with the facts of the newest change that it brings to a node, which held `before`."""
-    if not state.is_merged or not (news := changes_of_others(before, state)):
+    """Return a state as a node that held `before` records it: a merge is credited to the newest write it brings."""
+    if before is None or not state.is_merged:
         return state
-    newest = _newest(news.values())
-    return state if tells_of(state, newest) else _credited(state, newest)
+    if news := changes_of_others(before, state):
+        return credited_to(state, _newest(news.values()))
+    if overwritten := past_of(state).lost - past_of(before).lost:
+        loser = _newest(each.mark for each in overwritten)
+        return _credited(state, loser).changed(message="overwritten by a concurrent write")
+    return state.changed(origin="", author="", message="merge")
+
+
+def credited_to(state: State, mark: Mark) -> State:
+    """Return the state with the origin, time and author of the write with this stamp."""
+    return state if tells_of(state, mark) else _credited(state, mark)
 
 
 def tells_of(state: State, mark: Mark) -> bool:
     """Return whether origin, time, author and message of a state are those of the write with this mark."""
-    return _made(mark, state) or (state.is_merged and _newest(past_of(state).marks.values()) == mark)
+    if not state.is_merged:
+        return _made(mark, state)
+    # A merge that was read from the journal may be credited to an older write (`as_news`).
+    return (state.origin, state.author) == (mark.host, mark.author) and _newest(past_of(state).marks.values()) == mark
 
 
 class Overruled(NamedTuple):
@@ -164,6 +177,11 @@ def canonical_part(state: State, path: Path) -> bytes:
     """Return the canonical JSON of a part; b"" if there is none."""
     part = _part(state.value, path)
     return b"" if part is _ABSENT else canonical(part)
+
+
+def texts_at(state: State, paths: Iterable[Path]) -> dict[Path, bytes]:
+    """Return the content of these registers, in the form that `temporary.restored` takes."""
+    return {path: _text(state, path) for path in paths}
 
 
 def changes_of_others(before: State | None, state: State) -> dict[Path, Mark]:
@@ -224,8 +242,8 @@ def _newest(marks: Iterable[Mark]) -> Mark:
 
 
 def _made(mark: Mark, state: State) -> bool:
-    """Return whether a mark is that of the write that made a state."""
-    return mark.generation == state.generation and mark.host == state.origin
+    """Return whether a stamp is that of the write that made a state. No write makes a merged state."""
+    return mark.generation == state.generation and mark.host == state.origin and not state.is_merged
 
 
 def _credited(state: State, mark: Mark, told: State | None = None) -> State:

@@ -154,10 +154,8 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
     connection.execute("BEGIN IMMEDIATE")
     if transaction.replaces and transaction.entries:
         _make_room(connection, transaction.entries[-1].state)
-    _write_entries(connection, transaction.entries)
-    states = [entry.state for entry in transaction.entries]
-    write_credits(connection, states)
-    write_past(connection, states)
+    write_credits(connection, _write_entries(connection, transaction.entries))
+    write_past(connection, [entry.state for entry in transaction.entries])
     write_changes(connection, transaction.entries)
     # Also without new entries: `history_max` may be smaller than at the last start.
     connection.execute("DELETE FROM history WHERE id <= (SELECT max(id) FROM history) - ?", (history_max,))
@@ -385,13 +383,19 @@ def _read_changed(connection: sqlite3.Connection) -> State | None:
     return None
 
 
-def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> None:
+def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> list[State]:
     """Write the largest state as the current one, and the accepted states into the history.
 
     A state from elsewhere was accepted if it is above all before it. An own write always was, even if a larger state
     was learnt while it waited, and so was one that voters have decided. That one may have come by gossip already.
+
+    Returns:
+        The states whose author and message to write. An identical concurrent write has the tag of a stored state, but
+        another origin or time, and must not replace its author.
     """
     current: State | None = None
+    credited: list[State] = []
+    others: list[State] = []
     for entry in entries:
         is_above = current < entry.state if current is not None else _is_above_current(connection, entry.state)
         if is_above:
@@ -401,8 +405,11 @@ def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntr
                 "INSERT INTO history (generation, value, origin, time, tag, source) VALUES (?, ?, ?, ?, ?, ?)",
                 (*row_of(entry.state), entry.source.value),
             )
+        (credited if is_above or entry.source in {Source.SET, Source.VOTE} else others).append(entry.state)
     if current is not None:
         connection.execute("INSERT OR REPLACE INTO current VALUES (1, ?, ?, ?, ?, ?)", row_of(current))
+    stored = connection.execute("SELECT origin, time, tag FROM current").fetchone() if others else None
+    return credited + [state for state in others if row_of(state)[2:] == stored]
 
 
 def _make_room(connection: sqlite3.Connection, state: State) -> None:

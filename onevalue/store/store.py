@@ -155,13 +155,13 @@ class Store:
         return True
 
     def _explain(self, new: State, state: State) -> None:
-        """Take over what was not known of the current state: its past, and author and message.
-
-        An event may have had no room for those.
-        """
+        """Complete the current state with its causal context, and the author and message that an event omitted."""
         current = self._current
-        if state == current:
-            new = new.changed(author=new.author or state.author, message=new.message or state.message)
+        new = current.changed(past=new.past)
+        # Identical concurrent writes have one tag, so only origin and time show that this is the same write.
+        if state == current and (not current.time or (state.origin, state.time) == (current.origin, current.time)):
+            author, message = current.author or state.author, current.message or state.message
+            new = new.changed(origin=state.origin, time=state.time, author=author, message=message)
         if (new.author, new.message, new.past) != (current.author, current.message, current.past):
             self._set_current(new)
             self._explained.send(new)

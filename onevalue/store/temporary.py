@@ -90,7 +90,11 @@ def without(value: Value, temporary: Iterable[Temporary], lost: Iterable[Lost] =
     object meanwhile stays.
     """
     newest = {each.path: each.text for each in sorted(lost, key=lambda each: each.mark.key) if each.text is not None}
-    before = {each.path: newest.get(each.path, each.before) for each in temporary}
+    return restored(value, {each.path: newest.get(each.path, each.before) for each in temporary})
+
+
+def restored(value: Value, before: Mapping[Path, bytes]) -> Value:
+    """Return the value with the earlier JSON of these registers. An object stays while it holds other keys."""
     gone = sorted((path for path, text in before.items() if not text), key=len, reverse=True)
     back = sorted((path for path, text in before.items() if text), key=len)
     for path in (*gone, *back):  # the members of an object go before it, and come back after it
