@@ -56,7 +56,7 @@ class Nodes:
     """
 
     urls: Sequence[str] = (DEFAULT_URL,)
-    token: str | None = None
+    token: str | None = field(default=None, repr=False)
     timeout_s: float = TIMEOUT_S
     ca_file: str | None = None
     place: Place = field(default_factory=Place, repr=False, compare=False)

@@ -29,6 +29,11 @@ class RequestTests(SynchronousTestCase):
             assert (asked.get().value, asked.urls[0]) == ("x", node.url)
             assert b"Authorization: Bearer a-token\r\n" in node.requests[0]
 
+    def test_repr_does_not_show_the_token(self) -> None:
+        shown = repr(onevalue.Nodes(["10.0.0.1"], token="a-token"))
+        assert "10.0.0.1" in shown
+        assert "a-token" not in shown
+
     def test_a_write_says_what_the_caller_wants(self) -> None:
         """Condition, confirmation, author and message go to the node."""
         with scripted_node(lambda link, _: link.sendall(answer(200, state_json(4, 1)))) as node:
