@@ -265,6 +265,24 @@ TOKEN_FILE_SIZE_MAX = 65536
 
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # b64token of RFC 6750, 2.1
 
+_RANDOM = re.compile(
+    r"(?<![A-Za-z0-9])(?=(?:[A-Za-z]*+[0-9]++[A-Za-z]){3})[A-Za-z0-9]{20}"  # digits and letters, well mixed
+    r"|[A-Za-z0-9+/]{22}="  # padded base64
+)
+"""Finds a generated token, but not a long name."""
+
+_ENTRY = rf"(?:read|write)\s++(?=[A-Za-z0-9._~+/=-]{{{TOKEN_LENGTH_MIN}}})"
+_SECOND_ENTRY = re.compile(rf"\S{_ENTRY}|^\S+\s+{_ENTRY}|{_ENTRY}\S*[0-9]")
+"""Finds another entry in `TOKEN COMMENT`, but not prose such as "may write release-configuration"."""
+
+_SWALLOWED_ENTRY = re.compile(rf"#.*[^#\s]{_ENTRY}(?:{_RANDOM.pattern})")
+"""Matches a comment line to which an entry was appended."""
+
+_LEAKING_COMMENT = (
+    "the comment contains what looks like a token, and comments are public. Put each token on its own line (a newline"
+    " may be missing), or change the comment"
+)
+
 
 class Right(Enum):
     """What a token permits. A token to write permits reading too."""
@@ -346,25 +364,33 @@ def parse_tokens(text: str) -> Tokens:
     Blank lines and lines that begin with # are skipped.
 
     Raises:
-        ValueError: there is no token, or too many, a line is invalid, or a token is there twice. The message continues
-            a sentence that begins with the path, names the line, and shows nothing of it.
+        ValueError: there is no token, or too many, a line is invalid, or a token is there twice or in a comment. The
+            message continues a sentence that begins with the path, names the line, and shows nothing of it.
     """
     rights: dict[bytes, Right] = {}
     comments: dict[bytes, str] = {}
     seen: dict[bytes, str] = {}
+    for number, line in enumerate(text.split("\n"), 1):
+        if _SWALLOWED_ENTRY.match(line.strip()):
+            raise ValueError(f"is wrong in line {number}: a comment runs into an entry. Put the entry on its own line")
+    entries: list[tuple[str, str, str]] = []
     for where, line in _lines(text):
         try:
             right, token, comment = _parse_token(line)
         except ValueError as error:
             raise ValueError(f"is wrong in {where}: {error}") from None
+        entries.append((where, token, comment))
         digest = digest_of(token.encode())
         if digest in seen:
             raise ValueError(f"is wrong in {where}: it has the token of {seen[digest]}. Make a new one")
-        rights[digest], comments[digest], seen[digest] = right, comment, where
+        rights[digest], comments[digest], seen[digest] = right, shown(comment), where
         if len(rights) > TOKENS_MAX:
             raise ValueError(f"holds more than {TOKENS_MAX} tokens. Take out those that are no longer used")
     if not rights:
         raise ValueError("holds no token. Put a line into it: write TOKEN, where `openssl rand -hex 32` prints one")
+    for where, _, comment in entries:
+        if any(token in comment for _, token, _ in entries):
+            raise ValueError(f"is wrong in {where}: {_LEAKING_COMMENT}")
     return Tokens(rights, comments)
 
 
@@ -373,11 +399,13 @@ def _parse_token(line: str) -> tuple[Right, str, str]:
     first, token, comment, *_ = [*line.split(maxsplit=2), "", ""]
     if first not in {right.value for right in Right}:
         raise ValueError("it must begin with write or read, and a token after it")
+    if _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
+        raise ValueError(_LEAKING_COMMENT)
     if not TOKEN_LENGTH_MIN <= len(token) <= TOKEN_LENGTH_MAX:
         raise ValueError(f"a token has {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}")
     if not _TOKEN.fullmatch(token):
         raise ValueError("a token has only letters and digits of ASCII, - . _ ~ + / and = at its end (RFC 6750)")
-    return Right(first), token, shown(" ".join(comment.removeprefix("#").split()))
+    return Right(first), token, " ".join(comment.removeprefix("#").split())
 
 
 TokenFile = SecretFile[Tokens]

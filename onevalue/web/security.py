@@ -209,8 +209,9 @@ def http_exposure(http: HttpPlace, tokens: Tokens | None, *, nodes_sign: bool) -
     sentences = []
     if not nodes_sign:  # on loopback too: there, tokens protect against other users of this host
         sentences.append(
-            f"HTTP on {http} has tokens, but nodes push values to /notify without one, and so can anybody who reaches"
-            " it. Give the cluster a key (--key-file) to close that"
+            f"HTTP on {http} has tokens, but nodes push values to /notify without one, and voters use /strict and"
+            " /strict/tasks without one. So can anybody who reaches it. Give the cluster a key (--key-file) to close"
+            " these routes"
         )
     if http.open_to_others and not tokens.count(Right.READ):
         sentences.append(

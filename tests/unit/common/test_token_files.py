@@ -75,6 +75,39 @@ class ParseTests(SynchronousTestCase):
             assert "oooo" not in shown
             assert WRITE not in shown
 
+    def test_a_comment_that_contains_a_token_is_refused(self) -> None:
+        """It would be published as the author. Appending to a file without a final newline produces such lines."""
+        generated, padded = sha256(b"").hexdigest()[:32], "q83v+EjRWe/Jq83v+EjRWe/="
+        for text in (
+            f"write {WRITE}read {READ}",
+            f"write {WRITE}write {READ} bob",
+            f"write {WRITE} read {OTHER}",
+            f"write {WRITE} annread {OTHER}",
+            f"write {WRITE} ann read {READ}",
+            f"write {WRITE} ann#read {OTHER}",
+            f"write {WRITE} {generated}",
+            f"write {WRITE} # was: {padded}",
+            f"write {WRITE} {'ann ' * 100}({generated})",
+            f"write {WRITE} same as {OTHER}\nread {OTHER}",
+            f"write {WRITE} {WRITE}",
+            f"#read {generated}read {generated[::-1]}\nwrite {WRITE}",
+        ):
+            with pytest.raises(ValueError, match=r"in line 2: .*own line") as caught:
+                parse_tokens(f"# ours\n{text}\n")
+            assert not any(token in str(caught.value) for token in (WRITE, READ, OTHER, generated, padded))
+
+    def test_long_names_are_valid_comments(self) -> None:
+        for comment in (
+            "github-actions-deploy-2026",
+            "ann.smith@platform.example.com",
+            "may write release-configuration",
+            "read by Grafana",
+            "i-0abc123def4567890",
+            "arn:aws:iam::123456789012:role/ShopDeployPipelineProd2",
+            "k8s-prod-eu1-node03",
+        ):
+            assert parse_tokens(f"#read {OTHER}\nwrite {WRITE} {comment}").comment_of(WRITE.encode()) == comment
+
     def test_there_is_at_least_one_and_at_most_a_bounded_number(self) -> None:
         """Refuse more than TOKENS_MAX, and an empty file, which would look as if all were open."""
         lines = [f"write {number:064}" for number in range(TOKENS_MAX + 1)]

@@ -310,7 +310,7 @@ class ExposureTests(SynchronousTestCase):
             (tls, BOTH, True, []),
             (tls, BOTH, False, ["--key-file"]),
             (CLOSED_HTTP, BOTH, True, []),
-            (CLOSED_HTTP, BOTH, False, ["--key-file"]),
+            (CLOSED_HTTP, BOTH, False, ["/strict/tasks"]),
             (HttpPlace("unix:/run/x", "", "localhost", 0), BOTH, True, []),
         ]:
             sentences = http_exposure(http, tokens, nodes_sign=nodes_sign)
