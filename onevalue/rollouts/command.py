@@ -2,7 +2,6 @@
 
 import argparse
 import io
-import shlex
 import signal
 import subprocess
 import sys
@@ -10,6 +9,7 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from difflib import get_close_matches
 from typing import Any, TextIO
 
 from onevalue.client.answers import Reading, document_of, reading, reading_of
@@ -20,6 +20,7 @@ from onevalue.client.command.fleet import ANSWERS_TIME_S, fleet_of
 from onevalue.client.command.nodes import add_node_options, nodes_of
 from onevalue.client.command.program import why_failed, why_missing, why_not_begun
 from onevalue.client.command.running import handling, inherited
+from onevalue.client.command.shell_syntax import split_command
 from onevalue.client.command.slips import refuse_slips, slips_in
 from onevalue.client.command.text import span, write_json
 from onevalue.client.command.typed import SET, whole_value
@@ -52,6 +53,7 @@ from onevalue.rollouts.plan import (
     TakeBack,
     plan,
     stages_of,
+    unmatched_stages,
 )
 from onevalue.rollouts.writes import RolloutWrites
 from onevalue.store.holding import Holding
@@ -88,9 +90,9 @@ Ctrl-C. Any other write, such as `onevalue set`, ends the rollout, too, and hold
     parser.add_argument("value", nargs="*", default=(), metavar="VALUE", help="an object, or parts as .PATH=VALUE")
     parser.add_argument(
         "--stages",
-        default=STAGES_DEFAULT,
+        action="append",
         metavar="STAGE,...",
-        help=f"KEY=VALUE for hosts with this tag, 10%% for a tenth, or names of hosts (default: "
+        help=f"KEY=VALUE for hosts with this tag, 10%% for a tenth, or names of hosts; repeatable (default: "
         f"{STAGES_DEFAULT.replace('%', '%%')})",
     )
     parser.add_argument(
@@ -100,7 +102,12 @@ Ctrl-C. Any other write, such as `onevalue set`, ends the rollout, too, and hold
         metavar="TIME",
         help=f"time from one stage to the next: 30s, 2m, 1h (default: {EVERY_DEFAULT})",
     )
-    parser.add_argument("--check", type=shlex.split, metavar="COMMAND", help="run this command before each next stage")
+    parser.add_argument(
+        "--check",
+        action="append",
+        metavar="COMMAND",
+        help="run this command before each next stage; repeatable. For shell syntax write --check 'sh -c \"...\"'",
+    )
     parser.add_argument("--force", action="store_true", help="begin even if the schema of the node refuses the value")
     parser.add_argument("--back", action="store_true", help="take the present rollout back, and end")
     add_message_option(parser)
@@ -111,6 +118,7 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Roll a value out in stages, or take a rollout back."""
     if options.back == bool(options.value):
         raise UsageError("a rollout needs a new value, and --back needs none")
+    options.check = [split_command("--check", each, err) for each in options.check or ()]
     nodes = nodes_of(options, writes=True)
     if options.back:
         take_back(nodes, options.message)
@@ -182,6 +190,14 @@ def _new_value(texts: Sequence[str], assignments: Sequence[Assignment], old: Val
     return new
 
 
+def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, str]], err: TextIO) -> None:
+    """Name each stage that matches no host, with the closest name or tag that does."""
+    known = {*hosts, *(f"{key}={tag}" for tags in hosts.values() for key, tag in tags.items())}
+    for stage in unmatched_stages(stages, hosts):
+        hint = "".join(f". Did you mean {close!r}?" for close in get_close_matches(stage, known, n=1))
+        err.write(f"onevalue: warning: stage {stage!r} matches no available host and will be skipped{hint}\n")
+
+
 class _EndedError(BaseException):
     """A signal has ended the command."""
 
@@ -238,8 +254,9 @@ class _Rolling:
         hosts = {name: members.get(name, {}) for name in answers if name not in voters}
         if older := sorted(set(names) - set(answers)):
             err.write(f"Without an answer, or of an older version, so they get the new value last: {' '.join(older)}\n")
+        texts = [each.strip() for each in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
+        _warn_of_unmatched(texts[1:], hosts, err)  # an unmatched first stage is an error
         try:
-            texts = [each.strip() for each in options.stages.split(",")]
             stages = stages_of([*texts, "100%"], hosts, canonical(new))  # watch all hosts, too, whatever was named last
             staged(before.value, Stage(stages[-1], new))
         except EmptyStageError as error:
@@ -248,13 +265,14 @@ class _Rolling:
         except OneValueError as error:
             raise CommandError(f"{error}. Nothing was written") from None
         reporting = frozenset(name for name, answer in answers.items() if answer.report is not None)
-        if options.check is None and not reporting & set(stages[0]):
+        if not options.check and not reporting & set(stages[0]):
             raise UsageError(
                 "nobody would notice if the new value fails: no program on the first hosts reports it (`onevalue watch"
                 " --exec` does). Say how to find out: --check ./healthy.sh"
             )
-        if options.check is not None and (missing := why_missing(" ".join(options.check[:1]))):
-            raise UsageError(f"--check: {missing}")
+        for check in options.check:
+            if missing := why_missing(" ".join(check[:1])):
+                raise UsageError(f"--check: {missing}")
         return cls(nodes, before.value, new, hosts, stages, reporting, RolloutWrites(nodes, before), options, err)
 
     def carry_out(self) -> int:
@@ -324,14 +342,15 @@ class _Rolling:
         return self.writes.write(path, body, makes, why, force=self.options.force)
 
     def _observe(self) -> str | None:
-        """Wait until it is time for the next stage, and run the check. Return what is wrong."""
+        """Wait until it is time for the next stage, and run the checks. Return what is wrong."""
         self._wait(self.options.every)
-        if self.options.check is None:
-            return None
-        name, time_max_s = self.options.check[0], max(self.options.every, ANSWER_TIME_MAX_S)
+        return next(filter(None, map(self._run_check, self.options.check)), None)
+
+    def _run_check(self, check: Sequence[str]) -> str | None:
+        name, time_max_s = check[0], max(self.options.every, ANSWER_TIME_MAX_S)
         try:
             ended = subprocess.run(  # noqa: S603  # the user names the program
-                self.options.check,
+                check,
                 env={**inherited(), "ONEVALUE_HOSTS": " ".join(self.on)},
                 timeout=time_max_s,
                 check=False,

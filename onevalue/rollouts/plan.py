@@ -106,19 +106,26 @@ def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], val
     on: set[str] = set()
     for text in wanted:
         before = len(on)
-        key, is_tag, tag = text.partition("=")
         if percent := _PERCENT.fullmatch(text):
             more = [name for name in in_order if name not in on]
             on.update(more[: max(0, ceil(len(hosts) * int(percent[1]) / 100) - before)])
-        elif is_tag:
-            on.update(name for name, tags in hosts.items() if tags.get(key) == tag)
         else:
-            on.update({text} & hosts.keys())
+            on.update(_matching(text, hosts))
         if not on:
             raise EmptyStageError(f"no host that answers is {text}")
         if len(on) > before:
             stages.append(tuple(sorted(on)))
     return stages
+
+
+def unmatched_stages(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]]) -> list[str]:
+    """Return the tags and names in `wanted` that match no host. `stages_of` skips them."""
+    return [text for text in dict.fromkeys(wanted) if text and not (_PERCENT.fullmatch(text) or _matching(text, hosts))]
+
+
+def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
+    key, is_tag, tag = text.partition("=")
+    return {name for name, tags in hosts.items() if (tags.get(key) == tag if is_tag else name == text)}
 
 
 def without_era(tag: str) -> tuple[int, str]:

@@ -1,5 +1,6 @@
 """Test what the command and clients do with a rollout: begin none blindly, take one back, and read what holds here."""
 
+import shlex
 from collections.abc import Mapping
 from typing import cast
 
@@ -119,6 +120,44 @@ class RolloutTests(CommandTestCase):
             status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%", "--check", check)
             assert (status, self.node.store.current.value) == (2, OLD)
             assert f"--check: there is no command {check!r}" in err
+
+    def plan_only(self, *words: str) -> tuple[list[tuple[str, ...]], str]:
+        """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
+        stages: list[tuple[str, ...]] = []
+        self.members_answer(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
+        self.patch(command._Rolling, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
+        return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
+
+    def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
+        for check in ("true && false", "true | false", "true a; false", "true 'a b' ||false", "true > log", "true &"):
+            status, _, err = self.run_("rollout", '.release="v1.3"', "--check", check)
+            assert (status, self.node.store.current.value) == (2, OLD), check
+            [advised] = shlex.split(err.rpartition("--check ")[2].splitlines()[0])
+            assert shlex.split(advised) == ["sh", "-c", check]
+            assert self.plan_only("--check", advised)[1] == ""
+
+    def test_quoted_operators_and_urls_are_plain_arguments(self) -> None:
+        for check in ("true '&&' \\; \"|\"", 'true --if="a && b"', "true http://h/?a=1&b=2", "true \\$A 'a;' b"):
+            stages, err = self.plan_only("--check", check)
+            assert (bool(stages), err) == (True, ""), check
+
+    def test_other_shell_syntax_in_a_check_gets_a_warning(self) -> None:
+        for check in ("true $ONEVALUE_HOSTS", 'true "$A"', "true a|b", "true >/dev/null 2>&1", "true\nfalse"):
+            stages, err = self.plan_only("--check", check)
+            assert (bool(stages), "sh -c" in err) == (True, True), check
+
+    def test_a_check_with_an_unclosed_quote_is_refused(self) -> None:
+        assert self.run_("rollout", '.release="v1.3"', "--check", "true 'a")[0] == 2
+
+    def test_each_stage_without_a_host_is_named(self) -> None:
+        stages, err = self.plan_only("--check", "true", "--stages", "web-2,web3,zone=b,web-2,1%,50,100%,")
+        assert len(stages) == 2
+        first, second, third = err.splitlines()
+        assert ("'web3'" in first, "web-3" in first, "'zone=b'" in second, "'50'" in third) == (True,) * 4
+
+    def test_repeated_stages_add_up(self) -> None:
+        stages, err = self.plan_only("--check", "true", "--stages", "web-2", "--stages", "web-1")
+        assert (stages, err) == ([("web-2",), ("web-1", "web-2"), ("web-1", "web-2", "web-3")], "")
 
     def test_a_member_whose_answer_was_lost_is_asked_again(self) -> None:
         members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]}

@@ -77,6 +77,11 @@ class DisturbedTests(CommandTestCase):
         status, _, err = self.run_("rollout", '.release="v2"', "--stages", "100%", "--every", every, "--check", "true")
         return status, err
 
+    def test_every_check_must_pass(self) -> None:
+        for first, second, expected in (("false", "true", 1), ("true", "false", 1), ("true", "true", 0)):
+            status = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", first, "--check", second)[0]
+            assert (status, self.node.store.current.value == OLD) == (expected, expected == 1)
+
     def interrupt(self) -> None:
         """Press Ctrl-C while the disk goes on with a commit for a while."""
         self.held = 3
