@@ -217,6 +217,8 @@ Reload = Callable[[], None]
 class Reloading(Service):
     """Call all observers at each SIGHUP. But if this process had a terminal, and that was closed, stop the reactor.
 
+    A process that was started with SIGHUP ignored only reloads.
+
     Args:
         reactor: makes the calls.
         around: a context in which the calls are made.
@@ -277,7 +279,8 @@ class Reloading(Service):
 
     def _install(self) -> None:
         if self.running and self._installed is None:
-            self._had_terminal = has_terminal()  # a daemon has left its terminal by now
+            # A daemon has left its terminal by now. A caller that ignores SIGHUP wants the node to outlive it.
+            self._had_terminal = has_terminal() and signal.getsignal(signal.SIGHUP) != signal.SIG_IGN
             self._installed = self._heard
             # None if the handler was not set from Python; it cannot be restored then
             self._former = signal.signal(signal.SIGHUP, self._installed) or signal.SIG_DFL

@@ -7,6 +7,8 @@ import socket
 import threading
 from functools import partial
 
+import pytest
+
 from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, Command, run
 from tests.support.harness import House
 from tests.support.scripted_node import STREAM_HEAD, answer, event, scripted_node, state_json
@@ -92,8 +94,9 @@ async def test_watch_ends_when_it_cannot_be(house: House) -> None:
     assert (await run(NOBODY, house, "watch", "--exec", "/nonexistent"))[0] == 2
 
 
+@pytest.mark.parametrize("signal_name", ["TERM", "HUP"])
 @ensure_deferred
-async def test_watch_ends_a_run_with_all_that_it_has_started(house: House) -> None:
+async def test_watch_ends_a_run_with_all_that_it_has_started(house: House, signal_name: str) -> None:
     """Also what its program does not wait for: nobody writes on when the command is gone."""
     seen = house.folder / "seen"
     child = f"trap 'echo told >> {seen}; exit' TERM; echo begin >> {seen}; while :; do sleep 0.1; done"
@@ -110,7 +113,7 @@ async def test_watch_ends_a_run_with_all_that_it_has_started(house: House) -> No
         parent = 'sh -c "$0" & wait'
         watching = Command(node.url, house.folder, "watch", "--exec", "sh", "-c", parent, child)
         await eventually(begun, 10, "the run has begun")
-        watching.signal("TERM")
+        watching.signal(signal_name)
         assert await watching.ended() == 0
         assert seen.read_text() == "begin\ntold\n"
         over.set()

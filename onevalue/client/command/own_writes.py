@@ -17,7 +17,7 @@ from pathlib import Path
 from onevalue.client.answers import Reading, document_of
 from onevalue.client.command.changes import changes_by, others_in
 from onevalue.client.command.history import LIMIT_MAX, entries_in
-from onevalue.client.command.running import STOP_TIME_MAX_S, EndedError, Program, environment, handling
+from onevalue.client.command.running import STOP_TIME_MAX_S, EndedError, Program, environment, handling, stop_signals
 from onevalue.client.command.verb import UsageError, json_text, shortened
 from onevalue.client.event_stream import Following
 from onevalue.client.hearing import Heard, Silence, hear
@@ -305,7 +305,7 @@ def tell_own_writes(
     lost = False
     with (
         suppress(EndedError),
-        handling({signal.SIGTERM: teller.end, signal.SIGINT: teller.end, signal.SIGALRM: teller.kill}),
+        handling({**dict.fromkeys(stop_signals(), teller.end), signal.SIGALRM: teller.kill}),
     ):
         for event in hear(nodes, following, secrets.SystemRandom(), time.sleep):
             match event:

@@ -10,6 +10,7 @@ from typing import Any
 
 from onevalue.client.answers import Reading
 from onevalue.client.command.program import why_failed, why_not_begun
+from onevalue.lib.letters import harmless
 
 STOP_TIME_MAX_S = 10
 """Seconds that a run has to end after SIGTERM. Then it is killed."""
@@ -32,7 +33,7 @@ class EndedError(BaseException):
 
 
 @contextmanager
-def handling(handlers: dict[signal.Signals, Callable[..., Any]]) -> Iterator[None]:
+def handling(handlers: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers]) -> Iterator[None]:
     """Set these signal handlers, and restore the old ones at the end."""
     before = {number: signal.signal(number, handler) for number, handler in handlers.items()}
     try:
@@ -40,6 +41,16 @@ def handling(handlers: dict[signal.Signals, Callable[..., Any]]) -> Iterator[Non
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+def not_ignored(*numbers: signal.Signals) -> list[signal.Signals]:
+    """Return the signals that may get a handler. One that the caller ignores, as nohup does, must stay ignored."""
+    return [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
+
+
+def stop_signals() -> list[signal.Signals]:
+    """Return the signals that stop `watch --exec`. Its runs have a session of their own, and would be orphaned."""
+    return [signal.SIGTERM, signal.SIGINT, *not_ignored(signal.SIGHUP, signal.SIGQUIT)]
 
 
 class Program:
@@ -72,6 +83,7 @@ class Program:
                 self._command,
                 stdin=subprocess.PIPE,
                 env={**self._environ, **variables},
+                close_fds=False,  # only what the caller passed is inheritable
                 start_new_session=True,  # makes a process group, so that a signal reaches all processes of the run
             )
         except OSError as error:
@@ -104,14 +116,17 @@ class Program:
 
 
 def environment(reading: Reading, text: str) -> dict[str, str]:
-    """Return the variables that describe a state to a program. `text` is its value as JSON."""
+    """Return the variables that describe a state to a program. `text` is its value as JSON.
+
+    Programs put them into logs and chats, so control and bidirectional characters are escaped, as they are in `text`.
+    """
     variables = {
         "ONEVALUE_GENERATION": str(reading.generation),
         "ONEVALUE_TAG": reading.tag,
-        "ONEVALUE_ORIGIN": reading.state.origin.replace("\0", "?"),
+        "ONEVALUE_ORIGIN": harmless(reading.state.origin),
         "ONEVALUE_TIME": repr(reading.state.time),
-        "ONEVALUE_AUTHOR": reading.state.author.replace("\0", "?"),
-        "ONEVALUE_MESSAGE": reading.state.message.replace("\0", "?"),
+        "ONEVALUE_AUTHOR": harmless(reading.state.author),
+        "ONEVALUE_MESSAGE": harmless(reading.state.message),
     }
     if len(text.encode()) <= ENVIRONMENT_VALUE_MAX:
         variables["ONEVALUE_VALUE"] = text

@@ -29,6 +29,7 @@ from onevalue.client.command.running import (
     environment,
     handling,
     inherited,
+    stop_signals,
 )
 from onevalue.client.command.text import indented
 from onevalue.client.command.verb import Exit, UsageError, Verb, cell, json_text, path_in, utc
@@ -96,8 +97,9 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options)
 
     def tell(sentence: str) -> None:
-        err.write(f"onevalue: {sentence}\n")
-        err.flush()
+        with suppress(OSError):  # the terminal is gone
+            err.write(f"onevalue: {sentence}\n")
+            err.flush()
 
     if options.command is None:
         if options.own_writes is not None:
@@ -166,7 +168,7 @@ def _act(nodes: Nodes, runner: "Runner", reports: "Reports", tell: Callable[[str
     def kill(*_: object) -> None:
         runner.kill()
 
-    with handling({signal.SIGTERM: end, signal.SIGINT: end, signal.SIGALRM: kill}):
+    with handling({**dict.fromkeys(stop_signals(), end), signal.SIGALRM: kill}):
         threading.Thread(target=hear, daemon=True).start()
         while (reading := latest.take()) is not None:
             runner.receive(reading)

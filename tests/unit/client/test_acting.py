@@ -240,6 +240,13 @@ class RunnerTests(SynchronousTestCase):
             },
         )
 
+    def test_control_and_bidirectional_characters_are_escaped(self) -> None:
+        """In every variable that carries a user's text."""
+        text = "a\u202eb"
+        _, environ = self.see(reading_of({**state_json(5, text), "origin": text, "author": text, "message": text}))
+        for name in ("VALUE", "ORIGIN", "AUTHOR", "MESSAGE"):
+            assert environ[f"ONEVALUE_{name}"].strip('"') == "a\\u202eb"
+
     def test_a_large_value_is_on_standard_input_only(self) -> None:
         """Leave a value out of the environment if the system would not take it."""
         for size, there in [(ENVIRONMENT_VALUE_MAX - 2, True), (ENVIRONMENT_VALUE_MAX - 1, False), (1_000_000, False)]:

@@ -136,6 +136,17 @@ class ReloadingTests(SynchronousTestCase):
             self.reloading.stopService()
         assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
 
+    def test_a_node_that_was_started_with_sighup_ignored_outlives_its_terminal(self) -> None:
+        """It still reloads."""
+        signal.signal(signal.SIGHUP, signal.SIG_IGN)
+        self.reloading.observe_reload(lambda: self.called.append("read"))
+        with mock.patch.object(process, "has_terminal", side_effect=[True, False]):
+            self.reloading.startService()
+            self.reactor.run()
+            self.hang_up()
+            self.reactor.run()
+        assert (self.called, self.reactor.stopped) == (["read"], 0)
+
     def test_one_that_stopped_before_the_reactor_ran_takes_nothing(self) -> None:
         """It never will."""
         self.reloading.startService()
