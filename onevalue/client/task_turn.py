@@ -5,7 +5,7 @@
 
     Ask(request)     the last run of the task as JSON, None if there is no such task, or a Fault
     Pause(seconds)   None
-    Start()          None if the command runs now, else its exit status
+    Start()          None if the command runs now; an exit status if it cannot be started
     Wait(seconds)    the exit status of the command; None if it still runs
     Say(sentence)    None
 
@@ -30,6 +30,9 @@ SILENCE_MAX_S = 30.0
 
 PATIENCE_S = 60.0
 """Seconds without any answer after which a call gives up."""
+
+WITHDRAW_PATIENCE_S = 5.0
+"""The same for a call that was interrupted by a signal, and withdraws its claim."""
 
 QUIET_S = 3.0
 """Seconds without an answer before people are told."""
@@ -79,10 +82,11 @@ class Say:
 
 @dataclass(frozen=True)
 class Fault:
-    """Why there is no answer. `final`: a node has refused, and would refuse again."""
+    """Why there is no answer. `final`: a node has refused, and would refuse again. `unsent`: no node got it."""
 
     why: str
     final: bool = False
+    unsent: bool = False
 
 
 class GaveUpError(Exception):
@@ -104,11 +108,25 @@ class Turn:
         rng: spreads the looks of many hosts.
         again: run the task once more if its last run has failed, or its host is lost.
         waits: wait for the end of a run elsewhere.
+        keep_s: how long after its end the task is remembered; None: indefinitely.
+        date: formats seconds since 1970.
     """
 
     def __init__(
-        self, name: str, run: str, seconds: Callable[[], float], rng: Rng, *, again: bool = False, waits: bool = True
+        self,
+        name: str,
+        run: str,
+        seconds: Callable[[], float],
+        rng: Rng,
+        *,
+        again: bool = False,
+        waits: bool = True,
+        keep_s: int | None = None,
+        date: Callable[[float], str] = str,
     ) -> None:
+        self._keep = {} if keep_s is None else {"keep": keep_s}
+        self._date = date
+        self._may_own = False  # a `begin` of this call may have been applied
         self._name = name
         self._run = run
         self._seconds = seconds
@@ -125,6 +143,21 @@ class Turn:
     def forget(self) -> Generator[Step, Any, int]:
         """Remove the task from the list, unless its command still runs. Return the exit status."""
         return self._or_say(self._forget())
+
+    def withdraw(self) -> Generator[Step, Any, int]:
+        """Give up a claim whose command has not started, so that another host can run it. Return 0 if none is left."""
+        return self._or_say(self._release(WITHDRAW_PATIENCE_S))
+
+    def _release(self, patience_s: float) -> Generator[Step, Any, int]:
+        if self._may_own:
+            try:
+                yield from self._ask("forget", patience_s, over=self._run)
+            except GaveUpError as error:
+                raise GaveUpError(
+                    f"nothing was run here, but {self._name} may be recorded as begun ({error}). If `onevalue once"
+                    f" --list` shows it on this host: onevalue once --forget {self._name}"
+                ) from None
+        return 0
 
     def _or_say(self, steps: Generator[Step, Any, int]) -> Generator[Step, Any, int]:
         try:
@@ -151,7 +184,11 @@ class Turn:
                 if not self._waits:
                     yield Say(_who(task))
                     return BUSY
-                task = yield from self._end_of(task)
+                ended = yield from self._end_of(task)
+                if ended is None:  # that host could not start the command, and has released the task
+                    task = yield from self._begin()
+                    continue
+                task = ended
                 again &= task["status"] is None  # else this call has waited for the run, and its end counts
             if task["status"] == 0 or not again:
                 return (yield from self._told(task))
@@ -161,7 +198,7 @@ class Turn:
     def _begin(self, **fields: Any) -> Generator[Step, Any, Task]:
         """Return the run of this call, or the one that stands in its way."""
         try:
-            task = yield from self._ask("begin", **fields)
+            task = yield from self._ask("begin", **fields, **self._keep)
         except GaveUpError as error:
             raise GaveUpError(f"{error}. Nothing was run here") from None
         if task is None:
@@ -179,11 +216,17 @@ class Turn:
             )
         if status:
             yield Say(f"{self._name} has failed with status {status} on {host}. {once_more}")
+        else:
+            yield Say(f"{self._name} finished on {host} at {self._date(task['heard'])}; nothing was run here")
         return int(status)
 
     def _carry_out(self) -> Generator[Step, Any, int]:
         """Run the command here. Report that it lives, and how it has ended."""
         status: int | None = yield Start()
+        if status is not None:
+            if (yield from self._or_say(self._release(PATIENCE_S))) == 0:
+                yield Say(f"{self._name} has not started here, so another host or a later call may run it")
+            return status
         pause_s = LIVE_INTERVAL_S
         while status is None:
             status = yield Wait(pause_s)
@@ -199,13 +242,13 @@ class Turn:
             yield Say(f"somebody took this host for lost, and has begun {self._name} again elsewhere")
         return status
 
-    def _end_of(self, task: Task) -> Generator[Step, Any, Task]:
-        """Wait for the end of a run elsewhere. Return the run, without a status if its host is lost."""
+    def _end_of(self, task: Task) -> Generator[Step, Any, Task | None]:
+        """Wait for the end of a run elsewhere. Return the run, without a status if its host is lost; None if gone."""
         yield Say(f"{_who(task)}; this host waits for the end")
         while task["status"] is None:
             newer = yield from self._news(task)
             if newer is None:
-                raise GaveUpError(f"somebody has removed {self._name} from the list while this host waited for its end")
+                return None
             if newer == task:
                 break
             task = newer
@@ -227,21 +270,25 @@ class Turn:
                 return newer
         return task
 
-    def _ask(self, do: str, **fields: Any) -> Generator[Step, Any, Task | None]:
-        """Ask until a node answers. Raise GaveUpError if it refuses, or none does for PATIENCE_S."""
+    def _ask(self, do: str, patience_s: float = PATIENCE_S, /, **fields: Any) -> Generator[Step, Any, Task | None]:
+        """Ask until a node answers. Raise GaveUpError if it refuses, or none does in time."""
         began_s, told = self._seconds(), False
         while True:
+            before, self._may_own = self._may_own, self._may_own or do == "begin"
             answer: Task | Fault | None = yield Ask(self._request(do, **fields))
             if not isinstance(answer, Fault):
+                self._may_own = answer is not None and answer["run"] == self._run
                 self._answered_since_s = min(self._answered_since_s, self._seconds())
                 return answer
+            if answer.unsent:
+                self._may_own = before
             if answer.final:
                 raise GaveUpError(answer.why)
-            if self._seconds() - began_s >= PATIENCE_S:
-                raise GaveUpError(f"no answer for {PATIENCE_S:g} s: {answer.why}")
+            if self._seconds() - began_s >= patience_s:
+                raise GaveUpError(f"no answer for {patience_s:g} s: {answer.why}")
             self._answered_since_s = math.inf
             if not told and self._seconds() - began_s >= QUIET_S:
-                yield Say(f"{answer.why}. It tries again for {PATIENCE_S:g} s")
+                yield Say(f"{answer.why}. It tries again for {patience_s:g} s")
                 told = True
             yield Pause(self._rng.uniform(PAUSE_MIN_S, 1.0))
 

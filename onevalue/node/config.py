@@ -159,8 +159,8 @@ class NodeConfig:
         guest="voters",
     )
     task_voters: tuple[str, ...] = option_list(
-        "--task-voters NAME: the nodes that decide who runs a task by `onevalue once`, a comma list of three or five"
-        " ([once.md](once.md)). Writes of the value do not need them",
+        "--task-voters NAME: the nodes that decide who runs a task by `onevalue once`, a comma list of three or five,"
+        " or one for development ([once.md](once.md)). Writes of the value do not need them",
         node_name,
         VOTERS_MAX,
         words="those of `--voters`",

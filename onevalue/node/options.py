@@ -215,7 +215,8 @@ def _with_own(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
 
 def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConfig) -> None:
     """Raise ConfigError if these could not decide."""
-    if 0 < len(voters) < VOTERS_MIN or len(set(voters)) < len(voters):
+    is_sole = option == "--task-voters" and len(voters) == 1  # for a laptop or a CI job
+    if (0 < len(voters) < VOTERS_MIN and not is_sole) or len(set(voters)) < len(voters):
         raise ConfigError(f"{option}: name at least {VOTERS_MIN} different nodes, or one failure would stop them all")
     if voters and len(voters) % 2 == 0:
         fewer, more = len(voters) - 1, len(voters) + 1

@@ -1,5 +1,6 @@
 """What the OpenAPI description says of tasks."""
 
+from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.tasks.register import DEEDS, NAME, RUN, STATUS_MAX
 from onevalue.web.feature import Description
 from onevalue.web.openapi import operation
@@ -13,6 +14,7 @@ def description() -> Description:
     run: Part = {**TEXT, "pattern": f"^{RUN.pattern}$"}
     run_or_none: Part = {**TEXT, "pattern": f"^({RUN.pattern})?$"}
     status = number(0, STATUS_MAX)
+    keep: Part = {**number(1, TASK_KEEP_MAX_S), "description": "seconds after its end at which the task is forgotten"}
     names_run = {"if": record({"do": words(("begin", "live", "end"))}), "then": record({"run": run})}
     return Description(
         operations=[
@@ -41,6 +43,7 @@ def description() -> Description:
                     "began": {**COUNT, "description": "seconds since 1970, by the clock of that node"},
                     "heard": {**COUNT, "description": "when the host was last heard of; at the end, that time"},
                     "status": {**status, "type": ["integer", "null"], "description": "null if no end is known"},
+                    "keep": {**keep, "type": ["integer", "null"]},
                 }
             ),
             "TaskRequest": {
@@ -50,6 +53,7 @@ def description() -> Description:
                         "run": {**run_or_none, "description": "who runs the task invents it"},
                         "over": {**run_or_none, "description": "a run that is over, or whose host is dead"},
                         "status": {**status, "description": "exit status, with `end`"},
+                        "keep": keep,
                     },
                 ),
                 **names_run,

@@ -43,6 +43,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         sleeps=config.task_voters == config.voters,
         copied=bool(world.home.stranger(last_home)),
         admitted=partial(journal.save_home, world.home.text),
+        peers=lambda: [each.name for each in parts.fleet.up() if each.name != config.name],
     )
     return Feature(
         services=[service],

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from klein import Klein
 from twisted.web.iweb import IRequest
 
+from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.tasks.register import DEEDS, NAME, RUN, STATUS_MAX, RefusedTaskError, Request, Run
 from onevalue.tasks.service import Tasks
 from onevalue.web.requests import Body
@@ -36,7 +37,7 @@ class TaskRoutes:
 
     async def ask_task(self, request: IRequest) -> bytes:
         """Begin a run, report on it, or look at one. Answer with the last run of the task."""
-        asked = _request_in(Body(request, ("do", "name", "run", "over", "status")))
+        asked = _request_in(Body(request, ("do", "name", "run", "over", "status", "keep")))
         try:
             run = await self.service.ask(asked)
         except RefusedTaskError as error:
@@ -59,7 +60,10 @@ def _request_in(body: Body) -> Request:
     status = body.optional("status", (int,), 0)
     if not 0 <= status <= STATUS_MAX:
         raise ProblemError(400, f"status must be an exit status from 0 to {STATUS_MAX}")
-    return Request(do, name, run, over, status)
+    keep: int | None = body.optional("keep", (int,), None)
+    if keep is not None and not 1 <= keep <= TASK_KEEP_MAX_S:
+        raise ProblemError(400, f"keep must be a number of seconds from 1 to {TASK_KEEP_MAX_S}")
+    return Request(do, name, run, over, status, keep)
 
 
 def _told(name: str, run: Run) -> Mapping[str, object]:

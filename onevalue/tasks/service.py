@@ -11,7 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
@@ -29,7 +29,7 @@ from onevalue.strict.decider import Decider
 from onevalue.strict.readiness import Words
 from onevalue.strict.voting import Calls
 from onevalue.tasks.admission import LINEAGE_CALL, Admission
-from onevalue.tasks.register import Document, Request, Run, decide
+from onevalue.tasks.register import Document, RefusedTaskError, Request, Run, decide, unexpired
 
 WORDS = Words("tasks", "--task-voters", "stop all nodes, and remove the folder `tasks` in their data folders")
 
@@ -38,6 +38,9 @@ AGAIN_S = 1.0
 
 MARK = b"tasks "
 """The beginning of each call. Without it, somebody could record a call, and repeat it to the voters of the value."""
+
+PEERS_QUERIED_MAX = 3
+"""Hosts that a sole voter queries for a conflicting --task-voters, before it begins a task."""
 
 _SHOW = b'{"show":'
 
@@ -72,6 +75,7 @@ class Tasks(Service):
         sleeps: look at the other voters only once somebody has asked for a task, here or elsewhere.
         copied: the data directory was last used elsewhere.
         admitted: called when the stored vote has been verified or discarded.
+        peers: returns the other hosts that are up.
 
     Attributes:
         decider: has the voters decide.
@@ -94,6 +98,7 @@ class Tasks(Service):
         sleeps: bool = False,
         copied: bool = False,
         admitted: Callable[[], None] = lambda: None,
+        peers: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         self._sleeps = sleeps and not journal.contents.vote
         self._reactor = reactor
@@ -102,6 +107,7 @@ class Tasks(Service):
         self._journal = journal
         self._calls = calls = _Marked(calls)
         self._on_admission = admitted
+        self._peers = peers
         self._new_decider = partial(
             Decider,
             reactor=reactor,
@@ -156,10 +162,12 @@ class Tasks(Service):
         The same request may be made again, whatever came of it.
 
         Raises:
-            RefusedTaskError: there is no room for one more task.
+            RefusedTaskError: the task list is full, or several hosts are their own only voter.
             NotReadyError: no majority has answered. Whether the request was carried out may be open.
         """
         self._wake()
+        if request.do == "begin" and self.decider.voting.names == (self._host,):
+            await self._require_no_other_voter()
         if request.do == "look" and request.run:
             shown = await self._shown(request.name)
             if shown is not None and shown.run == request.run and shown.status is None:
@@ -170,8 +178,19 @@ class Tasks(Service):
         """Return the last run of each task, by its name. Raise NotReadyError without a majority of the voters."""
         self._wake()
         self._demand_voters()
-        document = _document((await self.decider.read()).value)
+        document = unexpired(_document((await self.decider.read()).value), self._wall_clock())
         return {name: run for name in document if (run := Run.of(document, name)) is not None}
+
+    async def _require_no_other_voter(self) -> None:
+        """Raise RefusedTaskError after `--task-voters $(hostname)` on a fleet: every host would run the task."""
+        names = self._peers()[:PEERS_QUERIED_MAX]
+        queries = [Deferred.fromCoroutine(self._admission.query(name)) for name in names]
+        for name, (is_voter, _) in zip(names, await DeferredList(queries, consumeErrors=True), strict=True):
+            if is_voter:
+                raise RefusedTaskError(
+                    f"{self._host} is its own only task voter, but {name} is a voter too, so both could run the task."
+                    " Start all nodes with the same --task-voters"
+                )
 
     def _wake(self) -> None:
         """Start deciding. Raise NotReadyError while the stored vote may be another cluster's."""

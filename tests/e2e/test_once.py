@@ -4,6 +4,7 @@ ONCE_ROUNDS=50 plays more rounds than the usual few.
 """
 
 import os
+import signal
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -143,3 +144,22 @@ async def test_a_task_is_run_again_only_if_somebody_says_so(house: House) -> Non
     assert await is_busy()
     slow.signal("TERM")
     assert [await slow.ended(), await once(join[1], "slow", "false")] == [143, 143]
+
+
+@ensure_deferred
+async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(house: House) -> None:
+    """In a terminal, at a node that is its own only voter."""
+    node = house.node("laptop", options=("--task-voters", "laptop"))
+    await node.start()
+    log = house.folder / "log"
+    script = f"trap 'echo interrupted >> {log}' INT; (echo started >> {log}; exec sleep 60); sleep 0.5; exit 130"
+    loop = f'for name in first second; do {ONEVALUE} once --url {node.host} $name sh -c "$0"; done'
+    shell = Process("loop", ["/bin/bash", "-c", loop, script], ENVIRON, house.folder, terminal=True)
+
+    async def has_started() -> bool:
+        return log.exists()
+
+    await eventually(has_started, BEGUN_WITHIN_S, "the first task runs")
+    shell.transport.write(b"\x03")
+    assert await shell.ended() == -signal.SIGINT
+    assert log.read_text().split() == ["started", "interrupted"]

@@ -1,5 +1,6 @@
 """Say why a program that the user names does not run. The system says "No such file" of a script that is there."""
 
+import re
 import shutil
 from pathlib import Path
 
@@ -33,11 +34,34 @@ def why_failed(program: str, status: int) -> str | None:
     return f"{program} failed with status {status}{f': {fault}' if fault else ''}" if status else None
 
 
-def _fault_of_first_line(program: str) -> str | None:
+def plain_script(program: str) -> str | None:
+    """Return the path of a program if it is a shell script without `#!`; None if it is anything else."""
+    line = _first_line(program)
+    return None if line is None or b"\0" in line or line.endswith(b"\r\n") else shutil.which(program)
+
+
+def missing_env_interpreter(program: str) -> str | None:
+    """Return why a script with `#!/usr/bin/env NAME` cannot start; None if it can, or is no such script.
+
+    The system starts `env` successfully, and its exit status 127 could also come from the middle of the script.
+    """
+    named = re.fullmatch(rb"#! ?/usr/bin/env +([\w.+][\w.+-]*\r?) *\n", _first_line(program) or b"")
+    if named is None or shutil.which(named[1].decode()) is not None:
+        return None
+    return f"{program} cannot be run: {_fault_of_first_line(program) or f'{named[1].decode()} is not in PATH'}"
+
+
+def _first_line(program: str) -> bytes | None:
     try:
         with Path(shutil.which(program) or program).open("rb") as file:
-            line = file.readline(FIRST_LINE_MAX)
+            return file.readline(FIRST_LINE_MAX)
     except OSError:
+        return None
+
+
+def _fault_of_first_line(program: str) -> str | None:
+    line = _first_line(program)
+    if line is None:
         return None
     if line.endswith(b"\r\n"):
         return f"its lines end with CR LF, as on Windows (sed -i 's/\\r$//' {program} converts them)"

@@ -1,13 +1,17 @@
 """Test the verb `once` with answers that a node gives."""
 
 import json
+import os
 import signal
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 
 from onevalue.client.answers import Answer
-from onevalue.client.command import once
-from onevalue.client.failover import Outcome, Request
+from onevalue.client.command import process_tree, task_player
+from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.task_turn import FAILED
 from tests.support.command_in_memory import CommandTestCase, answer
 
@@ -27,12 +31,30 @@ class OnceTests(CommandTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.requests: list[Any] = []
+        self.signal_at_begin = 0
+        self.directory = Path(self.enterContext(TemporaryDirectory()))
+        self.log = self.directory / "log"
+
+    def program(self, name: str, text: str) -> str:
+        """Write an executable file, and return its path."""
+        path = self.directory / name
+        path.write_text(text)
+        path.chmod(0o755)
+        return str(path)
+
+    def disposition(self, number: int, handler: signal.Handlers) -> None:
+        """Set what the caller of `once` has done with a signal."""
+        self.addCleanup(signal.signal, number, signal.signal(number, handler))
 
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
         """Do as a node with tasks does."""
         if request.body is None or self.script:
             return super().exchange(url, request, timeout_s, ca_file)
         self.requests.append(json.loads(request.body))
+        if self.requests[-1]["do"] == "forget":
+            return answer(200, {"task": None})
+        if self.signal_at_begin:
+            signal.raise_signal(self.signal_at_begin)
         return answer(200, {"task": {**ENDED, "run": self.requests[-1]["run"], "status": None}})
 
     def test_it_ends_with_the_status_of_the_command(self) -> None:
@@ -54,11 +76,81 @@ class OnceTests(CommandTestCase):
         assert self.run_("once", "migrate", "sh", "-c", line)[0] == 9
         assert signal.getsignal(signal.SIGTERM) == before
 
-    def test_what_the_system_refuses_to_run_has_failed(self) -> None:
-        """With the statuses of shells."""
-        with patch.object(once.subprocess, "Popen", side_effect=PermissionError(13, "Permission denied")):
-            status, _, err = self.run_("once", "migrate", "sh")
-        assert (status, err) == (once.CANNOT_RUN, "onevalue: sh cannot be run: Permission denied\n")
+    def test_sigterm_reaches_the_children_of_a_script(self) -> None:
+        """The end is recorded after theirs, with and without /proc."""
+        trap = f"trap 'sleep 0.3; echo cleaned > {self.log}; exit' TERM"
+        inner = self.program("inner", f"#!/bin/sh\n{trap}\nsleep 20 &\nkill -TERM {os.getpid()}\nwait\n")
+        outer = self.program("outer", f"#!/bin/sh\n{inner}\necho continued > {self.log}\n")
+        for proc in (process_tree.PROC, self.directory):
+            with patch.object(process_tree, "PROC", proc):
+                assert self.run_("once", "migrate", outer)[0] == 128 + signal.SIGTERM
+            assert self.log.read_text() == "cleaned\n"
+            self.log.unlink()
+
+    def test_ignored_signals_and_descriptors_are_inherited(self) -> None:
+        """As under nohup, and with `cat <(echo sql)`."""
+        self.disposition(signal.SIGHUP, signal.SIG_IGN)
+        with self.log.open("w") as file:
+            os.set_inheritable(file.fileno(), True)
+            assert self.run_("once", "migrate", "sh", "-c", f"kill -HUP $$; echo ok > /dev/fd/{file.fileno()}")[0] == 0
+        assert self.log.read_text() == "ok\n"
+
+    def test_a_failure_is_seen_although_the_caller_ignores_sigchld(self) -> None:
+        """The system would discard the exit status."""
+        self.disposition(signal.SIGCHLD, signal.SIG_IGN)
+        assert self.run_("once", "migrate", "false")[0] == 1
+
+    def test_a_signal_before_the_start_withdraws_the_claim(self) -> None:
+        """The voters may have recorded it."""
+        self.signal_at_begin = signal.SIGTERM
+        assert self.run_("once", "migrate", "touch", str(self.log))[0] == 128 + signal.SIGTERM
+        begin, forget = self.requests
+        assert (forget["do"], forget["over"], self.log.exists()) == ("forget", begin["run"], False)
+
+    def test_a_command_that_cannot_start_releases_the_task(self) -> None:
+        """With the exit statuses of shells."""
+        for text, status in (
+            ("#!/no/such/shell\n", 127),
+            ("#!/usr/bin/env no-such-shell\n", 127),
+            ("\x7fELF\0", task_player.CANNOT_RUN),
+        ):
+            self.requests.clear()
+            assert self.run_("once", "migrate", self.program("broken", text))[0] == status
+            assert [each["do"] for each in self.requests] == ["begin", "forget"]
+
+    def test_a_failed_release_names_the_remedy(self) -> None:
+        """The task would block all hosts."""
+        with patch("secrets.token_hex", return_value=ENDED["run"]), patch("onevalue.client.task_turn.PATIENCE_S", 0):
+            self.script["POST /v1/tasks"] = [answer(200, {"task": {**ENDED, "status": None}}), Lost("timeout")]
+            status, _, err = self.run_("once", "migrate", self.program("broken", "#!/no/such/shell\n"))
+        assert (status, "--forget migrate" in err) == (127, True)
+
+    def test_a_script_without_a_shebang_runs_in_the_shell(self) -> None:
+        """As with `env`."""
+        assert self.run_("once", "migrate", self.program("plain", "exit $1\n"), "4")[0] == 4
+
+    def test_a_name_that_looks_like_a_command_draws_a_warning(self) -> None:
+        """The command still runs."""
+        status, _, err = self.run_("once", "bash", "true")
+        assert (status, "warning" in err) == (0, True)
+
+    def test_keep_is_sent_in_seconds(self) -> None:
+        """With the claim."""
+        self.run_("once", "--keep", "2h", "backup", "true")
+        assert self.requests[0]["keep"] == 7200
+
+    def test_only_old_matching_tasks_are_forgotten(self) -> None:
+        """A task that still reports stays, however short the age."""
+        now = time.time()
+        tasks = [
+            ENDED,
+            {**ENDED, "name": "backup-old"},
+            {**ENDED, "name": "backup-new", "heard": now + 60},
+            {**ENDED, "name": "backup-running", "heard": now - 5, "status": None},
+        ]
+        self.script = {"GET /v1/tasks": [answer(200, {"tasks": tasks})], "POST /v1/tasks": [answer(200, {})]}
+        assert self.run_("once", "--forget", "backup-*", "--older-than", "1s") == (0, "backup-old\n", "")
+        assert json.loads(self.asked[1][1].body or b"") == {"do": "forget", "name": "backup-old", "over": ENDED["run"]}
 
     def test_the_list_says_who_ran_what_and_how_it_ended(self) -> None:
         """The node gives the order."""
@@ -86,6 +178,11 @@ class OnceTests(CommandTestCase):
         assert "give a NAME and a COMMAND" in self.usage("once", "--list", "migrate", "true")
         assert "what is to run? onevalue once migrate COMMAND" in self.usage("once", "migrate")
         assert "onevalue once --again migrate COMMAND" in self.usage("once", "migrate", "--again", "true")
+        assert "once NAME sudo" in self.usage("once", "sudo", "true")
+        assert "once NAME sh" in self.usage("once", "sh", "-c", "true")
+        assert "--forget" in self.usage("once", "--older-than", "1d", "--list")
+        assert "--older-than" in self.usage("once", "--forget", "a*")
+        assert "NAME COMMAND" in self.usage("once", "--keep", "1d", "--list")
         assert "there is no command 'no-such-command'. Nothing was run" in self.usage(
             "once", "migrate", "no-such-command"
         )

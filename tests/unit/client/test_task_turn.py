@@ -133,10 +133,31 @@ class TurnTests(SynchronousTestCase):
         """With a status of its own, unless the task has ended."""
         assert (Played(task(), waits=False).status, Played(task(status=0), waits=False).status) == (BUSY, 0)
 
-    def test_a_task_that_was_removed_meanwhile_is_not_run(self) -> None:
-        """Nobody can say how it has ended."""
-        played = Played(task(), None)
-        assert (played.status, played.runs) == (FAILED, 0)
+    def test_a_waiting_host_takes_over_a_released_task(self) -> None:
+        """The host that had claimed it could not start the command."""
+        played = Played(task(), None, task(RUN))
+        assert (played.status, played.runs) == (7, 1)
+
+    def test_a_finished_task_is_skipped_with_a_notice(self) -> None:
+        """It names the host and the time."""
+        played = Played(task(status=0, heard=123))
+        [notice] = played.said
+        assert (played.status, played.runs, "web-2" in notice, "123" in notice) == (0, 0, True, True)
+
+    def test_a_claim_is_withdrawn_only_if_it_may_exist(self) -> None:
+        """The call is interrupted after the first response."""
+        for response, withdraws in (
+            (task(RUN), True),
+            (Fault("no answer in time"), True),
+            (Fault("Connection refused", unsent=True), False),
+            (task(OTHER), False),
+        ):
+            turn = Turn("migrate", RUN, lambda: 0.0, Random(1))
+            steps = turn.play()
+            next(steps)
+            steps.send(response)
+            forget = Ask({"do": "forget", "name": "migrate", "over": RUN})
+            assert next(turn.withdraw(), None) == (forget if withdraws else None)
 
     def test_a_refusal_is_final(self) -> None:
         """It would be the same again."""

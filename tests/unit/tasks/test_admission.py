@@ -4,6 +4,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NotReadyError
+from onevalue.tasks.register import RefusedTaskError
 from tests.support.task_voters import TaskCluster
 
 
@@ -76,3 +77,24 @@ class AdmissionTests(SynchronousTestCase):
         self.prod.start("n2")
         self.prod.wait(3)
         assert not self.prod.nodes["n1"].decider.running
+
+
+class SoleVoterTests(SynchronousTestCase):
+    """`--task-voters` with one name."""
+
+    def test_one_voter_decides_for_all_hosts(self) -> None:
+        """And remembers its tasks after a restart."""
+        cluster = TaskCluster(voters=1)
+        cluster.start("n2")
+        first = cluster.begin("migrate", at="n2")
+        cluster.start("n1", peers=lambda: ["n2"])
+        cluster.wait(1)
+        assert cluster.begin("migrate") == first
+
+    def test_hosts_that_each_name_themselves_run_nothing(self) -> None:
+        """Each would run the task."""
+        cluster = TaskCluster(voters=1)
+        cluster.start("n2", ["n2"], peers=lambda: ["n1"])
+        cluster.wait(1)
+        with pytest.raises(RefusedTaskError):
+            cluster.begin("migrate", at="n2")

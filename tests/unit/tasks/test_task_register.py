@@ -7,7 +7,16 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.store.json_values import VALUE_SIZE_MAX, canonical
-from onevalue.tasks.register import TASKS_MAX, Document, RefusedTaskError, Request, Run, decide
+from onevalue.tasks.register import (
+    PRUNE_DELAY_S,
+    TASKS_MAX,
+    UNENDED_KEEP_MIN_S,
+    Document,
+    RefusedTaskError,
+    Request,
+    Run,
+    decide,
+)
 
 ONE, OTHER = "0" * 12, "1" * 12
 BEGIN = Request("begin", "migrate", ONE)
@@ -80,7 +89,7 @@ class RegisterTests(SynchronousTestCase):
                 document, Request("begin", f"migrate-{number:040x}", f"{number:012x}"), host, 1_700_000_000
             )
         assert len(canonical(dict(document))) <= VALUE_SIZE_MAX
-        with pytest.raises(RefusedTaskError, match="onevalue once --forget NAME"):
+        with pytest.raises(RefusedTaskError, match="--forget"):
             decide(document, BEGIN, "web-1", 1_700_000_000)
         name = f"migrate-{7:040x}"
         ended = decide(document, Request("end", name, f"{7:012x}", status=1), "web-1", 1_700_000_009)
@@ -97,3 +106,27 @@ class RegisterTests(SynchronousTestCase):
                 document = decide(document, Request("begin", f"{size:064}", f"{size:012x}"), "h" * 100, 1_700_000_000)
         assert 0 < size < TASKS_MAX - 1
         assert len(canonical(dict(document))) <= VALUE_SIZE_MAX
+
+
+class RetentionTests(SynchronousTestCase):
+    """Tasks that were begun with `keep`."""
+
+    def test_a_task_runs_again_after_its_retention(self) -> None:
+        """It counts from the end of the run."""
+        document = played(replace(BEGIN, keep=60), Request("end", "migrate", ONE))
+        assert decide(document, replace(BEGIN, run=OTHER), "web-2", 161) is document
+        assert last(decide(document, replace(BEGIN, run=OTHER), "web-2", 162)).run == OTHER
+
+    def test_a_run_without_an_end_outlasts_a_short_retention(self) -> None:
+        """Its command may still be running."""
+        document = played(replace(BEGIN, keep=1))
+        assert decide(document, replace(BEGIN, run=OTHER), "web-2", 100 + UNENDED_KEEP_MIN_S) is document
+        assert last(decide(document, replace(BEGIN, run=OTHER), "web-2", 101 + UNENDED_KEEP_MIN_S)).run == OTHER
+
+    def test_expired_tasks_make_room(self) -> None:
+        """Not before waiting hosts have seen their end, and tasks without a retention stay."""
+        document: Document = {f"cron-{n}": ["web-1", ONE, 0, 0, 0, 60] for n in range(TASKS_MAX - 1)}
+        document = {**document, "permanent": ["web-1", ONE, 0, 0, 0]}
+        with pytest.raises(RefusedTaskError):
+            decide(document, BEGIN, "web-1", 60 + PRUNE_DELAY_S)
+        assert sorted(decide(document, BEGIN, "web-1", 61 + PRUNE_DELAY_S)) == ["migrate", "permanent"]

@@ -52,7 +52,8 @@ class TaskRouteTests(SynchronousTestCase):
     def test_the_answer_has_the_last_run_of_the_task(self) -> None:
         """So the client sees whether the task is its own."""
         task: Any = {"name": "a", "host": "web-1", "run": RUN, "began": 100, "heard": 100, "status": None}
-        assert self.ask(do="begin", name="a", run=RUN).json == {"task": task}
+        task["keep"] = 60
+        assert self.ask(do="begin", name="a", run=RUN, keep=60).json == {"task": task}
         assert self.ask(do="begin", name="a", run=OTHER).json == {"task": task}
         assert self.ask(do="end", name="a", run=RUN, status=3).json["task"]["status"] == 3
         assert self.ask(do="look", name="b").json == {"task": None}
@@ -70,10 +71,11 @@ class TaskRouteTests(SynchronousTestCase):
         assert "12 hex digits" in self.refusal(do="begin", name="a")
         assert "12 hex digits" in self.refusal(do="look", name="a", run="x")
         assert "from 0 to 255" in self.refusal(do="end", name="a", run=RUN, status=256)
+        assert "keep" in self.refusal(do="begin", name="a", run=RUN, keep=0)
         assert self.voter.document == {}
 
     def test_a_task_for_which_there_is_no_room_is_refused(self) -> None:
         """With the command that makes room."""
-        self.voter.document = {str(number): [] for number in range(TASKS_MAX)}
+        self.voter.document = {str(number): ["web-1", RUN, 0, 0, 0] for number in range(TASKS_MAX)}
         response = self.ask(do="begin", name="a", run=RUN)
-        assert (response.status, "onevalue once --forget NAME" in response.json["detail"]) == (409, True)
+        assert (response.status, "--forget" in response.json["detail"]) == (409, True)
