@@ -26,6 +26,14 @@ spec:
     - {name: gossip-tcp, port: 7946}
     - {name: gossip-udp, port: 7946, protocol: UDP}
 ---
+# On a full node, the pod preempts ordinary ones. Without it, programs there cannot read, and updates stall.
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata:
+  name: onevalue
+  labels: {app: onevalue}
+value: 1000000
+---
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
@@ -34,6 +42,8 @@ metadata:
 spec:
   selector:
     matchLabels: {app: onevalue}
+  updateStrategy:
+    rollingUpdate: {maxUnavailable: 2} # an unreachable node uses up one of these for as long as it is down
   template:
     metadata:
       labels: {app: onevalue}
@@ -42,10 +52,13 @@ spec:
       automountServiceAccountToken: false
       enableServiceLinks: false # their variables look like options: ONEVALUE_PORT=tcp://10.96.0.7:8080
       terminationGracePeriodSeconds: 30 # a graceful leave takes at most 7 s, closing the journal a few more
+      nodeSelector: {kubernetes.io/os: linux}
+      priorityClassName: onevalue
       tolerations: [{operator: Exists}] # programs may run on each node
       securityContext:
         runAsNonRoot: true
         fsGroup: 7946 # may read the secret
+        seLinuxOptions: {type: spc_t} # where SELinux is enforcing, the default type cannot write to a hostPath
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: folder # Kubernetes makes it for root

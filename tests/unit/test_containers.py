@@ -35,7 +35,7 @@ class ContainerTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         """Read the manifest."""
-        self.programs, self.members, self.daemon_set = yaml.safe_load_all(MANIFEST)
+        self.programs, self.members, self.priority_class, self.daemon_set = yaml.safe_load_all(MANIFEST)
         self.pod = self.daemon_set["spec"]["template"]["spec"]
         [self.container] = self.pod["containers"]
 
@@ -66,6 +66,12 @@ class ContainerTests(SynchronousTestCase):
         [user] = re.findall(r"^USER (\d+):\1$", DOCKERFILE, re.MULTILINE)
         assert self.pod["securityContext"]["fsGroup"] == int(user)
         assert self.pod["initContainers"][0]["command"][:2] == ["chown", f"{user}:{user}"]
+
+    def test_one_unreachable_windows_or_full_node_does_not_block_updates(self) -> None:
+        assert self.daemon_set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] > 1
+        assert self.pod["nodeSelector"] == {"kubernetes.io/os": "linux"}
+        assert self.pod["priorityClassName"] == self.priority_class["metadata"]["name"]
+        assert self.priority_class["value"] > 0
 
     def test_names_within_the_manifest_fit(self) -> None:
         """Services choose the pods, and the pods look for each other by the name of the headless one."""
