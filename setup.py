@@ -1,6 +1,7 @@
 """Metadata, dependencies and packages of OneValue; settings of the checks live in pyproject.toml."""
 
 import runpy
+import shutil
 from pathlib import Path
 
 from setuptools import find_packages, setup
@@ -16,6 +17,9 @@ class BuildPackage(build_py):
 
     def run(self) -> None:
         """Copy the modules, and write the record beside them. See `Command.run`."""
+        if not self.editable_mode:  # setuptools never cleans build/lib, so wheels would keep deleted modules
+            for package in ("onevalue", "twisted"):
+                shutil.rmtree(Path(self.build_lib) / package, ignore_errors=True)
         super().run()
         if not self.editable_mode:  # a clone that is installed as it is changes with each commit
             (Path(self.build_lib) / "onevalue" / VERSIONS["RECORD"]).write_text(f"{VERSION}\n", encoding="ascii")
@@ -44,7 +48,7 @@ setup(
         "treq>=24.9",
         "hyperlink>=21",  # the URLs that treq takes
         "werkzeug>=3",  # the errors of Klein's routes
-        "zope-interface>=6",  # Twisted's interfaces
+        "zope-interface>=6.2",  # Twisted's interfaces
         "attrs>=23.1",
         "msgpack>=1.0.5",
         "cryptography>=42",

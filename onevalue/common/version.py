@@ -1,7 +1,10 @@
-"""The version of this code: each commit has one of its own, `0.2.0.postN`, where N is its time in UTC.
+"""The version of this code. Each commit has its own: `RELEASE.postN`, where N is the commit time in UTC.
 
-So versions grow from commit to commit, also in a shallow clone and without tags. A copy that neither git nor `git
-archive` has made has RELEASE. `setup.py` runs this file by itself, so it imports nothing of the package.
+So versions grow from commit to commit, also in a shallow clone and without tags. A rebase gives several commits the
+same time; the second and later ones get the suffix `+1`, `+2` and so on, which pip and dpkg both sort numerically.
+The suffix needs the history, so `git archive` omits it. A plain copy of the source has the version RELEASE.
+
+`setup.py` runs this file by itself, so it imports nothing of the package.
 """
 
 import os
@@ -10,8 +13,11 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
-RELEASE = "0.2.0"
-"""The release that this code leads to."""
+RELEASE = "0.3.0"
+"""The newest release in CHANGELOG.md. Its `.postN` builds sort after it, so the next release needs a higher number."""
+
+SAME_TIME_COMMITS_MAX = 1000
+"""How many commits are examined to number those that have the same commit time."""
 
 ARCHIVED_AT = "$Format:%ct$"
 """The time of the commit in seconds, where `git archive` has made this copy: it fills this in (.gitattributes)."""
@@ -38,13 +44,16 @@ def version_of(source: Path) -> str:
     if not (source / ".git").exists():  # else git would look for a clone in the folders above
         return _version_at(ARCHIVED_AT)
     # Who installs may be another user than the owner of the clone, as with sudo: git would refuse to answer.
-    ask = ["git", "-c", "safe.directory=*", "log", "-1", "--no-show-signature", "--format=%ct"]
+    ask = ["git", "-c", "safe.directory=*", "log", "--no-show-signature", "--format=%ct"]
+    ask.append(f"--max-count={SAME_TIME_COMMITS_MAX}")
     clone = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     try:
         told = subprocess.run(ask, cwd=source, env=clone, capture_output=True, check=True, text=True).stdout  # noqa: S603
     except (OSError, subprocess.CalledProcessError):  # no git, or no commit yet
         return RELEASE
-    return _version_at(told.strip())
+    commit_time, *earlier = told.split()
+    ties = earlier.count(commit_time)
+    return _version_at(commit_time) + (f"+{ties}" if ties else "")
 
 
 def _version_at(commit_time: str) -> str:

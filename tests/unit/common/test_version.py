@@ -7,6 +7,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from packaging.version import Version
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.version import RELEASE, version_of
@@ -38,6 +39,15 @@ class VersionTests(SynchronousTestCase):
         assert version_of(self.clone) == RELEASE
         commit(self.clone, "2026-12-24T01:30:05+02:00")
         assert version_of(self.clone) == f"{RELEASE}.post20261223233005"
+
+    def test_commits_of_the_same_second_have_increasing_versions(self) -> None:
+        """A rebase creates them. All sort after the builds of the previous release."""
+        versions = [Version("0.2.0.post20991231235959")]
+        for when in (*["2026-12-24T00:00:00Z"] * 3, "2026-12-24T00:00:01Z"):
+            commit(self.clone, when)
+            versions.append(Version(version_of(self.clone)))
+        assert versions == sorted(set(versions))
+        assert str(versions[-1]) == f"{RELEASE}.post20261224000001"
 
     def test_a_copy_within_another_clone_is_not_that_clone(self) -> None:
         """Git would look for it in the folders above."""
