@@ -2,7 +2,7 @@
 
 On a new host it gives a node that other hosts cannot reach. Up, down, removed and purged, the value stays. A host where
 OneValue was installed by hand goes on with its value and settings. A reload never leaves a changed file unapplied
-without failing.
+without failing. The documented APT repository, unattended upgrade and rollback work.
 """
 
 import json
@@ -243,6 +243,46 @@ def check_reload(package: Path) -> None:
         expect_restart("etc/onevalue.rpc")
 
 
+def documented_blocks(page: str, heading: str) -> list[str]:
+    """Return the indented command blocks in a section of a documentation page."""
+    section = (CLONE / "docs" / page).read_text(encoding="utf-8").partition(f"# {heading}\n")[2].partition("\n#")[0]
+    return re.findall(r"(?:^ {4}.*\n)+", section, re.MULTILINE)
+
+
+def check_repository(before: Path, today: Path) -> None:
+    """Follow the documentation: publish a repository, upgrade from it unattended, and roll back."""
+    root = bare_copy("repository")
+    install = ("apt-get", "install", "--yes", "--no-install-recommends", "apt-utils", "gnupg", "unattended-upgrades")
+    for command in (("apt-get", "update"), install):  # the booted host has no network
+        output("chroot", root, "env", "DEBIAN_FRONTEND=noninteractive", "RUNLEVEL=1", *command)
+    put(root, "etc/apt/sources.list", "")
+    put(root, "etc/hosts", "127.0.0.1 localhost apt.example\n")
+    (root / "srv/onevalue").mkdir()
+    create_key, publish, subscribe = documented_blocks("systemd.md", "Unattended upgrades")
+    roll_back, _ = documented_blocks("operating.md", "Rollback")
+    with booted(root) as host:
+
+        def shell(script: str) -> None:
+            host.run("bash", "-eo", "pipefail", "-c", f"cd /srv/onevalue\n{script}")
+
+        host.run("systemd-run", "python3", "-m", "http.server", "--bind=127.0.0.1", "--directory=/srv", "80")
+        until(lambda: "0100007F:0050" in host.listens(), "the web server listens")
+        shutil.copy(before, root / "srv/onevalue")
+        shell(create_key + publish + subscribe)
+        host.is_node_of(before)
+        enabled = host.run("apt-config", "dump", "--format=%v", "APT::Periodic::Unattended-Upgrade")
+        expect(enabled, "1", "the daily upgrade is set to")
+
+        shutil.copy(today, root / "srv/onevalue")
+        shell(f"{publish}apt-get update && unattended-upgrade")
+        host.is_node_of(today)
+
+        shell(roll_back.replace("VERSION", version_of(before)).replace("apt ", "apt --yes "))
+        host.is_node_of(before)
+        host.run("unattended-upgrade")
+        host.is_node_of(before)
+
+
 def files_of(root: Path) -> set[str]:
     """Return all files and folders of a root, without those that pass."""
     found = output("find", root, "-mindepth", "1", "-printf", "%P\\n").splitlines()
@@ -279,6 +319,7 @@ def main() -> None:
     check_new_host(before, today)
     check_host_by_hand(before, today)
     check_reload(today)
+    check_repository(before, today)
     print(f"{today.relative_to(CLONE)} works on a bare Debian, from {before.name} and back, and after a start by hand")
 
 

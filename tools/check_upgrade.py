@@ -1,6 +1,6 @@
 """`make package`: upgrade the release before as docs/operating.md says. It then runs today's code with its old value.
 
-The new wheel alone does the same, as scripts of then install it.
+The documented rollback restores the old version. The new wheel alone upgrades too, as older scripts install it.
 """
 
 import json
@@ -13,16 +13,18 @@ import time
 import venv
 from pathlib import Path
 from urllib.request import urlopen
+from zipfile import ZipFile
+
+from check_debian import documented_blocks
 
 RELEASE_BEFORE = "992de76"
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0
 
 
-def documented(environment: Path) -> list[list[str]]:
-    """Return the commands of pip by which the page upgrades /opt/onevalue, for this environment in its place."""
-    page = (CLONE / "docs" / "operating.md").read_text(encoding="utf-8")
-    found = re.findall(r"^    .*/opt/onevalue/bin/(pip .*)", page, re.MULTILINE)
+def documented(heading: str, environment: Path) -> list[list[str]]:
+    """Return the pip commands in a section of docs/operating.md, with this environment in place of /opt/onevalue."""
+    found = re.findall(r"/opt/onevalue/bin/(pip .*)", "".join(documented_blocks("operating.md", heading)))
     return [command.replace("/opt/onevalue", str(environment)).split() for command in found]
 
 
@@ -71,24 +73,35 @@ def main() -> None:
         subprocess.run(["tar", "x"], cwd=source, input=archive, check=True)
         venv.create(folder / "env", with_pip=True)
         python = folder / "env" / "bin" / "python"
+        leftover = CLONE / "build/lib/onevalue/deleted_module.py"  # as from a build of another commit
+        leftover.parent.mkdir(parents=True, exist_ok=True)
+        leftover.touch()
         for what, place in (("before", source), ("today", CLONE)):
             run(python, "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", str(folder / what), ".", cwd=place)
         (before,), (today,) = ((folder / what).glob("*.whl") for what in ("before", "today"))
+        with ZipFile(today) as wheel:
+            if f"onevalue/{leftover.name}" in wheel.namelist():
+                sys.exit(f"{today.name} contains a module that is only in build/lib")
         run(python, "pip", "install", "--quiet", str(before), cwd=folder)
         with_node(python, folder, "set", '"as it was"')
 
-        for command in documented(folder / "env"):
+        for command in documented("Upgrade", folder / "env"):
             run(python, *command, cwd=CLONE)
         found = with_node(python, folder, "get")
         expected = (today.name.split("-")[1], '"as it was"\n')
         if found != expected:
             sys.exit(f"upgraded as docs/operating.md says, a node has {found}, not {expected}")
 
-        run(python, "pip", "install", "--quiet", "--no-deps", "--force-reinstall", str(before), cwd=folder)
+        old_version = before.name.split("-")[1]
+        for command in documented("Rollback", folder / "env"):
+            run(python, *(word.replace("VERSION", old_version) for word in command), cwd=source)
+        if (found := with_node(python, folder, "get")) != (old_version, expected[1]):
+            sys.exit(f"rolled back to {old_version} as docs/operating.md says, a node has {found}")
+
         run(python, "pip", "install", "--quiet", "--upgrade", str(today), cwd=folder)
         if (said := run(python, "onevalue", "version", cwd=folder).split()[1]) != expected[0]:
             sys.exit(f"pip install --upgrade {today.name} leaves version {said}")
-        print(f"{before.name} is upgraded to {expected[0]}, with its value")
+        print(f"{before.name} is upgraded to {expected[0]} and rolled back, with its value")
 
 
 if __name__ == "__main__":
