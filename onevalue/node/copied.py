@@ -3,6 +3,9 @@
 Machines are made from images, backups are restored, hosts get other names. Such a folder may hold a value that its
 cluster never had, and a generation above that of the cluster. So the node begins below all that was ever written, and
 learns like one without a disk. If no other node has a value, that of the folder counts: so a cluster is restored.
+
+A new machine id alone does not make a copy: read-only images get one at each boot, and rebuilt hosts keep their data
+volume. Such a directory is merged with the cluster's state if both descend from the same first write.
 """
 
 from dataclasses import replace
@@ -19,6 +22,7 @@ from onevalue.replication.broadcaster import ExchangeStates
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.home import Home
 from onevalue.store.journal import Journal
+from onevalue.store.merging import BEGINNING_S, past_of
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
@@ -54,11 +58,13 @@ def copied_folder(journal: Journal, home: Home) -> "CopiedFolder | None":
     contents = journal.contents
     stranger = home.stranger(contents.home)
     if stranger and contents.state is not None and not contents.vote:
+        is_same_node = not replace(home, machine="").stranger(contents.home)
         _LOG.warn(
-            "this data folder was last used {stranger}: its value counts only if no other node has one",
+            "this data folder was last used {stranger}: its value counts only if no other node has one{unless}",
             stranger=shown(stranger),
+            unless=", or if it belongs to the same cluster" if is_same_node else "",
         )
-        return CopiedFolder(journal, contents.state, home)
+        return CopiedFolder(journal, contents.state, home, is_same_node=is_same_node)
     if contents.home != home.text:
         journal.save_home(home.text)
     return None
@@ -71,9 +77,11 @@ class CopiedFolder:
         journal: of the folder.
         state: that the folder holds.
         home: the marks of this node.
+        is_same_node: only the machine id has changed.
     """
 
-    def __init__(self, journal: Journal, state: State, home: Home) -> None:
+    def __init__(self, journal: Journal, state: State, home: Home, *, is_same_node: bool) -> None:
+        self._is_same_node = is_same_node
         self._journal = journal
         self._state = state
         self._home = home
@@ -108,11 +116,22 @@ class CopiedFolder:
     def settle(self, store: Store) -> None:
         """Decide. Call this when the node has learnt what there is to learn."""
         self._is_open = False
-        if store.current.generation and (self._is_overruled or not self._empty):
+        is_overruled = store.current.generation > 0 and (self._is_overruled or not self._empty)
+        if is_overruled and not (self._is_same_node and _are_related(self._state, store.current)):
             decision = "other nodes have a value; {value} at generation {generation} of the data folder is history now"
         else:
-            decision = "no other node has a value, so {value} at generation {generation} of the data folder counts"
+            why = "the other nodes share its history" if is_overruled else "no other node has a value"
+            decision = why + ", so {value} at generation {generation} of the data folder counts"
             self._journal.trust(self._state)
             store.merge(self._state, Source.JOIN)
         self._journal.save_home(self._home.text)
         _LOG.info(decision, value=shown(self._state.text.decode()), generation=self._state.generation)
+
+
+def _are_related(one: State, other: State) -> bool:
+    """Return whether two states descend from the same first write.
+
+    A state without a causal context identifies its cluster by its own time, as the writes that follow it do.
+    """
+    first, second = (past_of(state).cluster or state.time for state in (one, other))
+    return bool(first and second) and abs(first - second) <= BEGINNING_S

@@ -1,13 +1,16 @@
 """Nodes that start with a copy of another node's data folder, in simulated clusters."""
 
 from dataclasses import replace
+from functools import partial
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
+from onevalue.simulation import cluster as cluster_module
 from onevalue.simulation.cluster import Cluster, Host
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.home import Home
+from onevalue.store.json_values import Value
 from onevalue.store.merging import built
 from onevalue.store.records import EMPTY
 from onevalue.store.state import State
@@ -39,7 +42,7 @@ class CopyTests(SynchronousTestCase):
         """Let virtual time pass."""
         self.cluster.clock.run_until(self.cluster.clock.now + seconds)
 
-    def write(self, host: Host, value: int) -> None:
+    def write(self, host: Host, value: Value) -> None:
         """Write a value on a host."""
         assert host.node is not None
         writing = host.node.parts.writer.write(value)
@@ -74,6 +77,43 @@ class CopyTests(SynchronousTestCase):
         third.disk.contents = replace(EMPTY, state=built(held, made, "image"), home=IMAGE)
         self.start(third)
         assert self.held() == [(1, 7)] * 3
+
+    def _machine_id(self, machine: str) -> None:
+        """Give this id to the nodes that start from here on."""
+        self.patch(cluster_module, "Home", partial(Home, machine=machine))
+
+    def test_a_new_machine_id_loses_no_acknowledged_write(self) -> None:
+        """Only the node with the new id has the write. It is merged, and survives a power cut."""
+        for more in ({}, {"b": 2}):
+            self._machine_id("first boot")
+            a, b = self.build(2)
+            self.start(a, b)
+            self.write(a, {"a": 1})
+            self.wait(1.0)
+            self.cluster.crash(b)
+            self.write(a, {"a": 1, "hotfix": True})
+            self.cluster.crash(a)
+            self.start(b)
+            if more:
+                self.write(b, {"a": 1, **more})
+            self._machine_id("second boot")
+            self.start(a)
+            expected = {"a": 1, "hotfix": True, **more}
+            assert [node.current.value for node in self.cluster.nodes] == [expected] * 2
+            self.cluster.crash(a, power=True)
+            self.cluster.power_on(a)
+            assert self.cluster.start(a).current.value == expected
+
+    def test_a_directory_of_the_same_name_from_another_cluster_is_still_a_copy(self) -> None:
+        self._machine_id("production")
+        first, second = self.build(2)
+        self.start(first)
+        self.write(first, 7)
+        assert first.node is not None
+        staging = built(State(Generation(0), 42), State(Generation(5), 1, "n", first.node.current.time - 3600), "n")
+        second.disk.contents = replace(EMPTY, state=staging, home=Home(second.name, "staging").text)
+        self.start(second)
+        assert self.held() == [(1, 7)] * 2
 
     def test_a_cluster_that_starts_has_its_value_too(self) -> None:
         """Learn it from nodes that are learning themselves."""
