@@ -30,8 +30,8 @@ EVERYWHERE = "0.0.0.0"  # noqa: S104  # a join or advertise address asks for it
 
 EVERYWHERE_6 = "::"
 
-_PASSING_LOOKUPS = (socket.EAI_AGAIN, socket.EAI_FAIL, socket.EAI_SYSTEM)
-"""Errors of a lookup when the name server cannot be reached, or is ill. A name that it does not know is another one."""
+_SERVER_FAILURES = (socket.EAI_AGAIN, socket.EAI_FAIL, socket.EAI_SYSTEM)
+"""Lookup errors that mean the name server is unreachable or failing, so further lookups would be slow."""
 
 _PASSING = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
 """Errors while the network is down, or has no address yet."""
@@ -139,7 +139,7 @@ def own_address(text: str) -> Address:
 
 
 def advertised_address(text: str) -> Address:
-    """Do what `own_address` does, but return a name as it is while the name server cannot be asked."""
+    """Do what `own_address` does, but return a name as it is while it does not resolve."""
     host, port = split_host_port(text, 0)
     try:
         return _resolved_soon(host), port
@@ -177,8 +177,12 @@ def _resolved_soon(host: str) -> str:
 
 
 def _may_pass(error: ValueError) -> bool:
-    """Return whether a lookup failed because the name server cannot be reached, or is ill."""
-    return isinstance(error.__cause__, socket.gaierror) and error.__cause__.errno in _PASSING_LOOKUPS
+    """Return whether a failed lookup may succeed later.
+
+    That includes "no such name": NSS modules such as myhostname report a DNS outage that way, and records may be
+    created after a host has booted.
+    """
+    return isinstance(error.__cause__, socket.gaierror)
 
 
 class _Way(NamedTuple):
@@ -203,12 +207,12 @@ def _way_towards(join: Sequence[str]) -> _Way | None:
         try:
             target = _resolved_soon(host)
         except ValueError as error:
-            if _may_pass(error):
-                # Each further name would wait for the dead name server again.
-                return waits or _Way(None, _both_families())
-            wrong.append(
-                ConfigError(f"--join: {text!r} {error}; give --advertise HOST, as this host's address is unknown too")
-            )
+            if not _may_pass(error):
+                wrong.append(ConfigError(f"--join: {text!r} {error}; correct the name"))
+                continue
+            waits = waits or _Way(None, _both_families())
+            if getattr(error.__cause__, "errno", None) in _SERVER_FAILURES:
+                break  # each further name would wait for the name server again
             continue
         if is_loopback(target):
             continue
@@ -249,8 +253,19 @@ def has_address(host: str) -> bool:
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((host, 0))
+            return ip_address(host).is_unspecified or is_loopback(host) or _routes_to_itself(probe, host)
     except OSError as error:
         return error.errno != errno.EADDRNOTAVAIL
+
+
+def _routes_to_itself(probe: socket.socket, host: str) -> bool:
+    """Return whether the address that `probe` is bound to is local. With `ip_nonlocal_bind`, any address binds."""
+    if ":" in host:  # IPv6 selects a local destination as its own source (RFC 6724, rule 1)
+        return source_towards(host) == probe.getsockname()[0].partition("%")[0]
+    try:
+        probe.connect(probe.getsockname())  # sends nothing; IPv4 has no routes from a foreign source
+    except OSError:
+        return False
     return True
 
 

@@ -36,6 +36,8 @@ LOOKUP_FORGOTTEN_S = 60.0
 SETTLING_TIME_MAX_S = 1.0
 """Seconds that a node which stops waits for hosts that it has just asked to join."""
 
+_UNRESOLVED = "its name has no address"
+
 Errors = list[str | None]
 """The results of some push/pulls: None for one that was answered, else the reason."""
 
@@ -134,7 +136,7 @@ class Joiner:
             addresses = choose([(host, port) for host in hosts])
             answers = _gathered([self._push_pull(address, name) for address in ([] if self._stopped else addresses)])
             self._changed()
-            return answers if hosts else succeed(["its name has no address"])
+            return answers if hosts else succeed([_UNRESOLVED])
 
         return lookup.addCallback(found)
 
@@ -168,7 +170,8 @@ class Joiner:
             self._lines.info("joined at {target}", target=target)
         else:
             line = "nobody to join at {target} yet, dialling it again and again: {reason}"
-            self._lines.info(line, target=target, reason=errors[0])
+            log = self._lines.warn if errors[0] == _UNRESOLVED else self._lines.info
+            log(line, target=target, reason=errors[0])
 
 
 def _gathered(push_pulls: list[Deferred[Errors]]) -> Deferred[Errors]:

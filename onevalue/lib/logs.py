@@ -50,6 +50,10 @@ class LimitedLog:
         if self._passes():
             self._write(LogLevel.info, *compute())
 
+    def warn(self, line: str, **fields: object) -> None:
+        """See twisted.logger.Logger."""
+        self._emit(LogLevel.warn, line, fields)
+
     def error(self, line: str, **fields: object) -> None:
         """See twisted.logger.Logger."""
         self._emit(LogLevel.error, line, fields)

@@ -4,6 +4,8 @@ A node to which nobody has said `--advertise` tells the others the address from 
 address as long as the host has it, and the others reach it there. So does a node with a name in `--advertise` until a
 name server knows the name; then it keeps that address. A node with the address of `--bind` joins the others as soon as
 the host has it.
+
+A node without members also follows changes of the routing table, such as a VPN that comes up after the start.
 """
 
 from collections.abc import Sequence
@@ -59,11 +61,40 @@ class OwnAddress(RepeatingService):
         self._side.lacks = None if has_address(self._bind) else self._bind
         self._unreached = engine.unreached()
         self._answered: dict[bool, str] = {}  # who answered a join last, by whether that was over IPv6
-        # Before a join, or the other would learn a wrong address.
-        self._side.observe_joins(before=lambda address: self._find([address[0]]), after=self._joined)
+        self._sources: dict[str, str | None] = {}  # source address towards each host dialled while alone
+        self._side.observe_joins(before=self._dialling, after=self._joined)
+
+    def startService(self) -> None:
+        """Start, and warn if the name in --advertise does not resolve."""
+        super().startService()
+        if self._name:
+            self._log.warn("--advertise {name} does not resolve; retrying. Check the name and DNS", name=self._name)
+
+    def _dialling(self, address: Address) -> None:
+        """Update this node's address before a join, or the other node would learn a wrong one."""
+        host = address[0]
+        self._follow_routes()
+        self._find([host])
+        if self._follows and len(self._sources) < ASKED_MAX and self._is_alone():
+            self._sources.setdefault(host, source_towards(host))
+
+    def _follow_routes(self) -> None:
+        """Move to the new source address if the route to a dialled host has changed.
+
+        Only a change counts: join addresses on different networks would otherwise make the address flap.
+        """
+        before = self._sources
+        current = {host: source_towards(host) for host in before}
+        self._sources = current if current and self._is_alone() else {}  # first, as a move dials again
+        if changed := [host for host in before if current[host] != before[host]]:
+            self._find(changed, doubted=True)
+
+    def _is_alone(self) -> bool:
+        return not any(each.is_present and each.name != self._side.name for each in self._side.members())
 
     def _look(self) -> None:
         self._look_for_bind()
+        self._follow_routes()
         if self._name:
             self._resolver.resolve(self._name).addCallback(self._found)
         before, self._unreached = self._unreached, self._engine.unreached()

@@ -139,17 +139,24 @@ class PlaceTests(SynchronousTestCase):
             ("0.0.0.0", None, [], "--bind: .*--advertise"),
             ("::", None, ["127.0.0.1"], "--bind: .*--advertise"),
             (None, "0.0.0.0", [], "--advertise: 0.0.0.0"),
-            (None, None, ["unknown.example"], "--join: .*--advertise"),
+            (None, None, ["x" * 64 + ".example"], "--join: .*correct the name"),
             (None, None, ["203.0.113.255"], "--join: no way to 203.0.113.255.*--advertise"),
         ]:
             with pytest.raises(ConfigError, match=words):
                 placed(bind, advertise, join)
 
-    def test_a_name_that_nobody_knows_is_refused(self) -> None:
+    def test_a_bind_name_that_does_not_resolve_is_refused(self) -> None:
         """Say what the resolver says."""
-        for read in (own_address, advertised_address):
-            with pytest.raises(ValueError, match=r"has no address that can be found: .*not known"):
-                read("unknown.example")
+        with pytest.raises(ValueError, match=r"has no address that can be found: .*not known"):
+            own_address("unknown.example")
+
+    def test_an_unknown_join_or_advertise_name_does_not_prevent_the_start(self) -> None:
+        """With `hosts: files dns myhostname`, a DNS outage looks like this."""
+        assert advertised_address("unknown.example") == ("unknown.example", 0)
+        assert placed(None, None, ["unknown.example"]) == placed(None, None, ["ill.example"])
+
+    def test_the_next_join_name_is_tried_after_an_unknown_one(self) -> None:
+        assert placed(None, None, ["unknown.example", "n1.example"])[1] == (SOURCE, 7946)
 
     def test_with_an_advertise_address_no_join_address_is_looked_up(self) -> None:
         """Start although the name server is dead."""
@@ -167,6 +174,20 @@ class OwnAddressesTests(SynchronousTestCase):
     def test_an_address_of_somebody_else_is_not(self) -> None:
         """This one is for documentation."""
         assert not has_address("192.0.2.1")
+
+    def test_an_address_that_only_nonlocal_bind_allows_is_missing(self) -> None:
+        """Binding succeeds for every address then, and only the routing table knows better."""
+
+        class NonlocalBind(RoutingTable):
+            def bind(self, address: tuple[str, int]) -> None:
+                self.bound = address
+
+            def getsockname(self) -> tuple[str, int]:
+                return getattr(self, "bound", ("2001:db8::1", 40000))
+
+        self.patch(socket, "socket", NonlocalBind)
+        found = [has_address(host) for host in (SOURCE, "203.0.113.9", "2001:db8::1", "2001:db8::9")]
+        assert found == [True, False, True, False]
 
 
 class HttpTests(SynchronousTestCase):
@@ -215,6 +236,7 @@ class RoutingTable:
 
 def lookup(host: str, *_: object, **__: object) -> list[tuple[int, int, int, str, tuple[str, int]]]:
     """Resolve one name, as a name server that knows no other."""
+    host.encode("idna")
     if host == "ill.example":
         raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
     if host != "n1.example":

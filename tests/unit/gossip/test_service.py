@@ -14,6 +14,7 @@ from twisted.internet.error import (
     ConnectionRefusedError,  # noqa: A004  # Twisted has its own
     MessageLengthError,
 )
+from twisted.logger import capturedLogs
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
@@ -453,7 +454,9 @@ class JoinTests(GossipTestCase):
         self.gossip = self.make(["somewhere.example", "x" * 64 + ".example"])
         self.gossip.startService()
         assert [host for host, _ in self.names.asked] == ["somewhere.example"]
-        self.names.answer(0)
+        with capturedLogs() as written:
+            self.names.answer(0)
+        assert [event["log_level"].name for event in written if "target" in event] == ["warn"]
         self.reactor.advance(1.0)
         assert [host for host, _ in self.names.asked] == ["somewhere.example"] * 2
         self.names.answer(1, "10.0.0.2", "10.0.0.3")

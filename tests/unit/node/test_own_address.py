@@ -102,6 +102,42 @@ class OwnAddressTests(SynchronousTestCase):
         self.look()
         assert engine.serf_side.address == (NEXT, PORT)
 
+    def _route(self, sources: dict[str, str]) -> None:
+        """Let the host have both addresses, and use the given one towards each peer."""
+        self.patch(own_address, "source_towards", lambda host: sources.get(host, host))
+
+    def test_a_node_without_members_follows_a_new_route(self) -> None:
+        """A VPN has come up, and the host keeps its first address. The peer may dial this node before it notices."""
+        for peer_is_faster in (False, True):
+            self._route({"10.8.0.1": FIRST})
+            engine = self.start(self.config)
+            engine.serf_side._joiner.about_to_join(("10.8.0.1", PORT))
+            self.look()
+            self._route({"10.8.0.1": NEXT})
+            if peer_is_faster:
+                self.hear_of(engine, "10.8.0.1")
+            self.look()
+            assert engine.serf_side.address == (NEXT, PORT)
+
+    def test_a_member_keeps_its_address_when_a_route_changes(self) -> None:
+        self._route({"10.8.0.1": FIRST})
+        engine = self.start(self.config)
+        engine.serf_side._joiner.about_to_join(("10.8.0.1", PORT))
+        self.hear_of(engine, "10.8.0.1")
+        self.look()
+        self._route({"10.8.0.1": NEXT})
+        self.look()
+        assert engine.serf_side.address == (FIRST, PORT)
+
+    def test_join_addresses_on_two_networks_do_not_make_the_address_flap(self) -> None:
+        sources = {"10.0.0.2": FIRST, "10.8.0.1": NEXT}
+        self._route(sources)
+        engine = self.start(self.config)
+        for host in [*sources] * 2:
+            engine.serf_side._joiner.about_to_join((host, PORT))
+            self.look()
+            assert engine.serf_side.address == (FIRST, PORT)
+
     def test_http_that_does_not_listen_there_is_out_of_reach(self) -> None:
         """It has an address of its own, and stays at that."""
         engine = self.start(replace(self.config, http=http_at(FIRST, 8080)))
@@ -186,7 +222,9 @@ class OwnAddressTests(SynchronousTestCase):
         """Until then the node is where it speaks from. After that it stays, as with an address."""
         names = Names()
         self.clock.nameResolver = names
-        engine = self.start(replace(self.config, advertised_name="n1.example", join=("10.0.0.2",)))
+        with capturedLogs() as written:
+            engine = self.start(replace(self.config, advertised_name="n1.example", join=("10.0.0.2",)))
+        assert [(event["log_level"].name, event["name"]) for event in written] == [("warn", "n1.example")]
         self.host = NEXT
         self.look()
         names.answer(0)
