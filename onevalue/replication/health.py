@@ -6,6 +6,7 @@ from math import inf
 from typing import NamedTuple
 
 from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED
+from onevalue.gossip.swim.unreadable import OTHER_LABEL
 from onevalue.replication.hosts import Hosts
 
 NAMED_MAX = 3
@@ -159,16 +160,19 @@ def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Trouble]:
     replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # by others, so nobody misses them
     if not replaced:
         down = [
-            Trouble(_is_down(host, hosts.down[host]), _start_or_forget(host))
+            Trouble(_is_down(host, hosts.down[host]), f"{_check(host)}, {_or_forget(host)}")
             for host in _last(hosts.down)
             if host not in hosts.absent  # which says more
         ]
         yield from _few(down, "{} hosts are down", "`onevalue members` lists them")
         absent = [_absent_trouble(host, why, hosts.left.get(host)) for host, why in hosts.absent.items()]
-        yield from _few(absent, "{} hosts that --join names are missing", "start them, or take them out of --join")
+        mend = "check whether they are running and reachable, or remove them from --join"
+        mismatches = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
+        yield from _few(absent, "{} hosts that --join names are missing", mismatches[0] if mismatches else mend)
     if hosts.never_seen:
         who = f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet"
-        yield Trouble(who, "start what is missing, or correct --cluster-size", waits=True)
+        mend = "check whether all hosts are running and reachable, or correct --cluster-size"
+        yield Trouble(who, mend, waits=True)
     silent = _silent(hosts) if asked else []
     for names, one, many in (
         (hosts.suspect, "does not answer, and may be down", "do not answer, and may be down"),
@@ -192,21 +196,37 @@ def _disk_trouble(host: str, why: str, *, here: bool = False) -> Trouble:
     return Trouble(f"the disk of {host} takes no writes: {why.partition('. ')[0].rstrip('.')}", mend, here)
 
 
-def _start_or_forget(host: str) -> str:
+def _check(host: str) -> str:
+    # From here, a stopped host and a partitioned one look the same.
+    return f"check whether {host} is running and reachable"
+
+
+def _fix_mismatch(why: str) -> str:
+    """Return the fix for a host that has another key or label."""
+    if why == OTHER_LABEL:
+        return "give all hosts the same --label, and restart those that had another"
+    # After a key rotation, keyring.json takes precedence over --key-file.
+    return (
+        "on each host with the wrong key, put the cluster's current key in --key-file,"
+        " delete keyring.json from the data directory if it exists, and restart"
+    )
+
+
+def _or_forget(host: str) -> str:
     # Without --prune, a host that --join names would be missed as one that has left.
-    return f"start {host} again, or if it is gone for good: onevalue force-leave {host} --prune"
+    return f"or if it is gone permanently: onevalue force-leave {host} --prune"
 
 
 def _absent_trouble(host: str, why: str, for_s: float | None) -> Trouble:
     """Return the trouble with a host that `--join` names. `for_s`: since it has left, if it has."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
-        return Trouble(_has_left(host, for_s), _start_or_forget(host), waits=waits)
+        return Trouble(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
     if why == NOT_JOINED:
-        return Trouble(f"{host} {why}", f"start {host}, or take it out of --join", waits=True)
+        return Trouble(f"{host} {why}", f"{_check(host)}, or remove it from --join", waits=True)
     if why == NOT_FOUND:
         return Trouble(f"{host} {why}", "correct --join, or the name server")
-    return Trouble(f"{host} {why}", "give all hosts the same --key-file and --label, and restart those that had others")
+    return Trouble(f"{host} {why}", _fix_mismatch(why))
 
 
 # What people read first -----------------------------------------------------------------------------------------------

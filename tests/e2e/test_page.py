@@ -137,7 +137,7 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
     await browser.says("headline", "Both hosts have it.")
     await nodes[0].stop()
     await nodes[0].start()
-    await browser.says("mends", f"start {nodes[2].host}, or take it out of --join")
+    await browser.says("mends", f"check whether {nodes[2].host} is running and reachable, or remove it from --join")
     assert browser.complaints() == []
 
 

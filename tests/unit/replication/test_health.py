@@ -191,6 +191,17 @@ class TroubleTests(SynchronousTestCase):
         said = ["n2 has not said which value it has", "n3 has not said which value it has"]
         assert [trouble.text for trouble in judge(Here(), silent).troubles] == said
 
+    def test_an_unreachable_host_is_not_assumed_to_be_stopped(self) -> None:
+        for hosts in (Hosts(have=1, down={"n2": 5.0}), Hosts(have=1, cluster_size=2)):
+            assert "reachable" in judge(Here(), hosts).troubles[0].mend
+
+    def test_the_fix_for_another_key_names_the_keyring(self) -> None:
+        """After a rotation it overrides --key-file. The advice is the same for many hosts."""
+        for count in (1, 9):
+            for why, word in (("has another key", "keyring.json"), ("has another --label", "--label")):
+                hosts = Hosts(have=1, absent={f"n{n}": why for n in range(count)})
+                assert word in judge(Here(), hosts).troubles[0].mend
+
     def test_what_mends_it_is_said(self) -> None:
         """With the command, where there is one."""
         hosts = Hosts(have=1, down={"n3": None}, stuck={"n2": "it is full"}, cluster_size=5)
