@@ -39,6 +39,7 @@ from onevalue.node.snapshot import Keeper, lost_members, peer_targets, remembere
 from onevalue.replication import Spread
 from onevalue.replication.applied import Applied
 from onevalue.replication.broadcaster import Broadcaster, ExchangeStates
+from onevalue.replication.first_join import FirstJoin
 from onevalue.replication.fleet import Fleet
 from onevalue.replication.guest_calls import CallMember
 from onevalue.replication.health_report import HealthReport
@@ -184,6 +185,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         soon=partial(reactor.callLater, 0),
         value_size_max=config.value_size_max,
     )
+    writer.blocked = FirstJoin(store, engine).not_ready
     applied = Applied(seconds=reactor.seconds, store=store)
     broadcaster = Broadcaster(
         reactor=reactor,

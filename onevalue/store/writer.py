@@ -111,6 +111,7 @@ class Writer:
 
     Attributes:
         voters: decide the writes of a strict cluster; None in an open one.
+        blocked: returns a further reason to refuse all writes, or None.
         results: number of writes since the start, by result: ACKNOWLEDGED or one of RESULTS.
         drafts: judges the size of values. Who reads a text of a client gives the draft of it to `write`.
         schema: what the values of clients must fit; None if all may be written. States of other nodes are not checked:
@@ -143,6 +144,7 @@ class Writer:
         self.drafts = Drafts(value_size_max)
         self.schema: Schema | None = None
         self.voters: Voters | None = None
+        self.blocked: Callable[[], str | None] = lambda: None
         self.results = dict.fromkeys([ACKNOWLEDGED, *RESULTS.values()], 0)
         journal.observe_trouble(self._refuse_during_stall)
 
@@ -287,6 +289,8 @@ class Writer:
             return "this node is stopping; write on another"
         if self._spread.learning:
             return "this node is still learning what its cluster holds"
+        if (why := self.blocked()) is not None:
+            return why
         if self.voters is not None:
             return self.voters.not_ready
         if self._store.current.is_strict:
