@@ -261,7 +261,7 @@ def has_address(host: str) -> bool:
 def _routes_to_itself(probe: socket.socket, host: str) -> bool:
     """Return whether the address that `probe` is bound to is local. With `ip_nonlocal_bind`, any address binds."""
     if ":" in host:  # IPv6 selects a local destination as its own source (RFC 6724, rule 1)
-        return source_towards(host) == probe.getsockname()[0].partition("%")[0]
+        return source_towards(host) == str(probe.getsockname()[0]).partition("%")[0]
     try:
         probe.connect(probe.getsockname())  # sends nothing; IPv4 has no routes from a foreign source
     except OSError:
