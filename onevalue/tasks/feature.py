@@ -45,6 +45,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         admitted=partial(journal.save_home, world.home.text),
         peers=lambda: [each.name for each in parts.fleet.up() if each.name != config.name],
     )
+    parts.health.checks.append(service.problems)
     return Feature(
         services=[service],
         routes=lambda *_: [TaskRoutes(service)],

@@ -19,6 +19,7 @@ from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.guest_calls import CALL_TIME_MAX_S
+from onevalue.replication.health import Trouble
 from onevalue.replication.statements import load_json
 from onevalue.store.journal import CLOSE_TIMEOUT_S, Journal
 from onevalue.store.json_values import Value, canonical
@@ -29,6 +30,7 @@ from onevalue.strict.decider import Decider
 from onevalue.strict.readiness import Words
 from onevalue.strict.voting import Calls
 from onevalue.tasks.admission import LINEAGE_CALL, Admission
+from onevalue.tasks.health import capacity_problems, voter_problems
 from onevalue.tasks.register import Document, RefusedTaskError, Request, Run, decide, unexpired
 
 WORDS = Words("tasks", "--task-voters", "stop all nodes, and remove the folder `tasks` in their data folders")
@@ -191,6 +193,11 @@ class Tasks(Service):
                     f"{self._host} is its own only task voter, but {name} is a voter too, so both could run the task."
                     " Start all nodes with the same --task-voters"
                 )
+
+    def problems(self) -> list[Trouble]:
+        """Return what the health report says about the voters and the task list."""
+        voters = voter_problems(self.decider, self._calls.is_present, self._admission.pending)
+        return [*voters, *capacity_problems(self.decider, self._wall_clock())]
 
     def _wake(self) -> None:
         """Start deciding. Raise NotReadyError while the stored vote may be another cluster's."""

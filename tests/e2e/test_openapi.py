@@ -51,6 +51,9 @@ async def test_tasks_are_as_described(house: House) -> None:
         return (await first.call("GET", "/v1/tasks")).status == 200
 
     await eventually(decides, 40, "the voters have begun")
+    # Random requests may never begin a task, and the list's entries would go unchecked.
+    begin = {"do": "begin", "name": "migrate", "run": "5f1c09a7d2e4", "keep": 3600}
+    assert (await first.call("POST", "/v1/tasks", json=begin)).status == 200
     assert await tried(first, "--include-path-regex", "^/v1/tasks") > 40
     assert "began" in (await first.call("GET", "/v1/tasks")).text
 
