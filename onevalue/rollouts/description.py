@@ -1,10 +1,11 @@
 """What the OpenAPI description says of rollouts."""
 
 from onevalue.rollouts.routes import ETAG
+from onevalue.store.heartbeats import STATES
 from onevalue.web.feature import Description
 from onevalue.web.openapi import operation
 from onevalue.web.openapi_parts import CREDIT, answer
-from onevalue.web.openapi_schemas import FLAG, NAME, OBJECT, TEXT, fields, listed, record, ref
+from onevalue.web.openapi_schemas import FLAG, NAME, OBJECT, TEXT, fields, listed, record, ref, words
 
 
 def description() -> Description:
@@ -36,8 +37,16 @@ def description() -> Description:
                 answer("the report, as the node keeps it", ref("Report")),
                 body="Report",
             ),
+            operation(
+                "POST /v1/heartbeat",
+                "reportHeartbeat",
+                "Report every 10 s whether a program that watches the value makes progress",
+                answer("an empty object", OBJECT),
+                body="Heartbeat",
+            ),
         ],
         schemas={
+            "Heartbeat": fields({"id": NAME, "program": NAME, "state": words(STATES)}, {}),
             "Stage": fields({"on": listed(NAME, minItems=1, description="names of hosts"), "next": OBJECT}, {}),
             "Report": fields(
                 {

@@ -5,6 +5,7 @@ from functools import partial
 from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
 from onevalue.rollouts.description import description
+from onevalue.rollouts.heartbeats import Heartbeats
 from onevalue.rollouts.routes import RolloutRoutes
 from onevalue.rollouts.service import RolloutReturn
 from onevalue.store.store import Store
@@ -18,7 +19,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     way_back = RolloutReturn(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
     return Feature(
         services=[way_back],
-        routes=lambda context, http: [RolloutRoutes(context, http.writes)],
+        routes=lambda context, http: [RolloutRoutes(context, http.writes), Heartbeats(context)],
         status=partial(status, parts.store),
         gauges=lambda: {"onevalue_rollout_hosts": (HOSTS, len(hosts_of(parts.store) or ()))},
         description=description,

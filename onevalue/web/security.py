@@ -84,6 +84,7 @@ _PAGE = re.compile(rb"/(?:page/[^/]+)?")  # files of the program, without data o
 _NODES = re.compile(rb"/strict(?:/[^/]+)?|/notify(?:/[^/]+/[^/]+)?")  # nodes sign these with the cluster's key instead
 _KEYS = re.compile(rb"/v1/keys(?:/.*)?", re.DOTALL)  # asks all members, which a token that only reads must not
 _APPLIED = b"/v1/applied"  # a program that reads says whether it could use the value
+_HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
 _FLAGS = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 _BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
 
@@ -165,7 +166,8 @@ def need_of(method: bytes, path: bytes) -> Need:
         return Need.NOTHING
     if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
         return Need.NOTHING
-    if path in (b"/get", _APPLIED) or path.startswith(_FLAGS):  # /get reads with any method, as in the original program
+    # /get reads with any method, as in the original program
+    if path in (b"/get", _APPLIED, _HEARTBEAT) or path.startswith(_FLAGS):
         return Need.READ
     if method in (b"GET", b"HEAD") and path == b"/metrics":
         return Need.READ

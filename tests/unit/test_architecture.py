@@ -65,6 +65,7 @@ PURE = (
         "store.stage",
         "store.reports",
         "store.holding",
+        "store.heartbeats",
         "store.schema",
         "store.schema_words",
     ),

@@ -273,6 +273,9 @@ class Teller:
             if error.status is not None and error.status < 500:
                 raise
             self._tell(f"the history cannot be read, trying again: {error}")
+            self._program.progress.end(ok=False)
+        else:
+            self._program.progress.end(ok=True)
         return bool(self._waiting)
 
     def _is_told(self, news: News) -> bool:
@@ -291,7 +294,13 @@ class Teller:
 
 
 def tell_own_writes(
-    nodes: Nodes, program: Program, path: Path, tell: Callable[[str], None], *, all_writes: bool
+    nodes: Nodes,
+    program: Program,
+    path: Path,
+    tell: Callable[[str], None],
+    connected: Callable[[str], None],
+    *,
+    all_writes: bool,
 ) -> None:
     """Run the program for each write that clients make at this node, until a signal comes.
 
@@ -319,5 +328,6 @@ def tell_own_writes(
                     if lost:
                         tell(f"{event.url} is heard")
                     lost = False
+                    connected(event.url)
                     if following.reading is not None:
                         teller.go_on(following.reading)

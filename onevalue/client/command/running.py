@@ -11,6 +11,7 @@ from typing import Any
 from onevalue.client.answers import Reading
 from onevalue.client.command.program import why_failed, why_not_begun
 from onevalue.lib.letters import harmless
+from onevalue.store.heartbeats import Progress
 
 STOP_TIME_MAX_S = 10
 """Seconds that a run has to end after SIGTERM. Then it is killed."""
@@ -61,12 +62,14 @@ class Program:
     Args:
         command: the program and its arguments.
         environ: environment of the program. Each run adds variables.
+        progress: records each run.
 
     Attributes:
         told_to_end: whether `stop` was called.
     """
 
-    def __init__(self, command: Sequence[str], environ: Mapping[str, str]) -> None:
+    def __init__(self, command: Sequence[str], environ: Mapping[str, str], progress: Progress | None = None) -> None:
+        self.progress = progress or Progress(time.monotonic)
         self.told_to_end = False
         self._command = list(command)
         self._environ = environ
@@ -78,6 +81,12 @@ class Program:
 
         Return why it failed; None if it has not.
         """
+        self.progress.begin()
+        why = self._run(text, variables)
+        self.progress.end(ok=why is None)
+        return why
+
+    def _run(self, text: str, variables: Mapping[str, str]) -> str | None:
         try:
             child = subprocess.Popen(  # noqa: S603  # the user names the program
                 self._command,

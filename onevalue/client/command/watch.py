@@ -18,6 +18,7 @@ from typing import TextIO
 
 from onevalue.client.answers import Reading
 from onevalue.client.command.changes import changes_by, entry
+from onevalue.client.command.heartbeat import Heartbeat
 from onevalue.client.command.nodes import add_node_options, nodes_of
 from onevalue.client.command.own_writes import tell_own_writes
 from onevalue.client.command.program import why_missing
@@ -32,12 +33,13 @@ from onevalue.client.command.running import (
     stop_signals,
 )
 from onevalue.client.command.text import indented
-from onevalue.client.command.verb import Exit, UsageError, Verb, cell, json_text, path_in, utc
+from onevalue.client.command.verb import Exit, UsageError, Verb, cell, json_text, path_in, seconds, utc
 from onevalue.client.event_stream import Following
 from onevalue.client.hearing import AFTER_FILES, EVENTS, Heard, Silence, hear
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import UnreachableError
 from onevalue.lib.types import Rng
+from onevalue.store.heartbeats import STUCK_AFTER_S, Progress
 from onevalue.store.state import State
 
 REPORT_PAUSE_S = 1.0
@@ -89,6 +91,13 @@ one."""
         help="with --exec: run the program once for each write that a client made at this node, from the next one on. "
         "FILE keeps which was the last, so that a restart leaves none out",
     )
+    parser.add_argument(
+        "--stuck-after",
+        type=seconds,
+        metavar="TIME",
+        help="with --exec: `onevalue status` reports a run that takes longer, or runs that fail for longer (default: "
+        f"{STUCK_AFTER_S:g}s, or twice the longest successful run)",
+    )
     add_node_options(parser)
 
 
@@ -110,13 +119,25 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             raise UsageError("--exec needs Linux or macOS")
         if missing := why_missing(" ".join(options.command[:1])):
             raise UsageError(f"--exec: {missing}")
+        progress = Progress(time.monotonic, options.stuck_after)
+        heartbeat = Heartbeat(nodes, options.command[0], progress)
         if options.own_writes is not None:
-            program = Program(options.command, inherited())
-            tell_own_writes(nodes, program, options.own_writes, tell, all_writes=options.all_writes)
-            return Exit.DONE
-        reports = Reports(nodes)
-        runner = Runner(options.command, tell, inherited(), reports.ended, all_writes=options.all_writes)
-        _act(nodes, runner, reports, tell)
+            program = Program(options.command, inherited(), progress)
+            tell_own_writes(
+                nodes, program, options.own_writes, tell, heartbeat.connected, all_writes=options.all_writes
+            )
+        else:
+            reports = Reports(nodes)
+            runner = Runner(
+                options.command, tell, inherited(), reports.ended, all_writes=options.all_writes, progress=progress
+            )
+
+            def connected(url: str) -> None:
+                reports.connected(url)
+                heartbeat.connected(url)
+
+            _act(nodes, runner, connected, tell)
+        heartbeat.sign_off()
     return Exit.DONE
 
 
@@ -149,13 +170,13 @@ def paragraph(reading: Reading, before: State | None) -> str:
     return entry(reading, shown)
 
 
-def _act(nodes: Nodes, runner: "Runner", reports: "Reports", tell: Callable[[str], None]) -> None:
+def _act(nodes: Nodes, runner: "Runner", connected: Callable[[str], object], tell: Callable[[str], None]) -> None:
     """Run the program for each new value until a signal comes. Then end the present run, after a while with SIGKILL."""
     latest = Latest()
 
     def hear() -> None:
         try:
-            for reading in states(nodes, secrets.SystemRandom(), time.sleep, tell, reports.connected, AFTER_FILES):
+            for reading in states(nodes, secrets.SystemRandom(), time.sleep, tell, connected, AFTER_FILES):
                 latest.put(nodes.place.read(reading))
         except BaseException as error:  # noqa: BLE001  # `latest.take` raises it in the main thread
             latest.end(error)
@@ -322,6 +343,7 @@ class Runner:
         environ: environment of the program. The variables of the state are added.
         report: gets the state of each run, and why it failed or None. It hears nothing of runs that `stop` has ended.
         all_writes: run the program for a state with the same value, too.
+        progress: records each run.
     """
 
     def __init__(
@@ -332,8 +354,9 @@ class Runner:
         report: Callable[[Reading, str | None], object] = lambda _reading, _why: None,
         *,
         all_writes: bool = False,
+        progress: Progress | None = None,
     ) -> None:
-        self._program = Program(command, environ)
+        self._program = Program(command, environ, progress)
         self.stop, self.kill = self._program.stop, self._program.kill
         self._tell = tell
         self._report = report

@@ -13,6 +13,7 @@ import pytest
 
 from onevalue.client.answers import Answer
 from onevalue.client.command import own_writes
+from onevalue.client.command.heartbeat import Heartbeat
 from onevalue.client.command.running import Program
 from onevalue.client.failover import Outcome, Request
 from onevalue.store.json_values import Value
@@ -40,6 +41,7 @@ class OwnWritesTests(CommandTestCase):
 
     def setUp(self) -> None:
         super().setUp()
+        self.patch(Heartbeat, "connected", lambda *_: None)  # the node in memory is not thread-safe
         folder = TemporaryDirectory()
         self.addCleanup(folder.cleanup)
         self.told, self.posts = Path(folder.name) / "told", Path(folder.name) / "posts"

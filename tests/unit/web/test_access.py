@@ -29,6 +29,7 @@ NEEDS: dict[tuple[str, str], Need] = {
     ("PUT", "/v1/rollout"): Need.WRITE,
     ("DELETE", "/v1/rollout"): Need.WRITE,
     ("POST", "/v1/applied"): Need.READ,
+    ("POST", "/v1/heartbeat"): Need.READ,
     ("GET", "/v1/status"): Need.READ,
     ("GET", "/v1/watch"): Need.READ,
     ("GET", "/v1/live"): Need.READ,
