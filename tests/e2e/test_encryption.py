@@ -204,7 +204,7 @@ async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(h
         status = (await node.call("GET", "/v1/status")).json()
         assert status["engine"]["encryption"]["verify_incoming"] is True
         assert status["spread"]["answers_unauthenticated"] == 0
-    stranger = await house.node("stranger", join=[nodes[0]]).start()
+    stranger = await house.node("stranger", join=[nodes[0]]).start(ready=False)
     assert len(await stranger.members()) == 1
     pushed = await nodes[0].call("GET", "/notify/666/99?notifier=stranger")
     assert pushed.status == 403
@@ -259,8 +259,8 @@ async def test_labels_keep_clusters_apart(house: House) -> None:
             house.node(f"{label or 'none'}{i}", host=host, join=hosts, options=[*more, "--label", label])
             for i, (label, host) in enumerate(zip(labels, hosts, strict=True))
         ]
-        await at_once(*(node.start() for node in nodes))
         blue = nodes[:2]
+        await at_once(*(node.start(ready=node in blue) for node in nodes))
         await all_see(blue, {node.name: "alive" for node in blue})
         assert (await blue[0].set(5)).status == 200
         await blue[1].holds(5)

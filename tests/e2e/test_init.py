@@ -27,7 +27,14 @@ async def test_a_cluster_is_closed_by_what_init_prints(house: House) -> None:
     await other.holds(43)
     status, _, err = await run(one, house, "set", "44")
     assert (status, "--token-file" in err) == (1, True)
-    stranger = await house.node("stranger", join=[one]).start()
+    stranger = await house.node("stranger", join=[one]).start(ready=False)
+
+    async def is_refused() -> bool:
+        response = await stranger.call("GET", "/readyz")
+        return response.status == 503 and "key" in response.text
+
+    await eventually(is_refused, 10, "the node without a key reports why it is not ready")
+    assert (await stranger.set(5)).status == 503
     assert list(await stranger.members()) == ["stranger"]
     assert sorted(await one.members()) == ["n0", "n1"]
     secrets = re.findall(r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in house.folder.glob("onevalue.*")))
