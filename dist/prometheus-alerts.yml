@@ -21,7 +21,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Nodes of {{ $labels.job }} see different members"
-          description: "The cluster is divided, or a node is cut off. After it, the side that made more writes wins."
+          description: "The cluster is divided, or a node is cut off. When it heals, the changes of both sides are merged by key."
 
       - alert: OneValueIsolated
         expr: onevalue_isolated == 1
@@ -60,8 +60,8 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "two people have changed the same part of the value at the same time"
-          description: "The later change stands. `onevalue status` names the other, with the command that brings it back."
+          summary: "A concurrent write has overwritten a change in {{ $labels.job }}"
+          description: "`onevalue status` shows the change and how to restore it. `onevalue dismiss` accepts the current value."
 
       - alert: OneValueRunFailed
         expr: onevalue_applied_failed == 1
@@ -70,6 +70,25 @@ groups:
         annotations:
           summary: "A program on {{ $labels.instance }} has failed with the value"
           description: "It may go on with an old value. `onevalue members` on any host says why it failed."
+
+      - alert: OneValueHostUnhealthy
+        # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
+        expr: |
+          onevalue_troubles{where="here"} > 0
+          unless on (job, instance) ALERTS{severity="page", alertname!="OneValueHostUnhealthy"}
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} is unhealthy"
+          description: "A watcher there may be stuck on an old value. `onevalue status` on that host names the problem."
+
+      - alert: OneValueFleetUnhealthy
+        expr: max by (job) (onevalue_troubles{where="elsewhere"}) > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.job }} has been unhealthy for 15 minutes"
+          description: "A host or a task voter may be down. `onevalue status` on any host names the problem."
 
       - alert: OneValueNotReady
         expr: onevalue_ready == 0

@@ -124,8 +124,10 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
     yield _gauge("onevalue_ready", "1: this node takes writes.", context.writer.not_ready is None)
     missed = context.health.missed() is not None
     yield _gauge("onevalue_value_missed", "1: this node knows of a newer value, and cannot get it.", missed)
-    lost = len(past_of(state).lost)
-    yield _gauge("onevalue_changes_lost", "Changes that lost against others, and wait for somebody to look.", lost)
+    lost = len(past_of(state).lost) + len(past_of(state).possibly_lost)
+    yield _gauge(
+        "onevalue_changes_lost", "Unresolved conflicts, plus merges that may have lost unlisted changes.", lost
+    )
     yield _gauge("onevalue_learning", "1: this node still asks the others for the value.", context.spread.learning)
 
 

@@ -129,30 +129,40 @@ class ChangeLines:
     def __init__(self, store: Store, seconds: Callable[[], float]) -> None:
         self._lines = LimitedLog(_LOG, seconds, CHANGES_LOGGED_MAX, CHANGES_PERIOD_S)
         self._losses = LimitedLog(_LOG, seconds)  # many changes must not hide that one was lost
+        self._logged = store.current
         store.observe(self._changed)
         store.observe_explanations(self._explained)
 
     def _changed(self, change: Change) -> None:
         if change.old.text != change.new.text:
             self._lines.info_of(lambda: _line_of(change))
-        if change.source in _MEETINGS and is_doubtful(change.old, change.got, change.new):
-            line = "two values have met of which too little is known, or of two clusters: {tag} was the other one"
-            other = change.old if change.new == change.got else change.got
-            self._lines.info(f"{line}, and `onevalue history` has it. Changes may be lost", tag=other.tag)
-        known = past_of(change.old).lost
-        for each in overruled(change.new):
-            if each.lost not in known:
-                self._losses.info_of(partial(_loss_line, each))
+        is_reported = past_of(change.new).possibly_lost
+        if not is_reported and change.source in _MEETINGS and is_doubtful(change.old, change.got, change.new):
+            line = "{tag} met a write of an earlier release, which cannot merge; a concurrent change would be lost"
+            self._lines.info(line, tag=min(change.old, change.got).tag)
+        self._log_losses(change.new)
 
     def _explained(self, state: State) -> None:
-        """Tell who and why later: a large event has no room for it."""
-        self._lines.info(
-            "generation {generation} was written by {who}{colon}{why}",
-            generation=state.generation,
-            who=_writer_of(state),
-            colon=": " if state.message else "",
-            why=state.message,
-        )
+        """Log the author and message that a large event omitted, and conflicts that did not change the value."""
+        if (state.author, state.message) != (self._logged.author, self._logged.message):
+            self._lines.info(
+                "generation {generation} was written by {who}{colon}{why}",
+                generation=state.generation,
+                who=_writer_of(state),
+                colon=": " if state.message else "",
+                why=state.message,
+            )
+        self._log_losses(state)
+
+    def _log_losses(self, state: State) -> None:
+        known, self._logged = past_of(self._logged), state
+        for tag in past_of(state).possibly_lost:  # first, since many conflicts exhaust the rate limit
+            if tag not in known.possible_losses:
+                line = "the merge with {tag} may have overwritten changes that are not listed as conflicts"
+                self._losses.error(f"{line}; compare `onevalue history` on the hosts", tag=tag)
+        for each in overruled(state):
+            if each.lost not in known.lost:
+                self._losses.info_of(partial(_loss_line, each))
 
 
 def _line_of(change: Change) -> tuple[str, dict[str, object]]:

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from onevalue.common.members import Status
 from onevalue.common.membership import IMembership
+from onevalue.replication.conflicts import conflict_problems
 from onevalue.replication.core import Spread
 from onevalue.replication.fleet import Fleet
 from onevalue.replication.health import Health, Here, Trouble, judge
@@ -50,7 +51,7 @@ class HealthReport:
         expects_others: bool = False,
     ) -> None:
         self.voters: Sequence[str] = ()
-        self.checks: list[Callable[[], Iterable[Trouble]]] = []
+        self.checks: list[Callable[[], Iterable[Trouble]]] = [lambda: conflict_problems(store.current)]
         self._seconds = seconds
         self._wall_clock = wall_clock
         self._started_s = seconds()

@@ -74,7 +74,8 @@ def built(
     temporary = still_there(past.temporary, marks)
     if for_s:
         temporary |= begun(texts_at(base, changed), past.temporary, mark, state.time, for_s)
-    return state.changed(past=Past(seen, past.forgotten, marks, past.older, cluster, lost, temporary).bounded())
+    context = Past(seen, past.forgotten, marks, past.older, cluster, lost, temporary, past.possible_losses)
+    return state.changed(past=context.bounded())
 
 
 def joined(current: State, state: State) -> State:
@@ -82,6 +83,14 @@ def joined(current: State, state: State) -> State:
     if current.era != state.era or current.is_strict or state.past is None:
         return rooted(state) if current < state else current
     small, big = sorted((current, state), key=lambda each: (each.order, past_of(each).cluster))
+    result = _combined(small, big)
+    losses = [past_of(small).possible_losses, past_of(big).possible_losses]
+    if _may_have_lost_unlisted(small, big, result, trust_older_releases=True):
+        losses.append({small.tag: False})
+    return _with_past(result, past_of(result).with_possible_losses(*losses)) if any(losses) else result
+
+
+def _combined(small: State, big: State) -> State:
     one, other = past_of(small), past_of(big)
     if _are_strangers(one, other):
         return big
@@ -196,23 +205,13 @@ def changes_of_others(before: State | None, state: State) -> dict[Path, Mark]:
 
 
 def is_doubtful(one: State, other: State, result: State) -> bool:
-    """Return whether a merge may have lost a change without naming it, because too much is forgotten."""
+    """Return whether a merge may have lost a change without listing it, even if only to a release without contexts.
+
+    Such a release's concurrent writes look like its sequential ones, so they are logged but are no `possible_losses`.
+    """
     if one.past is None or other.past is None or result.past is None:
         return False
-    if _are_strangers(one.past, other.past):
-        return True
-    floor, news, unclear = max(result.past.forgotten, result.past.older), [], False
-    for side, rest in ((one.past, other.past), (other.past, one.past)):
-        news.append([last for writer, last in side.seen.items() if last > rest.seen.get(writer, 0)])
-        unclear |= any(
-            rest.seen.get(mark.writer, 0) < mark.generation <= floor and rest.marks.get(path, _NOBODY).key != mark.key
-            for path, mark in side.marks.items()
-        )
-        unclear |= any(
-            max(rest.seen.get(writer, 0), rest.forgotten) < min(last, result.past.older)  # its marks are gone
-            for writer, last in side.seen.items()
-        )
-    return any(last <= floor for last in news[0] + news[1]) or (unclear and all(news))
+    return _may_have_lost_unlisted(min(one, other), max(other, one), result, trust_older_releases=False)
 
 
 def changed_parts(old: State, new: State) -> list[Path]:
@@ -349,6 +348,49 @@ def _still_lost(one: State, other: State, result: State) -> frozenset[Lost]:
             if (is_news or key in known) and _text(result, each.path) != each.text:
                 found[key] = max(each, found.get(key, each), key=lambda lost: lost.mark.author)
     return frozenset(found.values())
+
+
+def _may_have_lost_unlisted(small: State, big: State, result: State, *, trust_older_releases: bool) -> bool:
+    """Return whether a merge may have overwritten a change that its result does not list as a conflict.
+
+    That happens beyond the limits on conflicts, stamps and writers, and when two clusters meet.
+    """
+    one, other, listed = past_of(small), past_of(big), past_of(result).lost
+    if not _still_lost(small, big, result) <= listed:
+        return True
+    heads = [writer for writer, last in one.seen.items() if last == small.generation]
+    if heads and all(other.seen.get(writer, 0) >= small.generation for writer in heads) and other.contains(one):
+        return False  # the usual case: `small` is an ancestor, and no pruning floor is needed to show it
+    return any(
+        _is_unaccounted(side, rest, result, trust_floor=trust_older_releases and not rest.has_pruned_writers)
+        for side, rest in ((small, other), (big, one))
+    )
+
+
+def _is_unaccounted(side: State, rest: Past, result: State, *, trust_floor: bool) -> bool:
+    """Return whether a value of `side` is gone, unlisted, although the other side may not have known of it."""
+    past, listed = past_of(side), {(each.path, each.mark.key) for each in past_of(result).lost}
+    # A pruning floor proves nothing, except for writes so old that both sides have pruned them.
+    floor = rest.forgotten if trust_floor else min(rest.forgotten, past.forgotten)
+
+    def is_unknown(writer: str, generation: int) -> bool:
+        return generation > max(floor, rest.seen.get(writer, 0))
+
+    has_pruned_news = any(is_unknown(writer, min(last, past.older)) for writer, last in past.seen.items())
+    oldest = min(past.marks.values(), key=lambda mark: mark.key, default=_NOBODY)
+    for path in _differences(side.value, result.value):
+        if _text(side, path) == OBJECT:
+            continue  # its keys are registers of their own
+        if (mark := past.marks.get(path)) is not None:
+            # Below both floors, a difference is only explained by a newer write of the other side.
+            has_diverged = not trust_floor and max(mark.generation, rest.marks.get(path, _NOBODY).generation) <= floor
+            if (has_diverged or is_unknown(mark.writer, mark.generation)) and (path, mark.key) not in listed:
+                return True
+        # Its stamp was pruned. Trust the result only if the other side knew even the oldest remaining stamp, and has
+        # a stamp that explains the difference.
+        elif has_pruned_news and (is_unknown(oldest.writer, oldest.generation) or path not in rest.marks):
+            return True
+    return False
 
 
 def _overlaps(path: Path, changed: Iterable[Path]) -> bool:

@@ -27,6 +27,12 @@ LOST_MAX = 32
 LOST_SIZE_MAX = 256
 """Bytes of a lost value. A longer one is only in the history of the hosts that had it."""
 
+POSSIBLE_LOSSES_MAX = 16
+"""Possible losses that a context remembers. Dismissed ones are pruned first."""
+
+TAG_LENGTH_MAX = 36
+"""Characters of a state's tag."""
+
 TEMPORARY_MAX = 32
 """Keys with a TTL above which a write with a TTL is refused. A merge may exceed this."""
 
@@ -139,6 +145,8 @@ class Past:
         cluster: when the first write of the cluster was made; 0.0 before that.
         lost: the lost changes that nobody has answered by a later change of the same part.
         temporary: the parts that go back by themselves.
+        possible_losses: merges that may have overwritten changes which `lost` does not list, by the tag of the smaller
+            state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
     """
 
     seen: Mapping[str, int] = field(default_factory=dict)
@@ -148,6 +156,31 @@ class Past:
     cluster: float = 0.0
     lost: frozenset[Lost] = frozenset()
     temporary: frozenset[Temporary] = frozenset()
+    possible_losses: Mapping[str, bool] = field(default_factory=dict)
+
+    @property
+    def possibly_lost(self) -> list[str]:
+        """The tags in `possible_losses` that nobody has dismissed."""
+        return sorted(tag for tag, dismissed in self.possible_losses.items() if not dismissed)
+
+    @property
+    def has_pruned_writers(self) -> bool:
+        """Whether `forgotten` may come from pruning. Otherwise it comes from a state of a release without contexts."""
+        return len(self.seen) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
+
+    def dismissed(self, path: Path) -> "Past":
+        """Return the context without the conflicts at or below `path`. The empty path includes possible losses."""
+        lost = frozenset(each for each in self.lost if each.path[: len(path)] != path)
+        losses = self.possible_losses if path else dict.fromkeys(self.possible_losses, True)
+        return replace(self, lost=lost, possible_losses=losses)
+
+    def with_possible_losses(self, *others: Mapping[str, bool]) -> "Past":
+        """Return the context with the union of its own and these possible losses. A dismissal wins."""
+        losses = dict(self.possible_losses)
+        for tag, dismissed in (item for other in others for item in other.items()):
+            losses[tag] = dismissed or losses.get(tag, False)
+        newest = sorted(losses, key=lambda tag: (not losses[tag], len(tag), tag), reverse=True)[:POSSIBLE_LOSSES_MAX]
+        return replace(self, possible_losses={tag: losses[tag] for tag in newest})
 
     def has_seen(self, mark: Mark) -> bool:
         """Return whether the state contains the write with this mark."""
@@ -170,16 +203,15 @@ class Past:
 
     def bounded(self) -> "Past":
         """Return the context pruned to its limits on entries and bytes, oldest entries first."""
-        if len(self.seen) > WRITERS_MAX or len(self.marks) > MARKS_MAX or len(self.lost) > LOST_MAX:
-            counts = {"seen": WRITERS_MAX, "parts": MARKS_MAX, "lost": LOST_MAX, "temporary": len(self.temporary)}
-            return self._pruned(**counts).bounded()
+        seen, parts, lost, temporary = len(self.seen), len(self.marks), len(self.lost), len(self.temporary)
+        if seen > WRITERS_MAX or parts > MARKS_MAX or lost > LOST_MAX:
+            return self._pruned(seen=WRITERS_MAX, parts=MARKS_MAX, lost=LOST_MAX, temporary=temporary).bounded()
         if self._is_clearly_small():
             return self
+        counts = {"seen": seen, "parts": parts, "lost": lost, "temporary": temporary}
         sizes = {name: len(canonical(each)) for name, each in self.to_json(with_authors=False).items()}
-        if sum(sizes.values()) <= PRUNED_SIZE_MAX:
+        if sum(sizes.get(name, 0) for name in counts) <= PRUNED_SIZE_MAX:
             return self
-        entries = {"seen": self.seen, "parts": self.marks, "lost": self.lost, "temporary": self.temporary}
-        counts = {name: len(each) for name, each in entries.items()}
         largest = max(counts, key=lambda name: sizes.get(name, 0))
         return self._pruned(**{**counts, largest: counts[largest] * 7 // 8}).bounded()
 
@@ -220,8 +252,13 @@ class Past:
         return text if len(text) <= PAST_SIZE_MAX else canonical(self.to_json(with_authors=False))
 
     def digest(self, tag: str) -> str:
-        """Return 16 hex digits that tell this past of the state `tag` from others. Authors do not count."""
-        text = canonical([tag, self.to_json(with_authors=False)])
+        """Return 16 hex digits that identify this context of the state `tag`. Authors do not count.
+
+        Neither do dismissed possible losses: earlier releases drop the field, and would never agree on a digest again.
+        """
+        fields = self.to_json(with_authors=False)
+        fields.pop("possible_losses", None)
+        text = canonical([tag, fields, *self.possibly_lost])
         return hashlib.sha256(text).hexdigest()[:DIGEST_LENGTH]
 
     def to_json(self, *, with_authors: bool = True) -> dict[str, Value]:
@@ -246,6 +283,7 @@ class Past:
             "lost": lost,
             "older": self.older,
             "parts": parts,
+            "possible_losses": dict(self.possible_losses),
             "seen": dict(self.seen),
             "temporary": [[[*each.path], each.before.decode(), *each[2:]] for each in sorted(self.temporary)],
         }
@@ -270,7 +308,9 @@ def past_from_json(obj: object) -> Past:
                 seen = {_text(writer): _count(last) for writer, last in obj.get("seen", {}).items()}
                 floors = _count(obj.get("forgotten", 0)), _count(obj.get("older", 0))
                 begun = seconds_from_json(obj.get("cluster", 0.0))
-                return Past(seen, floors[0], marks, floors[1], begun, lost, temporary).bounded()
+                losses = {_tag(tag): dismissed is True for tag, dismissed in obj.get("possible_losses", {}).items()}
+                past = Past(seen, floors[0], marks, floors[1], begun, lost, temporary)
+                return past.bounded().with_possible_losses(losses)
     except (TypeError, ValueError, AttributeError, RemoteProtocolError) as error:
         raise RemoteProtocolError(f"the past of a state is malformed: {error}") from None
     raise RemoteProtocolError("the past of a state is a JSON object")
@@ -304,6 +344,12 @@ def _text(obj: object) -> str:
         raise TypeError("a name is a text")
     obj.encode()  # raises for half a surrogate pair
     return obj
+
+
+def _tag(obj: object) -> str:
+    if len(text := _text(obj)) > TAG_LENGTH_MAX:
+        raise ValueError(f"a tag has at most {TAG_LENGTH_MAX} characters")
+    return text
 
 
 def _count(obj: object) -> int:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import NotDurableError
+from onevalue.store.json_parts import Path
 from onevalue.store.past import Temporary
 from onevalue.store.state import State
 from onevalue.store.store import Condition
@@ -32,6 +33,7 @@ class WaitingWrite:
         for_s: seconds after which the change goes back; 0 if it stays.
         takes_back: the changes for a while that it takes back, all of one write.
         attempts: how often it may still be made anew if a write of another node supersedes it.
+        dismisses: the path at or below which it dismisses conflicts; None for an ordinary write.
         made: the state of an earlier attempt.
         done: fires when it has ended.
     """
@@ -45,6 +47,7 @@ class WaitingWrite:
     for_s: float = 0.0
     takes_back: Collection[Temporary] = ()
     attempts: int = 0
+    dismisses: Path | None = None
     made: State | None = None
     done: Deferred[State] = field(default_factory=Deferred)
 

@@ -34,6 +34,7 @@ from onevalue.common.types import Generation
 from onevalue.common.voters import NO_WRITES
 from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
+from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.merging import built, changed_parts, leads_to, past_of
 from onevalue.store.past import Temporary
@@ -233,6 +234,23 @@ class Writer:
 
         return await self.derive(make, None, author, message, force=True, takes_back=changes)
 
+    async def dismiss(self, path: Path, *, author: str, message: str) -> State:
+        """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.
+
+        Raises:
+            WriteRefusedError: as for `write`; ConflictError during a rollout, which any write would abort.
+        """
+        bases = []
+
+        def make(base: State) -> State:
+            if base.stage is not None:
+                raise ConflictError("a rollout is in progress, and a dismissal would abort it; retry when it has ended")
+            bases.append(base)
+            return base
+
+        await self._wait(WaitingWrite(make, None, author, message, force=True, size=0, dismisses=path))
+        return bases[0]
+
     async def derive(
         self,
         make: Callable[[State], State],
@@ -389,6 +407,8 @@ class Writer:
             raise ExhaustedError(f"the generation is {GENERATION_MAX}, the largest there is")
         draft = self._credited(write.make(base), write.author, write.message, base.generation + 1, force=write.force)
         writer = self._store.writer
+        if write.dismisses is not None:
+            base = base.changed(past=past_of(base).dismissed(write.dismisses))
         if write.takes_back and (due := past_of(base).temporary.intersection(write.takes_back)):
             mark = way_back(past_of(base), due, draft.generation, writer, draft.author)
             return built(base, draft, writer, {each.path: mark for each in due}, at=mark.time)

@@ -216,6 +216,15 @@ def _operations() -> list[Operation]:
             parameters=("tag",),
         ),
         operation(
+            "POST /v1/dismiss",
+            "dismissConflicts",
+            "Dismiss the conflicts of a key, or all of them, on every host",
+            answer("what was dismissed", ref("Dismissed")),
+            (409, 503, 504),
+            parameters=CREDIT,
+            body="Dismissal",
+        ),
+        operation(
             "GET /v1/watch",
             "watchValue",
             "Watch the value: the state, then each change, as server-sent events",

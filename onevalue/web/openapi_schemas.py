@@ -129,6 +129,11 @@ def _change() -> Part:
     }
 
 
+def _conflicts() -> Part:
+    merges = "tags of states whose merge may have overwritten changes that `lost` does not list"
+    return {"lost": lost(ref("Value")), "possibly_lost": listed(TEXT, description=merges)}
+
+
 def lost(value: Part) -> Part:
     """Return the schema of the changes that were lost."""
     return listed(
@@ -218,6 +223,7 @@ def _value(value_size_max: int) -> Part:
                 "value": {"$ref": "#/components/schemas/Value", "description": "what to write now"},
             }
         ),
+        "Dismissed": record(_conflicts()),
         "History": record(
             {
                 "history": listed(
@@ -300,7 +306,7 @@ def _cluster(of_guests: Part) -> Part:
             credit(),
             description="the write that changed the value last; later ones wrote the same value again",
         ),
-        "lost": lost(ref("Value")),
+        **_conflicts(),
         "temporary": temporary(ref("Value")),
         "left_off": left_off(),
         "value_size_max": COUNT,
@@ -352,6 +358,7 @@ def _bodies() -> Part:
         "Query": {**fields({"name": NAME}, question), "not": both_payloads},
         "Patch": {**OBJECT, "description": "as RFC 7396: members to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
+        "Dismissal": fields({}, {"names": listed(TEXT, description="the path of a key; all keys if empty")}),
         "ForceLeave": fields({"name": NAME}, {"prune": FLAG}),
         "Key": fields({"key": KEY}, {**relays, "force": FLAG}),
     }

@@ -21,6 +21,7 @@ from onevalue.lib.types import host_port
 from onevalue.web.answer_cache import AnswerCache, ShownContact
 from onevalue.web.call_routes import CallRoutes
 from onevalue.web.cluster_routes import ClusterRoutes
+from onevalue.web.conflict_routes import ConflictRoutes
 from onevalue.web.connection import LimitedChannel
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
@@ -142,6 +143,7 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
         ValueRoutes(context, contact, watchers, writes),
         HistoryRoutes(context),
         UndoRoutes(context),
+        ConflictRoutes(context),
         watchers,
         ClusterRoutes(context),
         FleetRoutes(context),

@@ -104,9 +104,13 @@ async def test_of_two_changes_of_one_part_the_later_one_stands_and_the_other_is_
 
     for at in (1, 2, 3):
         await eventually(lambda at=at: named(at), 10, f"web-{at} names what was lost")
-    await fleet.command(2, "set", ".checkout=true")
-    await fleet.hold({"checkout": True, "percent": 20, "release": "v1.4"})
-    assert not await named(1)
+        with pytest.raises(AssertionError, match=r"not healthy: .*overwrote a change to \.checkout"):
+            await fleet.command(at, "status", "--check")
+    await fleet.command(2, "dismiss", ".checkout")
+    for at in (1, 2, 3):
+        await eventually(lambda at=at: fleet.command(at, "status", "--check"), 10, f"web-{at} is healthy")
+        assert not await named(at)
+    await fleet.hold({"checkout": False, "percent": 20, "release": "v1.4"})
 
 
 @ensure_deferred

@@ -1,8 +1,10 @@
 """`onevalue watch --own-writes`: the same line on all hosts tells each write once."""
 
+import html
 import json
 import random
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -89,12 +91,14 @@ async def test_quick_writes_at_all_hosts_are_told_once(house: House) -> None:
 async def test_the_recipe_posts_texts_as_they_are(house: House) -> None:
     """No shell, no markup and no mention of the chat reads what people write; what the chat refuses is posted again."""
     posts: list[object] = []
-    answers = [503, 200]
+    answers, times = [429, 400, 200], []
 
     class Chat(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             posts.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            times.append(time.monotonic())
             self.send_response(answers.pop(0))
+            self.send_header("Retry-After", "2")
             self.end_headers()
 
     node = await house.node("n").start()
@@ -109,10 +113,12 @@ async def test_the_recipe_posts_texts_as_they_are(house: House) -> None:
         assert (await node.call("PATCH", "/v1/value", params=query, json={"checkout": False})).status == 200
 
         async def is_posted() -> bool:
-            return len(posts) == 2
+            return len(posts) == 3
 
         await eventually(is_posted, 30, "it is posted again")  # with the next heartbeat of the node
         chat.shutdown()
     text = {"type": "plain_text", "text": f"ann@web-1: {message}\n.checkout: true -> false"}
-    assert posts == [{"blocks": [{"type": "section", "text": text}]}] * 2
+    escaped = html.escape(text["text"], quote=False)
+    assert posts == [{"text": escaped, "mrkdwn": False, "blocks": [{"type": "section", "text": text}]}] * 3
+    assert times[1] - times[0] >= 2, "Retry-After is honoured"
     assert not (house.folder / "hacked").exists()

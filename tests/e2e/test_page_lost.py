@@ -32,6 +32,7 @@ async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser)
     browser.open(node.url)
     await browser.says("lost", 'Lost: release: "v1.5"')
     assert 'by ann. At the same time bob changed it to "v1.4".' in browser.text("lost")
+    await browser.says("headline", "A concurrent write overwrote a change to .release.")
     assert violations(browser) == []
     browser.driver.find_element("css selector", "#lost button").send_keys(Keys.ENTER)
     await browser.says("diff", '"release": "v1.5"')

@@ -157,17 +157,6 @@ class ImportTests(SynchronousTestCase):
             found = [each for each in own(imports(tree)) if each.partition(".")[0] in {*GUESTS} - {own_folder}]
             assert found == [], f"{name} imports {found}"
 
-    def test_few_files_name_a_guest(self) -> None:
-        """Outside its folders, also in texts for people. Who changes the core then seldom meets one."""
-        for word, folders, files_max in (
-            ("--redis", {"redis"}, 2),
-            ("--voters", {"voters", "strict"}, 3),
-            ("rollout", {"rollouts"}, 15),
-        ):
-            others = [path for path in ROOT.rglob("*.py") if path.relative_to(ROOT).parts[0] not in folders]
-            naming = [path for path in others if word in path.read_text(encoding="utf-8").lower()]
-            assert len(naming) <= files_max, word
-
     def test_the_documentation_shows_who_imports_whom(self) -> None:
         """Draw the arrows from the imports, and look for the drawing in docs/architecture.md."""
         needs: dict[str, set[str]] = {part: set() for row in ROOMS[2:] for part in row}

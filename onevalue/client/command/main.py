@@ -42,6 +42,7 @@ VERBS: dict[str, tuple[str, str, str]] = {
     "rollout": ("onevalue.rollouts.command", "ROLLOUT", "give a new value to some hosts first"),
     "check": ("onevalue.client.command.check", "CHECK", "say whether a node would take the value in a file"),
     "undo": ("onevalue.client.command.undo", "UNDO", "take a write back"),
+    "dismiss": ("onevalue.client.command.dismiss", "DISMISS", "accept the outcome of conflicting writes"),
     "watch": ("onevalue.client.command.watch", "WATCH", "print each change, or run a program for each"),
     "once": ("onevalue.client.command.once", "ONCE", "run a command on exactly one host"),
     "members": ("onevalue.client.command.cluster", "MEMBERS", "list the hosts of the cluster"),
@@ -91,7 +92,7 @@ exit status:
   4  written, but too few members confirmed it in time (--ack)
   5  unknown: the connection broke after the request was sent, so the node may have carried it out or not;
      with --ack and --if-match also: written, but perhaps by too few members
-  6  only other hosts are in trouble (status --check)
+  6  only other hosts are in trouble, or a conflict is unresolved (status --check)
 """
 """Part of `onevalue help`."""
 

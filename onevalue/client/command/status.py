@@ -23,9 +23,6 @@ from onevalue.store.stage import plain
 CHECK_TIME_S = 5.0
 """Seconds for which `--check` waits until all hosts have the value: nobody should be woken by a host that is slow."""
 
-LOST_SHOWN_S = 7 * 86400.0
-"""Seconds for which a lost change is told. After that only `--all` has it."""
-
 LEFT_OFF_SHOWN_MAX = 3
 """Switches that were left off and are named. The others are only counted."""
 
@@ -46,7 +43,7 @@ Show whether all is well, the value and who wrote it, which hosts have it, and w
   onevalue status --check            one line for cron or monitoring: is all well?
 
 With --check, the exit status is 0 if all is well, 1 if this host is in trouble or its node does not answer, and 6 if
-only other hosts are in trouble."""
+only other hosts are in trouble, or a conflict is unresolved (see `onevalue dismiss --help`)."""
     parser.add_argument("--all", action="store_true", help="show a line for each thing: disk, traffic, gossip, ...")
     parser.add_argument(
         "--check", action="store_true", help="print one line, and say by the exit status who is in trouble"
@@ -98,7 +95,7 @@ def _summary(document: Document, fleet: FleetAnswer, out: TextIO) -> dict[str, s
         "changed": _changed(document.get("changed") or state),
         **_rollout(document, fleet),
         **_temporary(document.get("temporary") or []),
-        **_lost(document.get("lost") or [], time.time()),
+        **_below_each_other("lost", conflict_lines(document.get("lost") or [], time.time())),
         **_left_off(document.get("left_off") or [], time.time()),
         "hosts": _hosts(document, fleet),
         "node": f"{me}, up for {span(document.get('uptime_s'))}",
@@ -152,12 +149,12 @@ def _temporary(temporary: Sequence[Document]) -> dict[str, str]:
     return _below_each_other("for now", lines)
 
 
-def _lost(lost: Sequence[Document], now: float) -> dict[str, str]:
-    """Return a line for each change that was lost against another one of the same moment; none for old ones."""
+def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
+    """Describe each overwritten change, with the command that restores it."""
     lines = []
     for each in lost:
         when = each.get("time")
-        if not isinstance(when, int | float) or now - when > LOST_SHOWN_S:
+        if not isinstance(when, int | float):
             continue
         path = tuple(map(str, each.get("names") or ()))
         change, stands = _json_of(each, "value"), _json_of(each, "stands")
@@ -168,7 +165,7 @@ def _lost(lost: Sequence[Document], now: float) -> dict[str, str]:
         if change or each.get("removed"):
             back = command_for(path, change)
         lines += [f"{told} {cell(stands or 'nothing')} at the same time.", f"To bring it back: {cell(back)}"]
-    return _below_each_other("lost", lines)
+    return lines
 
 
 def _left_off(left_off: Sequence[Document], now: float) -> dict[str, str]:

@@ -3,7 +3,6 @@
 import { button, byId, element, enable } from "./dom.js";
 import { ago } from "./words.js";
 
-const SHOWN_S = 7 * 86400; // after that only `onevalue status --all` has it
 const VALUE_SHOWN_MAX = 80;
 
 const whoOf = ({ author, origin }) => author || `somebody at ${origin || "an unknown host"}`;
@@ -21,7 +20,7 @@ export class LostView {
     if (lost !== this.told) {
       this.told = lost;
       const now = page.now();
-      const rows = lost.filter(({ time }) => now - time < SHOWN_S).map((each) => this.row(each, now));
+      const rows = lost.map((each) => this.row(each, now));
       byId("lost").replaceChildren(...rows);
       byId("lost").hidden = rows.length === 0;
     }

@@ -47,6 +47,7 @@ class Node:
     Attributes:
         current: what it shows.
         old: it runs a version that does not merge.
+        meets_whole_values: states without a context occur in its cluster, and a loss to one of them is only logged.
         skew: the error of its clock, in seconds.
         disk: what survives a crash.
         under_way: an own write that the disk does not have yet.
@@ -54,11 +55,13 @@ class Node:
         merged: how often it has merged.
         doubted: writes that it had, or got, when it could not tell what is lost.
         promised: writes that it has acknowledged.
+        dropped: writes that one of its merges skipped, each time with the result.
     """
 
     name: str
     current: Held
     old: bool = False
+    meets_whole_values: bool = False
     skew: float = 0.0
     up: bool = True
     under_way: Held | None = None
@@ -67,6 +70,7 @@ class Node:
     starts: int = 0
     doubted: frozenset[int] = frozenset()
     promised: frozenset[int] = frozenset()
+    dropped: list[tuple[frozenset[int], State]] = field(default_factory=list)
     disk: Held = field(init=False)
 
     def __post_init__(self) -> None:
@@ -86,8 +90,15 @@ class Node:
             return
         self.current = after = followed(before, held)
         is_whole = held.state.past is None and after is not before
-        if is_whole or merging.is_doubtful(before.state, held.state, after.state):
+        is_reported = merging.past_of(after.state).possibly_lost
+        if (
+            is_whole
+            or is_reported
+            or (self.meets_whole_values and merging.is_doubtful(before.state, held.state, after.state))
+        ):
             self.doubted |= before.truth | held.truth
+        if dropped := (before.truth | held.truth) - after.truth:
+            self.dropped.append((dropped, after.state))
         self.merged += after.state.tag not in {before.state.tag, held.state.tag}
         self.bases.note(merging.rooted(held.state), after.state)
         if self.unsent is None:

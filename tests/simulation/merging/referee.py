@@ -154,7 +154,9 @@ class Referee:
         last = next(node.current for node in nodes if not node.old)
         excused = frozenset[int]().union(*(node.doubted for node in nodes))
         excused |= {write.number for write in self._writes if write.writer in [node.name for node in nodes]}  # old ones
-        excused |= {write.number for write in self._writes if _is_named(write, last.state)}
+        excused |= {write.number for write in self._writes if _is_accounted_for(write, last.state, self._writes)}
+        for dropped, state in (each for node in nodes for each in node.dropped):
+            excused |= {number for number in dropped if _is_accounted_for(self._writes[number], state, self._writes)}
         if gone := frozenset[int]().union(*(node.promised for node in nodes)) - last.truth - excused:
             raise BrokenError(f"write {min(gone)} is gone, and no node says that it cannot tell")
         self._judge(last.state, [self._writes[number] for number in last.truth], excused)
@@ -238,8 +240,12 @@ def _names(state: State, write: Write, path: Path) -> bool:
     return False
 
 
-def _is_named(write: Write, state: State) -> bool:
-    """Return whether each change of a write is in the state, or named as lost."""
+def _is_accounted_for(write: Write, state: State, writes: Sequence[Write]) -> bool:
+    """Return whether each change of a write is in the state, listed as a conflict, or knowingly overwritten."""
     now = parts_of(state.whole)
-    changes = write.changes.items()
-    return all(text in {now.get(path, ABSENT), OBJECT} or _names(state, write, path) for path, text in changes)
+    overwritten = {path for later in writes if later.knew(write) for path in later.changes}
+    return all(
+        text in {now.get(path, ABSENT), OBJECT} or _names(state, write, path) or path in overwritten
+        for path, text in write.changes.items()
+        if path != (ROLLOUT,)  # a merge may end a rollout; that is no conflict
+    )

@@ -51,7 +51,8 @@ class Cluster:
         if kind == "exact" and rng.random() < 0.3:
             state = State(Generation(7), first, time=900.0)  # all nodes were upgraded
         old = names[:1] if kind == "mixed" else ""
-        self.nodes = [Node(name, Held(state), old=name in old, skew=0.0 if clocks else SKEWS_S[name]) for name in names]
+        whole = kind in {"mixed", "closed"}
+        self.nodes = [Node(name, Held(state), name in old, whole, 0.0 if clocks else SKEWS_S[name]) for name in names]
         self.referee = Referee(first, exact=kind == "exact")
         self.referee.whole = kind == "large"
         self.events: list[tuple[Node, Node, Event]] = []

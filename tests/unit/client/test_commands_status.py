@@ -50,7 +50,7 @@ class StatusTests(CommandTestCase):
         return self.shown()
 
     def test_a_lost_change_is_told_with_the_way_back(self) -> None:
-        """For a week. A change by a removal is brought back by a removal."""
+        """However old it is. A change by a removal is brought back by a removal."""
         change = {"author": "ann", "origin": "n1", "time": time.time() - 300}
         by = {"author": "bob@n3", "origin": "n3", "time": time.time() - 200}
         lost = [
@@ -69,7 +69,7 @@ class StatusTests(CommandTestCase):
         assert "onevalue set '.release=\"v1.5\"'\n" in out
         assert "onevalue set .notice=null\n" in out
         assert "onevalue history .long\n" in out
-        assert ".old" not in out.partition("\nhosts")[0]
+        assert ".old" in out.partition("\nhosts")[0]
 
     def test_switches_that_were_left_off_are_told_with_the_way_on(self) -> None:
         """Three of them, a line each, and how many more there are."""

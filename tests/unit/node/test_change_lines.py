@@ -93,7 +93,8 @@ class ChangeLinesTests(SynchronousTestCase):
         self.lines.clear()
         theirs = built(first, State(Generation(1), "theirs", "n2", 500.0), "n2")
         self.store.merge(theirs, Source.NOTIFY)
-        assert "two values have met" in self.lines[1]
+        assert "1-" in self.lines[1]
+        assert "may have overwritten" in self.lines[1]
         assert self.store.current == theirs
 
     def test_a_write_that_changes_nothing_has_no_line(self) -> None:
