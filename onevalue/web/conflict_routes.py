@@ -43,8 +43,8 @@ def _affected(state: State, path: Path) -> dict[str, object]:
     """Return what a dismissal of `path` removes from a state, in the fields of /v1/status."""
     past = past_of(state)
     after = past.dismissed(path)
-    removed = {each.path for each in past.lost - after.lost}
+    removed = {path_text(each.path) for each in past.lost - after.lost}
     return {
-        "lost": [each for each in lost_told(state) if each["path"] in map(path_text, removed)],
+        "lost": [each for each in lost_told(state) if each["path"] in removed],
         "possibly_lost": [tag for tag in past.possibly_lost if tag not in after.possibly_lost],
     }
