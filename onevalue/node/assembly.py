@@ -33,7 +33,7 @@ from onevalue.lib.logs import LimitedLog
 from onevalue.lib.metrics import Histogram, LagFigures
 from onevalue.lib.types import Reactor, Rng, host_port
 from onevalue.node.config import OPTIONS, NodeConfig
-from onevalue.node.copied import copied_folder, home_of
+from onevalue.node.copied import CopiedFolder, copied_folder, home_of
 from onevalue.node.self_report import exposure, renamed, warn
 from onevalue.node.snapshot import Keeper, lost_members, peer_targets, remembered
 from onevalue.replication import Spread
@@ -119,6 +119,7 @@ class Parts(Context):
     membership: IEngine
     broadcaster: Broadcaster
     keeper: Keeper
+    copied: CopiedFolder | None = None
 
 
 def embed(config: NodeConfig, world: World, transport: Transport, keep_keys: Keep | None = None) -> Embedded:
@@ -163,7 +164,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
     for guest in guests:
         if hasattr(guest, "prepare"):
             guest.prepare(config, journal)
-    copied = copied_folder(journal, world.home)
+    copied = copied_folder(journal, world.home, is_voter=config.name in config.voters)
     kept = state_at_start(journal.contents) if copied is None else copied.first
     on_error = LimitedLog(Logger(namespace="onevalue"), reactor.seconds).observer_failed
     store = Store(kept or State(Generation(0), config.initial), config.name, world.new_id()[:START_LENGTH], on_error)
@@ -241,6 +242,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         applied=applied,
         undo=Undo(config.name, config.initial, store, journal, broadcaster.ask_before),
         keeper=Keeper(reactor=reactor, store=store, membership=engine, journal=journal),
+        copied=copied,
         fleet=fleet,
         inquiry=Inquiry(clock=reactor, membership=engine, fleet=fleet, store=store, rng=world.rng),
         health=health,

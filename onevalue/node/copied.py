@@ -6,8 +6,12 @@ learns like one without a disk. If no other node has a value, that of the folder
 
 A new machine id alone does not make a copy: read-only images get one at each boot, and rebuilt hosts keep their data
 volume. Such a directory is merged with the cluster's state if both descend from the same first write.
+
+A voter's directory is stricter, as its vote holds promises: it counts only if the other voters confirm that the vote is
+this cluster's (strict/lineage.py).
 """
 
+import json
 from dataclasses import replace
 from hashlib import blake2b
 from pathlib import Path
@@ -15,6 +19,7 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
+from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.lib.logs import shown
 from onevalue.node.config import NodeConfig
@@ -23,6 +28,7 @@ from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.home import Home
 from onevalue.store.journal import Journal
 from onevalue.store.merging import BEGINNING_S, past_of
+from onevalue.store.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
@@ -50,21 +56,35 @@ def machine_mark(file: Path) -> str:
     return blake2b(machine_id, key=b"onevalue", digest_size=8).hexdigest() if is_made else ""
 
 
-def copied_folder(journal: Journal, home: Home) -> "CopiedFolder | None":
+def copied_folder(journal: Journal, home: Home, *, is_voter: bool = False) -> "CopiedFolder | None":
     """Return who decides whether the state of a folder counts; None if it does, and then leave the marks of this node.
 
-    That of a voter always counts: it has made promises.
+    `is_voter`: this node is a voter of a strict cluster.
     """
     contents = journal.contents
-    stranger = home.stranger(contents.home)
-    if stranger and contents.state is not None and not contents.vote:
+    stranger, state = home.stranger(contents.home), state_at_start(contents)
+    has_strict_vote = bool(contents.vote and json.loads(contents.vote)["era"]["voters"])
+    if stranger and has_strict_vote and is_voter and state is not None:
+        _LOG.warn(
+            "this data directory was last used {stranger}: its value and vote count once the other voters confirm them",
+            stranger=shown(stranger),
+        )
+        return CopiedFolder(journal, state, home, awaits_voters=True)
+    if stranger and contents.vote:
+        journal.contents = replace(contents, vote="")
+        if has_strict_vote:
+            # The vote stays on disk with the old identity, in case this is a voter started under the wrong name.
+            state = contents.state or state
+        else:  # no write depends on a vote of an open epoch, but its base state would return at the next start
+            journal.save_vote("").addErrback(lambda failure: failure.trap(JournalError) and None)
+    if stranger and state is not None:
         is_same_node = not replace(home, machine="").stranger(contents.home)
         _LOG.warn(
             "this data folder was last used {stranger}: its value counts only if no other node has one{unless}",
             stranger=shown(stranger),
             unless=", or if it belongs to the same cluster" if is_same_node else "",
         )
-        return CopiedFolder(journal, contents.state, home, is_same_node=is_same_node)
+        return CopiedFolder(journal, state, None if has_strict_vote else home, is_same_node=is_same_node)
     if contents.home != home.text:
         journal.save_home(home.text)
     return None
@@ -76,11 +96,21 @@ class CopiedFolder:
     Args:
         journal: of the folder.
         state: that the folder holds.
-        home: the marks of this node.
+        home: the marks of this node; None to leave those of the directory unchanged.
         is_same_node: only the machine id has changed.
+        awaits_voters: the other voters decide, by `conclude`, and `settle` does nothing.
     """
 
-    def __init__(self, journal: Journal, state: State, home: Home, *, is_same_node: bool) -> None:
+    def __init__(
+        self,
+        journal: Journal,
+        state: State,
+        home: Home | None,
+        *,
+        is_same_node: bool = False,
+        awaits_voters: bool = False,
+    ) -> None:
+        self.awaits_voters = awaits_voters
         self._is_same_node = is_same_node
         self._journal = journal
         self._state = state
@@ -116,15 +146,25 @@ class CopiedFolder:
     def settle(self, store: Store) -> None:
         """Decide. Call this when the node has learnt what there is to learn."""
         self._is_open = False
+        if self.awaits_voters:
+            return
         is_overruled = store.current.generation > 0 and (self._is_overruled or not self._empty)
         if is_overruled and not (self._is_same_node and _are_related(self._state, store.current)):
+            self.conclude(store, None)
+        else:
+            self.conclude(store, "the other nodes share its history" if is_overruled else "no other node has a value")
+
+    def conclude(self, store: Store, why: str | None) -> None:
+        """Adopt the directory's state for the reason `why`, or leave it in the history if that is None."""
+        self._is_open = False
+        if why is None:
             decision = "other nodes have a value; {value} at generation {generation} of the data folder is history now"
         else:
-            why = "the other nodes share its history" if is_overruled else "no other node has a value"
             decision = why + ", so {value} at generation {generation} of the data folder counts"
             self._journal.trust(self._state)
             store.merge(self._state, Source.JOIN)
-        self._journal.save_home(self._home.text)
+        if self._home is not None:
+            self._journal.save_home(self._home.text)
         _LOG.info(decision, value=shown(self._state.text.decode()), generation=self._state.generation)
 
 

@@ -9,17 +9,13 @@ from contextlib import suppress
 from typing import Any
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, DeferredList, DeferredLock, TimeoutError  # noqa: A004  # Twisted has its own
+from twisted.internet.defer import Deferred, DeferredList, DeferredLock, TimeoutError, fail  # noqa: A004  # Twisted's own
 from twisted.internet.error import ConnectError
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from onevalue.common.errors import (
-    ConflictError,
-    JournalError,
-    NotReadyError,
-)
+from onevalue.common.errors import ConflictError, JournalError, NotReadyError
 from onevalue.lib.turns import cancel
 from onevalue.lib.types import Rng
 from onevalue.replication.guest_calls import CALL_TIME_MAX_S
@@ -170,6 +166,8 @@ class Decider(Service):
             NotReadyError: nothing was written, and nothing will be.
             InDoubtError: it may have been written.
         """
+        if why := self.readiness.unverified():
+            return fail(NotReadyError(why, AGAIN_S))
         outcome = self._operations.add(operation, taken=taken)
         self._go_on()
         return outcome
@@ -258,6 +256,8 @@ class Decider(Service):
             raise NotReadyError(
                 f"{self._name} is no voter: start it with the same {self._option} as the others", AGAIN_S
             )
+        if why := self.readiness.unverified():
+            raise NotReadyError(why, AGAIN_S)
         if isinstance(asked, Handed):
             if not self.voting.can_decide:
                 raise NotReadyError(f"{self._name} does not reach a majority of the voters", AGAIN_S)
@@ -427,7 +427,9 @@ class Decider(Service):
         """Look at all voters if it is time. Find that out often: a voter may have fallen silent since the last look."""
         self._look_call = self._reactor.callLater(LOOK_SOON_S, self._look_in_time)
         now, rests = self._reactor.seconds(), self._settled and all(self.voting.answering.values())
-        if not rests or now >= self._looked_s + LOOK_INTERVAL_S:
+        if self.readiness.unverified():
+            self.readiness.log_change()
+        elif not rests or now >= self._looked_s + LOOK_INTERVAL_S:
             self._looked_s = now
             Deferred.fromCoroutine(self._look()).addErrback(self.voting.log_bug)
 

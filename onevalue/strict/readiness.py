@@ -17,11 +17,15 @@ class Words:
         what: what the voters decide.
         option: names the voters.
         anew: how to begin again without what they knew.
+        stored: what a voter stores.
+        remove: what to remove from a data directory to discard that.
     """
 
     what: str = "writes"
     option: str = "--voters"
     anew: str = "--forget-voters"
+    stored: str = "vote"
+    remove: str = "everything"
 
 
 WRITES = Words()
@@ -41,6 +45,7 @@ class Readiness:
     Attributes:
         emptied: voters with a new disk, as the last look at them has found.
         never_voted: whether the last look has found that no voter has ever voted.
+        unverified: returns why this voter's stored vote may be another cluster's; None if it takes part in rounds.
     """
 
     _log = Logger()
@@ -50,6 +55,7 @@ class Readiness:
     ) -> None:
         self.emptied: list[str] = []
         self.never_voted = False
+        self.unverified: Callable[[], str | None] = lambda: None
         self._votes = name in voting.names
         self._voting = voting
         self._store = store
@@ -60,6 +66,9 @@ class Readiness:
     @property
     def not_ready(self) -> str | None:
         """Why this node cannot have the voters decide; None if it can."""
+        return self.unverified() or self._why_undecidable()
+
+    def _why_undecidable(self) -> str | None:
         option, anew = self._words.option, self._words.anew
         names, voters = self._voting.names, [voter.name for voter in self._voting.vote.era.voters]
         if not self._store.current.is_strict:

@@ -86,6 +86,12 @@ class Voting:
         self.me = Voter(name, disk)
         self._row = DeferredLock()  # a voter answers one call after the other
 
+    def reload(self) -> None:
+        """Take the disk id and vote from the journal again, after a foreign vote was discarded."""
+        disk, self.vote = vote_in(self._journal.contents.vote)
+        self.me = Voter(self.me.name, disk)
+        self._entered(self.vote.era)
+
     @property
     def is_unfinished(self) -> bool:
         """Whether this voter has accepted what its store has not reached."""

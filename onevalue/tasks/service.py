@@ -26,14 +26,20 @@ from onevalue.store.json_values import Value, canonical
 from onevalue.store.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
+from onevalue.strict.admission import LINEAGE_CALL, Admission
 from onevalue.strict.decider import Decider
 from onevalue.strict.readiness import Words
 from onevalue.strict.voting import Calls
-from onevalue.tasks.admission import LINEAGE_CALL, Admission
 from onevalue.tasks.health import capacity_problems, voter_problems
 from onevalue.tasks.register import Document, RefusedTaskError, Request, Run, decide, unexpired
 
-WORDS = Words("tasks", "--task-voters", "stop all nodes, and remove the folder `tasks` in their data folders")
+WORDS = Words(
+    "tasks",
+    "--task-voters",
+    "stop all nodes, and remove the folder `tasks` in their data folders",
+    "task list",
+    "`tasks`",
+)
 
 AGAIN_S = 1.0
 """What clients are told to wait if many hosts write at the same moment."""
@@ -130,6 +136,7 @@ class Tasks(Service):
             new_id=new_id,
             copied=copied,
             admitted=self._admitted,
+            words=WORDS,
         )
         self._load()
 
@@ -144,7 +151,9 @@ class Tasks(Service):
         super().startService()
         self._admission.startService()
 
-    def _admitted(self) -> None:
+    def _admitted(self, kept: bool) -> None:
+        if not kept:
+            self._journal.doubt()
         self._load()
         self._on_admission()
         if not self._sleeps:

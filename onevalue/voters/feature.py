@@ -5,9 +5,12 @@ from collections.abc import Iterable, Sequence
 from onevalue.common.members import Member, older_members
 from onevalue.node.assembly import Parts, World
 from onevalue.node.config import NodeConfig
+from onevalue.node.copied import CopiedFolder
 from onevalue.replication.guest_calls import MemberCalls
 from onevalue.store.journal import Journal
+from onevalue.strict.admission import LINEAGE_CALL, Admission
 from onevalue.strict.decider import Decider
+from onevalue.strict.readiness import WRITES
 from onevalue.voters.forgetting import forget_voters
 from onevalue.web.feature import Feature
 
@@ -38,15 +41,48 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         new_id=world.new_id,
     )
     parts.writer.voters, parts.health.voters = decider, config.voters
+    admission = None
+    if parts.copied is not None and parts.copied.awaits_voters:
+        admission = _admission(config, world, parts, parts.copied, decider)
+
+    async def receive(body: bytes) -> bytes:
+        if admission is not None and body.startswith(LINEAGE_CALL):
+            return admission.answer(decider.voting.me.disk, decider.voting.vote)
+        return await decider.receive(body)
 
     return Feature(
-        services=[decider],
-        calls={"/strict": decider.receive},
+        services=[decider] if admission is None else [decider, admission],
+        calls={"/strict": receive},
         newest=decider.read,
         status=lambda: {"strict": decider.readiness.status()},
         gauges=lambda: {"onevalue_voters_silent": (SILENT, len(decider.readiness.silent))},
         exposure=lambda: exposure(parts.membership.members(), config.voters),
     )
+
+
+def _admission(config: NodeConfig, world: World, parts: Parts, copied: CopiedFolder, decider: Decider) -> Admission:
+    """Keep a voter with a copied data directory out of all rounds until its vote is verified or discarded."""
+
+    def admitted(kept: bool) -> None:
+        if not kept:
+            decider.voting.reload()
+        copied.conclude(parts.store, "the vote belongs to this cluster" if kept else None)
+
+    admission = Admission(
+        reactor=world.reactor,
+        name=config.name,
+        voters=config.voters,
+        journal=parts.journal,
+        calls=MemberCalls(parts.spread, world.call_member),
+        new_id=world.new_id,
+        copied=True,
+        admitted=admitted,
+        words=WRITES,
+        # The cluster's state must replace the foreign one on disk first, or a crash would leave that one unmarked.
+        can_discard=lambda: parts.journal.durable is not None and parts.journal.durable.generation > 0,
+    )
+    decider.readiness.unverified = lambda: admission.pending
+    return admission
 
 
 def exposure(members: Iterable[Member], voters: Sequence[str]) -> list[str]:

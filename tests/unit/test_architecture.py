@@ -81,7 +81,7 @@ PURE = (
         "client.event_stream",
         "client.task_turn",
         "tasks.register",
-        "tasks.lineage",
+        "strict.lineage",
         "rollouts.plan",
     ),
     *("client.flag_documents", "client.flag_rules", "client.flag_switch"),

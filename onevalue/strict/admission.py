@@ -1,4 +1,4 @@
-"""Keep a starting task voter out of all rounds until its stored vote is known to be this cluster's (`lineage`)."""
+"""Keep a starting voter out of all rounds until its stored vote is known to be this cluster's (`lineage`)."""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -15,10 +15,11 @@ from onevalue.replication.guest_calls import ANSWER_SIZE_MAX, CALL_TIME_MAX_S
 from onevalue.replication.statements import load_json
 from onevalue.store.journal import Journal
 from onevalue.store.json_values import canonical
+from onevalue.strict.lineage import Lineage, Verdict, verdict
 from onevalue.strict.messages import Asked, decode_answer, encode_answer, vote_in, vote_text
+from onevalue.strict.readiness import Words
 from onevalue.strict.register import Answer, Era, Look, Vote
 from onevalue.strict.voting import Calls
-from onevalue.tasks.lineage import Lineage, Verdict, verdict
 
 LINEAGE_CALL = b'{"ask":"lineage",'
 """How the query for a lineage begins. The rest is a `look` from epoch 0, which older releases answer as well."""
@@ -33,12 +34,15 @@ class Admission(Service):
     Args:
         reactor: clock and delayed calls.
         name: of this node.
-        voters: those of `--task-voters`.
+        voters: the names of all voters.
         journal: keeps the vote.
         calls: how to reach the others.
         new_id: returns a new disk id.
         copied: whether the data directory was last used elsewhere.
-        admitted: called once when the voter may take part; `journal.contents` then has its vote.
+        admitted: called once when the voter may take part, with whether its vote was kept. `journal.contents` then
+            has its vote.
+        words: for messages.
+        can_discard: returns whether a foreign vote may be discarded yet.
 
     Attributes:
         pending: why this voter does not take part yet; None if it does.
@@ -46,7 +50,7 @@ class Admission(Service):
 
     _log = Logger()
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # all keyword-only; the simulator supplies each dependency
         self,
         *,
         reactor: IReactorTime,
@@ -56,7 +60,9 @@ class Admission(Service):
         calls: Calls,
         new_id: Callable[[], str],
         copied: bool,
-        admitted: Callable[[], None],
+        admitted: Callable[[bool], None],
+        words: Words,
+        can_discard: Callable[[], bool] = lambda: True,
     ) -> None:
         self._reactor = reactor
         self._name = name
@@ -65,6 +71,8 @@ class Admission(Service):
         self._calls = calls
         self._new_id = new_id
         self._admitted = admitted
+        self._words = words
+        self._can_discard = can_discard
         disk, vote = vote_in(journal.contents.vote) if journal.contents.vote else ("", Vote())
         self._own = _lineage(disk, vote, copied=copied)
         self._checking: Deferred[None] | None = None
@@ -74,7 +82,7 @@ class Admission(Service):
         """Query the other voters until there is a verdict."""
         super().startService()
         if self.pending is None:
-            self._admitted()
+            self._admitted(True)
         else:
             self._checking = Deferred.fromCoroutine(self._check())
             self._checking.addErrback(lambda failure: failure.trap(CancelledError) and None)
@@ -95,7 +103,9 @@ class Admission(Service):
         call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
         body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
         answer, fields = decode_answer(body, Era()), load_json(body, "an answer", ANSWER_SIZE_MAX)
-        return _lineage(answer.disk, answer.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
+        found = _lineage(answer.disk, answer.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
+        held = answer.state or answer.vote.era.base
+        return replace(found, has_open_value=held is not None and held.generation > 0 and not held.is_strict)
 
     async def _check(self) -> None:
         while self.running:
@@ -103,12 +113,12 @@ class Admission(Service):
             results = await DeferredList(queries, consumeErrors=True)
             found = {name: result for name, (ok, result) in zip(self._others, results, strict=True) if ok}
             decided = verdict(self._own, list(found.values()), len(self._others) + 1)
-            if self.running and decided is not Verdict.WAIT:
+            if self.running and (decided is Verdict.KEEP or (decided is Verdict.DISCARD and self._can_discard())):
                 with suppress(JournalError):  # the journal logs it, and the next attempt may succeed
                     if decided is Verdict.DISCARD:
                         await self._discard()
                     self.pending = None
-                    self._admitted()
+                    self._admitted(decided is Verdict.KEEP)
                     return
             self.pending = self._why([name for name in self._others if name not in found])
             if self.running:
@@ -117,16 +127,18 @@ class Admission(Service):
     async def _discard(self) -> None:
         empty = vote_text(self._new_id(), Vote())
         await self._journal.save_vote(empty)
-        self._journal.doubt()
         self._journal.contents = replace(self._journal.contents, vote=empty)
-        self._log.warn("discarded the task list in the data directory: it belongs to another cluster")
+        self._log.warn(
+            "discarded the {what} in the data directory: it belongs to another cluster", what=self._words.stored
+        )
 
     def _why(self, missing: Sequence[str]) -> str:
+        stored, remove = self._words.stored, self._words.remove
         if missing:
-            return f"{self._name} cannot verify its task list until more voters respond: {', '.join(missing)}"
+            return f"{self._name} cannot verify its {stored} until more voters respond: {', '.join(missing)}"
         return (
-            f"{self._name} and another voter hold task lists of different clusters. On the host that was built from a"
-            " copy, stop the node and remove `tasks` from its data directory"
+            f"{self._name} and another voter hold {stored}s of different clusters. On the host that was built from a"
+            f" copy, stop the node and remove {remove} from its data directory"
         )
 
 

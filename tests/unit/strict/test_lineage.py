@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.tasks.lineage import Lineage, Verdict, verdict
+from onevalue.strict.lineage import Lineage, Verdict, verdict
 
 PROD, STAGING, TEST = (Lineage(tuple(f"{cluster}{n}" for n in range(3))) for cluster in "pst")
 EMPTY = Lineage(("new",), empty=True)
