@@ -50,12 +50,13 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         wanted = past(nodes, wanted).tag
     proposal = _proposal(nodes, wanted)
     current, undone = reading_of(proposal.get("current")), reading_of(proposal.get("undoes"))
-    err.write(f"This takes back {undone.tag}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
+    # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
+    has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
+    what = undone.tag if has_tag else "the newest merged change"
+    err.write(f"This takes back {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if options.tag is None and undone.state.message.startswith(UNDO_OF):
         err.write("That was an undo itself, so this brings the change back. To go further back: onevalue history\n")
     err.write(diff(current.value, proposal["value"], err))
-    # The newest change in a state that was made of two has no tag: that of the state means all of the other side.
-    has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
     again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
     if not options.yes:
         if not sys.stdin.isatty():
@@ -63,7 +64,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         if ask("Write this? [y/N]", err) != "y":
             raise CommandError("nothing was written")
     try:
-        reason = options.message or f"{UNDO_OF}{undone.tag}"
+        reason = options.message or f"{UNDO_OF}{what}"
         write = replacement(proposal["value"], current, reason, force=True)  # a way back must work
         carry_out(write, current, nodes, out, err, as_json=options.json)
     except ConditionFailedError as error:

@@ -61,6 +61,16 @@ class UndoTests(AskingTestCase):
         assert (status, out) == (0, "written\n    .on: false -> true\n")
         assert (self.value, self.node.store.current.message) == ({"on": True, "percent": 10}, f"undo of {tag}")
 
+    def test_the_tag_of_a_merge_is_not_offered_for_its_newest_change(self) -> None:
+        """`undo TAG` would revert the other side's changes instead."""
+        base = self.node.store.current
+        for host, key in (("n2", "a"), ("n3", "b")):
+            write = State(base.generation + 1, {**base.value, key: 1}, host, base.time + 1)
+            self.node.store.merge(built(base, write, host), Source.EVENT)
+        merge = self.node.store.current
+        status, _, err = self.run_("undo", "--yes")
+        assert (status, self.value, merge.tag in err) == (0, {**base.value, "a": 1}, False)
+
     def test_an_undo_that_is_undone_brings_the_value_back(self) -> None:
         """In a script, --yes stands for the answer."""
         for on in (True, False):
