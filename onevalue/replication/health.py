@@ -68,6 +68,10 @@ class Trouble(NamedTuple):
     waits: bool = False
 
 
+class Observed(Trouble):
+    """A problem of another host that only this host can see, so it reports it to the others."""
+
+
 class Health(NamedTuple):
     """How the fleet is.
 

@@ -7,7 +7,7 @@ from onevalue.common.membership import IMembership
 from onevalue.replication.conflicts import conflict_problems
 from onevalue.replication.core import Spread
 from onevalue.replication.fleet import Fleet
-from onevalue.replication.health import Health, Here, Trouble, judge
+from onevalue.replication.health import Health, Here, Observed, Trouble, judge
 from onevalue.store.journal import Journal
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -34,7 +34,7 @@ class HealthReport:
     Attributes:
         voters: the nodes that decide writes; none in an open cluster.
         checks: functions that return the current problems of other components. They must be cheap and never raise. A
-            problem with `here=True` is also reported to other hosts, so its text must name this host.
+            problem that has `here=True` or is `Observed` is also reported to other hosts, so it must name this host.
     """
 
     def __init__(
@@ -99,7 +99,7 @@ class HealthReport:
 
     def worry(self) -> str:
         """Return what is wrong on this host besides its disk, for those who ask from elsewhere; "" if nothing is."""
-        own = [each.text for each in self._problems() if each.here]
+        own = [each.text for each in self._problems() if each.here or isinstance(each, Observed)]
         return "; ".join(filter(None, [self.missed(), self._membership.unreached(), *own]))
 
     def _problems(self) -> list[Trouble]:

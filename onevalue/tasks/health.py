@@ -2,17 +2,14 @@
 
 from collections.abc import Callable, Iterator
 
-from onevalue.replication.health import Trouble
+from onevalue.replication.health import Observed, Trouble
 from onevalue.store.json_values import VALUE_SIZE_MAX
 from onevalue.strict.decider import Decider
 from onevalue.tasks.register import MAKE_ROOM, NEARLY_FULL, TASKS_MAX, unexpired, usage
 
 
 def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending: str | None) -> Iterator[Trouble]:
-    """Yield what is wrong with the voters. What only a voter can see has `here` set, so that all hosts learn of it.
-
-    `pending` is why this voter does not take part yet.
-    """
+    """Yield what is wrong with the voters. `pending` is why this voter does not take part yet."""
     host, readiness = decider.voting.me.name, decider.readiness
     away = [name for name in decider.voting.names if name != host and not is_present(name)]
     if away:
@@ -24,7 +21,7 @@ def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending:
         for name in readiness.silent:
             if name not in away:
                 remedy = f"check the log, the disk and --task-voters of {name}"
-                yield Trouble(f"task voter {name} does not respond to {host}", remedy, here=True)
+                yield Observed(f"task voter {name} does not respond to {host}", remedy)
 
 
 def capacity_problems(decider: Decider, now: float) -> Iterator[Trouble]:

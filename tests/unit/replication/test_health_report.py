@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import EVENT_NAME, Member, Status, UserEvent
 from onevalue.common.types import Generation
-from onevalue.replication.health import Trouble
+from onevalue.replication.health import Observed, Trouble
 from onevalue.replication.health_report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_TOLD_S
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
@@ -80,6 +80,12 @@ class HereTests(SynchronousTestCase):
         journal.fail(None)
         node.membership.engine_trouble = "The Serf agent is away."
         assert [trouble.text for trouble in node.health.health().troubles] == ["The Serf agent is away"]
+
+    def test_an_observed_problem_of_another_host_is_passed_on_but_is_not_this_hosts(self):
+        node = WebNode(serves=False)
+        node.health.checks.append(lambda: [Observed("n3 does not respond to n1")])
+        assert node.health.worry() == "n3 does not respond to n1"
+        assert [each.here for each in node.health.health().troubles] == [False]
 
     def test_a_node_that_others_do_not_reach_says_so(self):
         """On its host, and to those who ask from elsewhere."""

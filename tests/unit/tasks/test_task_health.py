@@ -4,6 +4,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.replication.health import Observed
 from tests.support.task_voters import TaskCluster
 
 
@@ -31,7 +32,8 @@ class TaskHealthTests(SynchronousTestCase):
         self.cluster.disks["n3"].wipe()
         self.cluster.start("n3", ["n1"])
         self.cluster.wait(15)
-        assert self.problems("n1") == [True]
+        [problem] = self.cluster.nodes["n1"].problems()
+        assert (type(problem), problem.here) == (Observed, False)
 
     def test_a_nearly_full_list_is_reported_until_tasks_expire(self) -> None:
         """Before any task is refused."""
