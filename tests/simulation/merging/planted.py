@@ -71,7 +71,7 @@ BUGS: dict[str, Bug] = {
     "a write takes the time of its clock": Bug(Past, "time_after", lambda _, clock: clock, is_quick=False),
     "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
     "who wrote more often wins": Bug(merging, "_newer", _newer_by_number),
-    "an ended rollout goes on": Bug(merging, "_has_ended_rollout", lambda *_: False, is_quick=False),
+    "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
     "an event names the tag of its base, and not its past": Bug(Past, "digest", lambda _, tag: tag),
     "parts at any depth are mixed": Bug(merging, "DEPTH_MAX", 99, is_quick=False),
     "a way back counts as a change of now": Bug(nodes, "way_back", _way_back_of_now, is_quick=False),
