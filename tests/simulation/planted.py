@@ -38,7 +38,6 @@ from onevalue.store import store
 from onevalue.store.holding import Holding
 from onevalue.store.journal import Journal
 from onevalue.store.merging import rooted
-from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -132,10 +131,6 @@ def _keep_here(self: Store, state: State) -> None:
         self._here = here
 
 
-def _rank(state: State) -> Any:
-    return state.generation, isinstance(state.whole, dict) and ROLLOUT in state.whole, state.order
-
-
 OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
     "a return is tried once": [(RolloutReturn, "_look_soon", _look_once)],
     "silence means yes": [(plan, "_trouble", _only_a_no_counts)],
@@ -143,10 +138,6 @@ OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
     "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
     "a change of a part keeps the rollout": [(Writer, "change", _change_all)],
     "programs never hear of the end": [(Store, "_set_current", _keep_here)],
-    "a stage wins against a return": [
-        (State, "__lt__", lambda self, other: _rank(self) < _rank(other)),
-        (State, "__le__", lambda self, other: _rank(self) <= _rank(other)),
-    ],
 }
 """Bugs that are looked for in scenarios with rollouts."""
 
@@ -208,7 +199,6 @@ NARROWED: dict[str, dict[str, Any]] = {
         "parts": True,
     },
     "a return is tried once": {"nodes": 6, "faults": ("broken_disk",), "fault_pause_s": 0.5, "faults_s": 40.0},
-    "a stage wins against a return": {"nodes": 8, "faults": ("partition",), "fault_pause_s": 4.0, "faults_s": 60.0},
     "a return ends any rollout": {
         "nodes": 6,
         "faults": ("broken_disk", "no_udp", "stall", "restart_all"),

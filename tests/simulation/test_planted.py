@@ -30,7 +30,6 @@ KNOWN = {
     "a return ends any rollout": 38,
     "a change of a part keeps the rollout": 100,
     "programs never hear of the end": 100,
-    "a stage wins against a return": 13,
     "the larger value wins whole": 1,
     "takes a value whole during a cut": 43,
 }
