@@ -41,7 +41,7 @@ async def test_each_trouble_is_told_to_people_cron_and_monitoring(house: House) 
     assert (status, out.startswith("not healthy: n3 "), out.count("\n")) == (6, True, 1)
     assert (await shell(one, house, "exit $(("))[0] == 1
     assert "n3" in (await shell(one, house, "*/5"))[1]
-    assert "\nmend     start n3 again" in (await run(one, house, "status"))[1]
+    assert "\nmend     check whether n3" in (await run(one, house, "status"))[1]
     rows = (await run(one, house, "members"))[1].splitlines()
     assert [row.split()[0] for row in rows] == ["NAME", "n1", "n2", "n3"]
     status, _, err = await run(one, house, "set", '{"a": 7}', "--ack", "3", "--ack-timeout", "0.5")

@@ -104,7 +104,7 @@ async def test_of_two_changes_of_one_part_the_later_one_stands_and_the_other_is_
 
     for at in (1, 2, 3):
         await eventually(lambda at=at: named(at), 10, f"web-{at} names what was lost")
-        with pytest.raises(AssertionError, match=r"not healthy: .*overwrote a change to \.checkout"):
+        with pytest.raises(AssertionError, match="exit status 6"):
             await fleet.command(at, "status", "--check")
     await fleet.command(2, "dismiss", ".checkout")
     for at in (1, 2, 3):

@@ -39,7 +39,7 @@ async def run(*command: str) -> str:
     program = shutil.which(command[0], path=ENVIRON["PATH"])
     assert program is not None, f"no command {command[0]}"
     out, err, code = await getProcessOutputAndValue(program, command[1:], env=ENVIRON)
-    assert code == 0, f"{' '.join(command)}: {err.decode('utf-8', 'replace')}"
+    assert code == 0, f"{' '.join(command)}: exit status {code}: {err.decode('utf-8', 'replace')}"
     return str(out, "utf-8", "replace")
 
 
