@@ -11,6 +11,8 @@ _Test = TypeVar("_Test", bound=Callable[..., Any])
 
 def takes_long(test: _Test) -> _Test:
     """Leave a unit test or class to `make test-all`, and run it without coverage, which would quadruple its time."""
+    if os.environ.get("ONLY_QUICK_TESTS"):  # for trial, which has no markers
+        test.skip = "takes long"
     marked: _Test = pytest.mark.slow(pytest.mark.no_cover(test))
     return marked
 
