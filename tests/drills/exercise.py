@@ -162,6 +162,14 @@ class Exercise:
             raise DrillError(f"{node.name} did not take a write: {self._writes.refusal or 'no answer'}")
         return value
 
+    @contextmanager
+    def between_writes(self) -> Iterator[None]:
+        """Run a block while no write is in flight."""
+        with ExitStack() as locks:
+            for writer in self._writers:
+                locks.enter_context(writer.in_request)
+            yield
+
     def end_writers(self) -> None:
         """Nobody writes any more."""
         for writer in self._writers:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from http.client import HTTPException
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 
 from tests.drills.nodes import Node
 from tests.drills.records import Written
@@ -60,6 +60,7 @@ class Writer(Thread):
         self.node = node
         self._values = values
         self._ended = Event()
+        self.in_request = Lock()
 
     def end(self) -> Writes:
         """Stop writing, and return what came of the writes."""
@@ -73,4 +74,5 @@ class Writer(Thread):
         for _ in range(WRITES_MAX):
             if self._ended.wait(pause_s):
                 return
-            pause_s = PAUSE_S if self.writes.write(self.node, next(self._values)) else PAUSE_AFTER_TROUBLE_S
+            with self.in_request:
+                pause_s = PAUSE_S if self.writes.write(self.node, next(self._values)) else PAUSE_AFTER_TROUBLE_S

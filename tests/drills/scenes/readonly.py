@@ -18,7 +18,9 @@ def readonly(exercise: Exercise) -> None:
     exercise.write_through(one, two)
     exercise.work()
     story.done("the system finds an error on the disk of n1, and admits no more writes (errors=remount-ro)")
-    disk.fail()
+    # If ext4 aborts during an fsync, the call can succeed although the data is lost. No program can detect that.
+    with exercise.between_writes():
+        disk.fail()
     goes_on_without_its_disk(exercise, one, two)
     with exercise.away(one):
         story.done("n1 is stopped, and started again on the same disk")
