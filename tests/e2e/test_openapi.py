@@ -9,6 +9,8 @@ import re
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.support.harness import House, Node
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
@@ -34,6 +36,7 @@ async def tried(node: Node, *options: str) -> int:
 
 
 @ensure_deferred
+@pytest.mark.long
 async def test_a_node_is_as_described(house: House) -> None:
     """Every operation but the endless one: statuses, headers, types and bodies; and it goes on answering."""
     node = await house.node("n1", options=["--cluster-size", "1"]).start()

@@ -50,6 +50,7 @@ async def assert_alive(member: Member, tags: dict[str, dict[str, str]]) -> None:
 
 
 @ensure_deferred
+@pytest.mark.long
 async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(house: House) -> None:
     """Whoever joined whom, for 30 s each lists all others alive with their tags, and nobody suspects anybody."""
     # Three clusters side by side: an agent joined a node, a node joined an agent, and three of each in a chain.

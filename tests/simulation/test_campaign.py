@@ -15,8 +15,8 @@ from tests.simulation.scenario import FAULTS, draw
 SMOKE_SEEDS = (2, 4, 14, 16)
 """Short runs that cover rollouts, encryption, large values and writes of single keys."""
 
-SEEDS = (*(seed for seed in range(20) if seed != 9), 141)
-"""Seed 9 has no faults and takes longer than ten others. Seed 141 adds a WAN."""
+SEEDS = (*(seed for seed in range(20) if seed not in {6, 7, 9, 10, 19}), 141)
+"""The five omitted seeds take twice as long as all others together. Seed 141 adds a WAN."""
 
 
 @pytest.mark.parametrize(
