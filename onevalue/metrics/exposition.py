@@ -15,7 +15,7 @@ from onevalue.common.members import count_by_status
 from onevalue.common.membership import EngineFigures
 from onevalue.lib.metrics import ClientFigures, Histogram, LagFigures
 from onevalue.metrics.arrivals import Arrivals
-from onevalue.store.merging import past_of
+from onevalue.store.merging import context_of
 from onevalue.store.reports import fails_on
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -124,7 +124,7 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
     yield _gauge("onevalue_ready", "1: this node takes writes.", context.writer.not_ready is None)
     missed = context.health.missed() is not None
     yield _gauge("onevalue_value_missed", "1: this node knows of a newer value, and cannot get it.", missed)
-    lost = len(past_of(state).lost) + len(past_of(state).possibly_lost)
+    lost = len(context_of(state).conflicts) + len(context_of(state).possibly_lost)
     yield _gauge(
         "onevalue_changes_lost", "Unresolved conflicts, plus merges that may have lost unlisted changes.", lost
     )

@@ -65,7 +65,7 @@ EVERY_NODE = ("temporary", "rollouts", "metrics", "page")
 """Guests that need no option."""
 
 START_LENGTH = 4
-"""Random characters that tell the starts of a node apart (store/past.py)."""
+"""Random characters that tell the starts of a node apart (store/causal.py)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

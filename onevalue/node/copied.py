@@ -27,7 +27,7 @@ from onevalue.replication.broadcaster import ExchangeStates
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.home import Home
 from onevalue.store.journal import Journal
-from onevalue.store.merging import BEGINNING_S, past_of
+from onevalue.store.merging import BEGINNING_S, context_of
 from onevalue.store.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -123,7 +123,7 @@ class CopiedFolder:
     @property
     def first(self) -> State:
         """The state with which the node begins: the same value, below all states that somebody has written."""
-        return self._state.changed(generation=Generation(0), past=None)
+        return self._state.changed(generation=Generation(0), context=None)
 
     def hearing(self, exchange_states: ExchangeStates) -> ExchangeStates:
         """Return a function that exchanges states as this one does, and hears what the members hold."""
@@ -173,5 +173,5 @@ def _are_related(one: State, other: State) -> bool:
 
     A state without a causal context identifies its cluster by its own time, as the writes that follow it do.
     """
-    first, second = (past_of(state).cluster or state.time for state in (one, other))
+    first, second = (context_of(state).cluster or state.time for state in (one, other))
     return bool(first and second) and abs(first - second) <= BEGINNING_S

@@ -18,10 +18,10 @@ from onevalue.lib.services import RepeatingService
 from onevalue.lib.types import host_port
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import default_name
+from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import PartError, Path, changed_paths, command_for, part_of, path_text
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import Overruled, credits_between, is_doubtful, overruled, past_of, tells_of
-from onevalue.store.past import Mark
+from onevalue.store.merging import Overruled, context_of, credits_between, is_doubtful, overruled, tells_of
 from onevalue.store.reports import EVERYWHERE, step_between
 from onevalue.store.sqlite_file import FILE_NAME
 from onevalue.store.state import State
@@ -136,7 +136,7 @@ class ChangeLines:
     def _changed(self, change: Change) -> None:
         if change.old.text != change.new.text:
             self._lines.info_of(lambda: _line_of(change))
-        is_reported = past_of(change.new).possibly_lost
+        is_reported = context_of(change.new).possibly_lost
         if not is_reported and change.source in _MEETINGS and is_doubtful(change.old, change.got, change.new):
             line = "{tag} met a write of an earlier release, which cannot merge; a concurrent change would be lost"
             self._lines.info(line, tag=min(change.old, change.got).tag)
@@ -155,13 +155,13 @@ class ChangeLines:
         self._log_losses(state)
 
     def _log_losses(self, state: State) -> None:
-        known, self._logged = past_of(self._logged), state
-        for tag in past_of(state).possibly_lost:  # first, since many conflicts exhaust the rate limit
+        known, self._logged = context_of(self._logged), state
+        for tag in context_of(state).possibly_lost:  # first, since many conflicts exhaust the rate limit
             if tag not in known.possible_losses:
                 line = "the merge with {tag} may have overwritten changes that are not listed as conflicts"
                 self._losses.error(f"{line}; compare `onevalue history` on the hosts", tag=tag)
         for each in overruled(state):
-            if each.lost not in known.lost:
+            if each.lost not in known.conflicts:
                 self._losses.info_of(partial(_loss_line, each))
 
 
@@ -170,8 +170,8 @@ def _line_of(change: Change) -> tuple[str, dict[str, object]]:
     old, new = change.old.value, change.new.value
     step = step_between(change.old, change.new)
     paths = [] if step == EVERYWHERE else [*changed_paths(old, new)]
-    marks = credits_between(change.old, change.new)
-    first = next((mark for path, mark in marks.items() if paths and paths[0][: len(path)] == path), None)
+    stamps = credits_between(change.old, change.new)
+    first = next((stamp for path, stamp in stamps.items() if paths and paths[0][: len(path)] == path), None)
     why = change.new.message if first is None or not first.host or tells_of(change.new, first) else ""
     fields: dict[str, object] = {
         "who": _named(first) if first is not None and first.host else _writer_of(change.new),
@@ -197,22 +197,22 @@ def _line_of(change: Change) -> tuple[str, dict[str, object]]:
 
 def _loss_line(each: Overruled) -> tuple[str, dict[str, object]]:
     """Return what says that a change was lost, and how to bring it back, with its fields."""
-    path, text, mark = each.lost
+    path, text, stamp = each.lost
     line = "two people changed {part} at the same time: {lost} by {who} is lost, {stands} by {winner} stands."
     fields: dict[str, object] = {
         "part": path_text(path) if path else "the value",
         "lost": "a long value" if text is None else text.decode() or "its removal",
-        "who": _named(mark),
+        "who": _named(stamp),
         "stands": each.stands.decode() or "its removal",
         "winner": _named(each.by),
     }
     if text is None:
-        return f"{line} The history of {{host}} has it", fields | {"host": mark.host}
+        return f"{line} The history of {{host}} has it", fields | {"host": stamp.host}
     return f"{line} To bring it back: {{command}}", fields | {"command": command_for(path, text.decode())}
 
 
-def _named(mark: Mark) -> str:
-    return f"{mark.author or 'somebody'}{' on ' if mark.host else ''}{mark.host}"
+def _named(stamp: Stamp) -> str:
+    return f"{stamp.author or 'somebody'}{' on ' if stamp.host else ''}{stamp.host}"
 
 
 def _writer_of(state: State) -> str:

@@ -2,9 +2,9 @@
 
 from collections.abc import Mapping
 
+from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path, differences, path_text
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.past import Mark
 from onevalue.store.reports import step_between
 from onevalue.store.state import State
 
@@ -15,7 +15,7 @@ PART_TOLD_MAX = 80
 """Bytes of JSON that the page shows of each part that differs."""
 
 
-def change_told(before: State | None, state: State, others: Mapping[Path, Mark] | None = None) -> dict[str, object]:
+def change_told(before: State | None, state: State, others: Mapping[Path, Stamp] | None = None) -> dict[str, object]:
     """Return what a write changed, and what it did to a rollout. Without the state before, that is the whole value.
 
     `others` says who has changed some parts, if that was not the author of the state.
@@ -36,11 +36,11 @@ def stage_told(state: State, *, whole: bool) -> dict[str, object]:
 
 
 def _differences_told(
-    found: list[tuple[Path, dict[str, Value]]], others: Mapping[Path, Mark] | None = None
+    found: list[tuple[Path, dict[str, Value]]], others: Mapping[Path, Stamp] | None = None
 ) -> dict[str, object]:
     def by(path: Path) -> dict[str, object]:
-        marks = [mark for part, mark in (others or {}).items() if path[: len(part)] == part]
-        return {"by": marks[-1].author or marks[-1].host} if marks else {}
+        stamps = [stamp for part, stamp in (others or {}).items() if path[: len(part)] == part]
+        return {"by": stamps[-1].author or stamps[-1].host} if stamps else {}
 
     told = [{**_told(path, sides), **by(path)} for path, sides in found[:DIFFERENCES_TOLD_MAX]]
     return {"differences": told, "differences_count": len(found)}

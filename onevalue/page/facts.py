@@ -13,8 +13,8 @@ from twisted.internet.task import deferLater
 
 from onevalue.page.changes import change_told, stage_told
 from onevalue.replication.fleet import Fleet
+from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path
-from onevalue.store.past import Mark
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.hosts_told import hosts_told
@@ -46,7 +46,7 @@ class Seen:
     measured: bool = False
     spread_s: float | None = None
     differences: dict[str, object] | None = None
-    others: Mapping[Path, Mark] = field(default_factory=dict)
+    others: Mapping[Path, Stamp] = field(default_factory=dict)
 
 
 class RecentStates:
@@ -64,7 +64,7 @@ class RecentStates:
         self._spreads: dict[str, float] = {}  # by tag; this is all that is kept while no page is open
         self._since_s = -inf  # when the newest state came
 
-    def add(self, state: State, now: float, *, measured: bool, others: Mapping[Path, Mark] | None = None) -> None:
+    def add(self, state: State, now: float, *, measured: bool, others: Mapping[Path, Stamp] | None = None) -> None:
         """Add a state that came now. If `measured`, the members will be asked since when they have it.
 
         Members answer only for their newest state, so an older one that is still pending is given up.
@@ -73,7 +73,7 @@ class RecentStates:
         self._seen = [*self._seen[-HISTORY_TOLD_MAX:], Seen(state, measured, others=others or {})]
         self._since_s = now
 
-    def remember(self, states: Iterable[State], others: Mapping[str, Mapping[Path, Mark]] | None = None) -> None:
+    def remember(self, states: Iterable[State], others: Mapping[str, Mapping[Path, Stamp]] | None = None) -> None:
         """Add the older ones of these states, which are those of the journal. `others`: as in Seen, by tag."""
         first = min((seen.state for seen in self._seen), default=None)
         older = sorted({state for state in states if first is None or state < first})

@@ -9,10 +9,10 @@ from dataclasses import field, replace
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.lib.frozen import frozen
+from onevalue.store.causal import CausalContext, Stamp, Temporary, context_from_json, seconds_from_json
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import built, leads_to
-from onevalue.store.past import Mark, Past, Temporary, past_from_json, seconds_from_json
+from onevalue.store.merging import apply_write, leads_to
 from onevalue.store.state import State
 from onevalue.store.store import writer_of
 
@@ -34,7 +34,7 @@ class Basis:
 
     on: str
     start: str
-    also: Mapping[Path, Mark] = field(default_factory=dict)
+    also: Mapping[Path, Stamp] = field(default_factory=dict)
     at: float | None = None
     for_s: float = 0.0
 
@@ -58,7 +58,7 @@ class Bases:
     def note(self, *states: State) -> None:
         """Remember these states."""
         for state in states:
-            if state.past is not None and state is not (self._known[-1] if self._known else None):
+            if state.context is not None and state is not (self._known[-1] if self._known else None):
                 self._known.append(state)
 
     def share(self, current: State) -> None:
@@ -71,22 +71,24 @@ class Bases:
 
     def basis_of(self, state: State) -> Basis | None:
         """Return what the event of an own write says of its past; None for one that voters have decided."""
-        if state.past is None:
+        if state.context is None:
             return None
-        time = next((mark.time for mark in state.past.marks.values() if self._has_made(mark, state)), state.time)
-        for_s = next((each.for_s for each in state.past.temporary if self._has_made(each, state)), 0.0)
+        time = next((stamp.time for stamp in state.context.stamps.values() if self._has_made(stamp, state)), state.time)
+        for_s = next((each.for_s for each in state.context.temporary if self._has_made(each, state)), 0.0)
         basis = Basis(self._shared.digest, self._start, at=None if time == state.time else time, for_s=for_s)
-        follows = built(self._shared, state, self._writer, at=time, for_s=for_s).past
-        if follows == state.past:
+        follows = apply_write(self._shared, state, self._writer, at=time, for_s=for_s).context
+        if follows == state.context:
             return basis
-        known = {} if follows is None else follows.marks
-        also = {path: mark for path, mark in state.past.marks.items() if known.get(path) != mark}
-        own = all(mark.writer == self._writer for mark in also.values())
-        is_exact = own and built(self._shared, state, self._writer, also, at=time, for_s=for_s).past == state.past
+        known = {} if follows is None else follows.stamps
+        also = {path: stamp for path, stamp in state.context.stamps.items() if known.get(path) != stamp}
+        own = all(stamp.writer == self._writer for stamp in also.values())
+        is_exact = (
+            own and apply_write(self._shared, state, self._writer, also, at=time, for_s=for_s).context == state.context
+        )
         return replace(basis, also=also) if is_exact else Basis("", self._start)
 
-    def _has_made(self, mark: Mark | Temporary, state: State) -> bool:
-        return mark.generation == state.generation and mark.writer == self._writer
+    def _has_made(self, stamp: Stamp | Temporary, state: State) -> bool:
+        return stamp.generation == state.generation and stamp.writer == self._writer
 
     def derived(self, state: State, basis: Basis) -> State | None:
         """Return the state of an event with its past; None if this node does not know the base."""
@@ -96,14 +98,14 @@ class Bases:
         self._known.remove(base)
         self.note(base)  # others may have built on it, too
         time = state.time if basis.at is None else basis.at
-        return built(base, state, writer_of(state.origin, basis.start), basis.also, at=time, for_s=basis.for_s)
+        return apply_write(base, state, writer_of(state.origin, basis.start), basis.also, at=time, for_s=basis.for_s)
 
 
 def basis_texts(basis: Basis) -> dict[str, bytes]:
     """Return a basis as members of the JSON object of an event, each as its canonical text."""
     texts = {"on": canonical(basis.on), "start": canonical(basis.start)}
     if basis.also:
-        texts["also"] = canonical(Past(marks=basis.also).to_json()["parts"])
+        texts["also"] = canonical(CausalContext(stamps=basis.also).to_json()["parts"])
     if basis.at is not None:
         texts["at"] = canonical(basis.at)
     if basis.for_s:
@@ -123,4 +125,4 @@ def basis_from_json(obj: Mapping[str, Value]) -> Basis | None:
     if not (isinstance(on, str) and isinstance(start, str)):
         raise RemoteProtocolError("on and start of a value event are texts")
     at = seconds_from_json(obj["at"]) if "at" in obj else None
-    return Basis(on, start, past_from_json({"parts": also}).marks, at, seconds_from_json(obj.get("for", 0.0)))
+    return Basis(on, start, context_from_json({"parts": also}).stamps, at, seconds_from_json(obj.get("for", 0.0)))

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from onevalue.lib.letters import harmless
 from onevalue.replication.health import NAMED_MAX, Trouble
 from onevalue.store.json_parts import path_text
-from onevalue.store.merging import past_of
+from onevalue.store.merging import context_of
 from onevalue.store.state import State
 
 PATH_SHOWN_MAX = 80
@@ -14,13 +14,13 @@ PATH_SHOWN_MAX = 80
 
 def conflict_problems(state: State) -> Iterator[Trouble]:
     """Yield the unresolved conflicts and possible losses of a state. They are the fleet's problems, not this host's."""
-    past = past_of(state)
-    if paths := sorted({each.path for each in past.lost}):
+    context = context_of(state)
+    if paths := sorted({each.path for each in context.conflicts}):
         names = ", ".join(harmless(path_text(path)[:PATH_SHOWN_MAX]) for path in paths[:NAMED_MAX])
         more = f" and {len(paths) - NAMED_MAX} more keys" if len(paths) > NAMED_MAX else ""
         remedy = "restore the change as `onevalue status` shows, or accept the current value: onevalue dismiss"
         yield Trouble(f"a concurrent write overwrote a change to {names}{more}", remedy)
-    if tags := past.possibly_lost:
+    if tags := context.possibly_lost:
         text = (
             f"the merge with {harmless(', '.join(tags[:NAMED_MAX]))} may have overwritten changes that are not listed"
         )

@@ -32,7 +32,7 @@ from onevalue.replication.original_program import TieWatch
 from onevalue.replication.peers import Contact, Contacts, Holdings
 from onevalue.replication.rumours import Announced, OutgoingRumour, Rumour, Told, decode_event
 from onevalue.replication.statements import Exchange, PushOutcome, Statement, stating
-from onevalue.store.merging import rooted
+from onevalue.store.merging import with_context
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Change, Source, Store
 
@@ -487,7 +487,7 @@ class Spread:
     def _changed(self, change: Change) -> None:
         self._fetching.holds_now(change.new)
         self._confirming.holds_now(change.new)
-        self._bases.note(rooted(change.got), change.new)
+        self._bases.note(with_context(change.got), change.new)
         if change.source in {Source.SET, Source.VOTE}:
             self._outgoing.written(change.got)
             self.wake()

@@ -119,7 +119,7 @@ class OutgoingRumour:
         self._event_wait = None
         if self._own is None:
             return
-        if self._own != current and (self._own.past is None or not self._bases.has_led_to(current, self._own)):
+        if self._own != current and (self._own.context is None or not self._bases.has_led_to(current, self._own)):
             self._own = None  # another node's state has won whole, and that node sends it
         elif self._events.take(1, now):
             targets = targets_of_origin(members, self._name, self._settings.direct_members_max)

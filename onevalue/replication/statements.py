@@ -5,7 +5,7 @@ A request, and an answer from a node that also has the value 42:
     {"name": "n1", "learning": false, "state": {"generation": 4, "value": 42, "origin": "n2", "time": 1700000000.0}}
     {"name": "n2", "learning": false, "state": {...}, "changed": false, "refused": null}
 
-- The state has its `"past"` (store/past.py), unless an older version has sent it.
+- The state has its `"past"` (store/causal.py), unless an older version has sent it.
 - `"tag"` stands in place of `"state"` where that is large, with `"digest"`, which tells pasts apart. A node that has an
   older state than the other one gets the whole state in the answer: so a node fetches a state by sending its own.
 - `"confirm": true` in a request asks the receiver to answer only when the state that it then holds is on its disk. The
@@ -21,12 +21,12 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.replication.peers import Contact
+from onevalue.store.causal import CONTEXT_SIZE_MAX, DIGEST_LENGTH
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, object_text, parse_json
-from onevalue.store.past import DIGEST_LENGTH, PAST_SIZE_MAX
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
 from onevalue.store.store import Source
 
-STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + PAST_SIZE_MAX + 8 * 1024
+STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 8 * 1024
 """Largest statement or answer that a node reads, in bytes of JSON."""
 
 STATE_SENT_SIZE_MAX = 1024
@@ -102,7 +102,7 @@ class PushOutcome:
 
 def stating(state: State, *, whole: bool) -> dict[str, Any]:
     """Return the fields of a Statement for a state: itself if it is small or the `whole` is wanted, else its tag."""
-    if whole or max(len(state.text), len(state.past_text)) <= STATE_SENT_SIZE_MAX:
+    if whole or max(len(state.text), len(state.context_text)) <= STATE_SENT_SIZE_MAX:
         return {"state": state, "named": "", "named_digest": ""}
     return {"state": None, "named": state.tag, "named_digest": state.digest}
 
@@ -167,7 +167,7 @@ def _fields(statement: Statement) -> dict[str, bytes]:
     """Return the fields of the JSON object, each as its canonical text."""
     fields = {"name": canonical(statement.name), "learning": canonical(statement.learning)}
     if statement.state is not None:
-        fields["state"] = statement.state.json_with_past
+        fields["state"] = statement.state.json_with_context
     else:
         fields["tag"] = canonical(statement.named)
         if statement.named_digest:

@@ -26,7 +26,7 @@ from onevalue.store.json_parts import (
     with_json,
 )
 from onevalue.store.json_values import Value, canonical, is_same
-from onevalue.store.merging import changed_parts, credited_to, overruled, past_of, texts_at
+from onevalue.store.merging import changed_parts, context_of, credited_to, overruled, texts_at
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.stage import STAGE_PATH
 from onevalue.store.state import ERA_SIZE, State, generation_of
@@ -150,15 +150,15 @@ class Undo:
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
         """Return what takes back the newest change in a state that was made of two."""
-        marks = past_of(current).marks
-        newest = max(marks.values(), key=lambda mark: mark.key)
+        stamps = context_of(current).stamps
+        newest = max(stamps.values(), key=lambda stamp: stamp.key)
         write = f"{newest.generation}-{ANY_VALUE}"
         before = None if newest.host == self._name else await self._ask(newest.host, write)
         before = before or state_before(history, write)
         if before is None:
             why = f"it is not known what stood before the newest change, which was made at {newest.host}; ask that node"
             raise CannotUndoError(why, history)
-        written = [path for path, mark in marks.items() if mark.key == newest.key and path != STAGE_PATH]
+        written = [path for path, stamp in stamps.items() if stamp.key == newest.key and path != STAGE_PATH]
         value = restored(current.value, texts_at(before, written))
         # What somebody else had made of a part at the same moment was on all other hosts before this change came.
         for each in reversed(overruled(current)):

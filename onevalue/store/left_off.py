@@ -11,10 +11,10 @@ from contextlib import suppress
 from math import inf
 from typing import NamedTuple
 
+from onevalue.store.causal import DEPTH_MAX, Stamp
 from onevalue.store.json_parts import PartError, Path, part_of
 from onevalue.store.json_values import Value
-from onevalue.store.merging import past_of
-from onevalue.store.past import DEPTH_MAX, Mark
+from onevalue.store.merging import context_of
 from onevalue.store.sqlite_rows import from_blob, has_table
 from onevalue.store.stage import plain
 from onevalue.store.state import State
@@ -38,35 +38,35 @@ class TurnedOff(NamedTuple):
     message: str = ""
 
 
-def long_false(state: State, now: float) -> dict[Mark, list[Path]]:
+def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
     """Return the parts that are false since LEFT_OFF_S, but not since MEANT_S, by the write that changed them last.
 
     A change for a while ends by itself, and so does not count. Neither does a part that a stage is turning on.
     """
-    past, found = past_of(state), dict[Mark, list[Path]]()
-    for_now = {each.path for each in past.temporary}
-    for path, mark in past.marks.items():
-        if LEFT_OFF_S <= now - mark.time < MEANT_S and path not in for_now:
+    context, found = context_of(state), dict[Stamp, list[Path]]()
+    for_now = {each.path for each in context.temporary}
+    for path, stamp in context.stamps.items():
+        if LEFT_OFF_S <= now - stamp.time < MEANT_S and path not in for_now:
             with suppress(PartError):  # it was removed
                 if paths := [*_false_in(part_of(state.newest, path), path)]:
-                    found.setdefault(mark, []).extend(paths)
+                    found.setdefault(stamp, []).extend(paths)
     return found
 
 
-def turned_off(connection: sqlite3.Connection, wanted: Mapping[Mark, Collection[Path]]) -> dict[Mark, TurnedOff]:
+def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, TurnedOff]:
     """Return what each write has turned off of these parts; nothing if the history lacks it or the state before."""
-    generations = ", ".join(str(mark.generation) for mark in wanted)
+    generations = ", ".join(str(stamp.generation) for stamp in wanted)
     query = f"SELECT origin, generation, time, id, tag FROM history WHERE generation IN ({generations})"  # noqa: S608  # integers
     found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}
     message_of = _messages(connection)
     result = dict.fromkeys(wanted, TurnedOff())
-    for mark, paths in wanted.items():
-        time, number, tag = found.get((mark.host, mark.generation), (inf, 0, ""))
+    for stamp, paths in wanted.items():
+        time, number, tag = found.get((stamp.host, stamp.generation), (inf, 0, ""))
         # The mark of a change that went back by itself is older than the write that took it back (temporary.way_back).
-        if time <= mark.time:
+        if time <= stamp.time:
             before = _value_before(connection, number)
             off = frozenset(path for path in paths if _is_true(before, path))
-            result[mark] = TurnedOff(off, message_of(mark.generation, tag) if off else "")
+            result[stamp] = TurnedOff(off, message_of(stamp.generation, tag) if off else "")
     return result
 
 

@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 
 from onevalue.lib.frozen import frozen
+from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path
-from onevalue.store.past import Mark
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 
@@ -95,7 +95,7 @@ class HistoryEntry:
 
     state: State
     source: Source
-    changes: Mapping[Path, Mark] = field(default_factory=dict)
+    changes: Mapping[Path, Stamp] = field(default_factory=dict)
 
 
 @frozen

@@ -36,10 +36,10 @@ from onevalue.store.sqlite_rows import (
     row_of,
     state_in,
     to_blob,
-    with_past,
+    with_stored_context,
     write_changes,
+    write_context,
     write_credits,
-    write_past,
 )
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -155,7 +155,7 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
     if transaction.replaces and transaction.entries:
         _make_room(connection, transaction.entries[-1].state)
     write_credits(connection, _write_entries(connection, transaction.entries))
-    write_past(connection, [entry.state for entry in transaction.entries])
+    write_context(connection, [entry.state for entry in transaction.entries])
     write_changes(connection, transaction.entries)
     # Also without new entries: `history_max` may be smaller than at the last start.
     connection.execute("DELETE FROM history WHERE id <= (SELECT max(id) FROM history) - ?", (history_max,))
@@ -361,7 +361,7 @@ def _read(connection: sqlite3.Connection) -> Contents:
 
 def _read_current(connection: sqlite3.Connection) -> State | None:
     row = connection.execute("SELECT generation, value, origin, time, tag FROM current").fetchone()
-    return with_past(connection, credits_in(connection)(state_in(row))) if row else None
+    return with_stored_context(connection, credits_in(connection)(state_in(row))) if row else None
 
 
 def _read_text(connection: sqlite3.Connection, table: str, query: str) -> str:

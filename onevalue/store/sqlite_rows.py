@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.store.causal import CausalContext, Stamp, context_from_json
 from onevalue.store.json_parts import Path
-from onevalue.store.past import Mark, Past, past_from_json
 from onevalue.store.records import HistoryEntry
 from onevalue.store.state import GENERATION_MAX, State
 
@@ -75,29 +75,29 @@ def credits_in(connection: sqlite3.Connection) -> Callable[[State], State]:
     return credited
 
 
-def write_past(connection: sqlite3.Connection, states: Sequence[State]) -> None:
+def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
     """Write the past of the current state, if it is one of these."""
     row = connection.execute("SELECT tag FROM current").fetchone()
-    found = next((state for state in reversed(states) if state.past is not None and row == (state.tag,)), None)
+    found = next((state for state in reversed(states) if state.context is not None and row == (state.tag,)), None)
     if found is not None:
         connection.execute(PAST)
-        connection.execute("INSERT OR REPLACE INTO past VALUES (1, ?, ?)", (found.tag, found.past_text.decode()))
+        connection.execute("INSERT OR REPLACE INTO past VALUES (1, ?, ?)", (found.tag, found.context_text.decode()))
 
 
-def with_past(connection: sqlite3.Connection, state: State) -> State:
+def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
     """Return a state with its past, if the file has that. Another version may have written since."""
     if not has_table(connection, "past"):
         return state
     row = connection.execute("SELECT past FROM past WHERE tag = ?", (state.tag,)).fetchone()
     with suppress(ValueError, RemoteProtocolError):  # a damaged past; the node can do without
-        return state if row is None else state.changed(past=past_from_json(json.loads(row[0])))
+        return state if row is None else state.changed(context=context_from_json(json.loads(row[0])))
     return state
 
 
 def write_changes(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> None:
     """Write who has changed what in these states, and remove that of states that the history no longer has."""
     rows = [
-        (each.state.generation, each.state.tag, json.dumps(Past(marks=each.changes).to_json()))
+        (each.state.generation, each.state.tag, json.dumps(CausalContext(stamps=each.changes).to_json()))
         for each in entries
         if each.changes
     ]
@@ -109,16 +109,16 @@ def write_changes(connection: sqlite3.Connection, entries: Sequence[HistoryEntry
         )
 
 
-def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Mark]]:
+def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Stamp]]:
     """Return a function that says who has changed what in a state of the history."""
     if not has_table(connection, "changes"):
         return lambda _: {}
 
-    def changes_of(state: State) -> Mapping[Path, Mark]:
+    def changes_of(state: State) -> Mapping[Path, Stamp]:
         wanted = (state.generation, state.tag)
         row = connection.execute("SELECT changes FROM changes WHERE generation = ? AND tag = ?", wanted).fetchone()
         with suppress(ValueError, RemoteProtocolError):  # damaged: the history says less
-            return {} if row is None else past_from_json(json.loads(row[0])).marks
+            return {} if row is None else context_from_json(json.loads(row[0])).stamps
         return {}
 
     return changes_of

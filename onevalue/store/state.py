@@ -11,6 +11,7 @@ from typing import TypedDict, TypeGuard, Unpack
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import derived
+from onevalue.store.causal import CausalContext, context_from_json
 from onevalue.store.json_values import (
     VALUE_DEPTH_MAX,
     VALUE_SIZE_MAX,
@@ -22,7 +23,6 @@ from onevalue.store.json_values import (
     object_text,
     tag_of,
 )
-from onevalue.store.past import Past, past_from_json
 from onevalue.store.stage import Stage, plain, stage_of
 
 GENERATION_MAX = Generation(2**63 - 1)
@@ -42,7 +42,7 @@ AUTHOR_SIZE_MAX = 64
 MESSAGE_SIZE_MAX = 200
 """Bytes of the reason that the author gave."""
 
-_OF_FACTS = frozenset(("order", "tag", "facts_text", "past_text", "digest"))
+_OF_FACTS = frozenset(("order", "tag", "facts_text", "context_text", "digest"))
 """Cached properties that do not depend on the value alone."""
 
 _TAG = re.compile(r"(0|[1-9][0-9]{0,18})-[0-9a-f]{16}")
@@ -66,7 +66,7 @@ class Facts(TypedDict, total=False):
     time: float
     author: str
     message: str
-    past: Past | None
+    context: CausalContext | None
 
 
 @dataclass(frozen=True, eq=False)
@@ -80,7 +80,7 @@ class State:
         time: seconds since 1970 by the wall clock of the origin, 0.0 if unknown.
         author: who wrote the value, "" if unknown.
         message: why, "" if the author did not say.
-        past: what led to the state; None if an older version has written or sent it, or voters have decided it.
+        context: what led to the state; None if an older version has written or sent it, or voters have decided it.
     """
 
     generation: Generation
@@ -89,7 +89,7 @@ class State:
     time: float = 0.0
     author: str = ""
     message: str = ""
-    past: Past | None = None
+    context: CausalContext | None = None
 
     @derived
     def value(self) -> Value:
@@ -142,9 +142,9 @@ class State:
         return object_text(self.texts)
 
     @property
-    def json_with_past(self) -> bytes:
+    def json_with_context(self) -> bytes:
         """The same with the past, for other nodes."""
-        return object_text(self.texts | ({} if self.past is None else {"past": self.past_text}))
+        return object_text(self.texts | ({} if self.context is None else {"past": self.context_text}))
 
     @property
     def texts(self) -> dict[str, bytes]:
@@ -169,18 +169,22 @@ class State:
     def in_next_strict_era(self) -> "State":
         """Return the state with which the next strict era begins: the same value, after as many writes."""
         begin = (self.era + 1 + self.era % 2) * ERA_SIZE
-        return self.changed(generation=Generation(begin + self.count), past=None)
+        return self.changed(generation=Generation(begin + self.count), context=None)
 
     def in_next_open_era(self) -> "State":
         """Return the state with which a cluster goes on that has forgotten its voters."""
         begin = (self.era + 2 - self.era % 2) * ERA_SIZE
-        return self.changed(generation=Generation(begin + self.count), past=None)
+        return self.changed(generation=Generation(begin + self.count), context=None)
 
     @property
     def is_merged(self) -> bool:
         """Whether it was made of two. Then `origin`, `time` and `author` are those of the newest change in it."""
-        past = self.past
-        return past is not None and past.forgotten < self.generation and self.generation not in past.seen.values()
+        context = self.context
+        return (
+            context is not None
+            and context.versions_floor < self.generation
+            and self.generation not in context.versions.values()
+        )
 
     @property
     def is_integer(self) -> bool:
@@ -193,14 +197,14 @@ class State:
         return f"{self.generation}-{self.value_tag}"
 
     @derived
-    def past_text(self) -> bytes:
+    def context_text(self) -> bytes:
         """The canonical JSON of the past; b"" without one."""
-        return b"" if self.past is None else self.past.encoded()
+        return b"" if self.context is None else self.context.encoded()
 
     @derived
     def digest(self) -> str:
         """The name of state and past together; "" without a past. Two states may have one tag, and two pasts."""
-        return "" if self.past is None else self.past.digest(self.tag)
+        return "" if self.context is None else self.context.digest(self.tag)
 
     @derived
     def value_tag(self) -> str:
@@ -268,8 +272,8 @@ def state_from_json(obj: object) -> State:
         )
     if isinstance(time, bool) or not isinstance(time, int | float) or not 0 <= time < 2**53:
         raise RemoteProtocolError("time must be a number of seconds since 1970")
-    past = past_from_json(obj["past"]) if "past" in obj else None
-    state = State(Generation(generation), value, origin, float(time), author, message, past)
+    context = context_from_json(obj["past"]) if "past" in obj else None
+    state = State(Generation(generation), value, origin, float(time), author, message, context)
     demand_length(state.text, VALUE_SIZE_MAX)
     if is_deeper(state.text, VALUE_DEPTH_MAX):
         raise RemoteProtocolError(f"a value has at most {VALUE_DEPTH_MAX} arrays and objects in each other")

@@ -11,7 +11,7 @@ from typing import Self
 
 from onevalue.lib.frozen import frozen
 from onevalue.lib.signals import OnError, Signal, reraise
-from onevalue.store.merging import joined, rooted
+from onevalue.store.merging import merge, with_context
 from onevalue.store.state import State
 
 
@@ -113,7 +113,7 @@ class Store:
     def __init__(self, initial: State, host: str = "", start: str = "", on_error: OnError = reraise) -> None:
         self.host, self.start, self.on_error = host, start, on_error
         self.writer = writer_of(host, start)
-        self._current = rooted(initial)
+        self._current = with_context(initial)
         self._here = self._current.on(host)
         self._changed: Signal[[Change]] = Signal(on_error)
         self._explained: Signal[[State]] = Signal(on_error)
@@ -146,7 +146,7 @@ class Store:
         the generation may leap; replication/admission.py has one for states that are pushed.
         """
         old = self._current
-        new = joined(old, state)
+        new = merge(old, state)
         if new == old:
             self._explain(new, state)
             return False
@@ -157,12 +157,12 @@ class Store:
     def _explain(self, new: State, state: State) -> None:
         """Complete the current state with its causal context, and the author and message that an event omitted."""
         current = self._current
-        new = current.changed(past=new.past)
+        new = current.changed(context=new.context)
         # Identical concurrent writes have one tag, so only origin and time show that this is the same write.
         if state == current and (not current.time or (state.origin, state.time) == (current.origin, current.time)):
             author, message = current.author or state.author, current.message or state.message
             new = new.changed(origin=state.origin, time=state.time, author=author, message=message)
-        if (new.author, new.message, new.past) != (current.author, current.message, current.past):
+        if (new.author, new.message, new.context) != (current.author, current.message, current.context):
             self._set_current(new)
             self._explained.send(new)
 

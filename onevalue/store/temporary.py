@@ -6,19 +6,19 @@ A part goes back only as long as the past credits it to that change. So whoever 
 from collections.abc import Collection, Iterable, Mapping
 
 from onevalue.common.errors import TooLargeError
-from onevalue.store.json_parts import PartError, Path, part_of, with_json
-from onevalue.store.json_values import Value, canonical
-from onevalue.store.past import (
+from onevalue.store.causal import (
     BEFORE_SIZE_MAX,
     DEPTH_MAX,
     TEMPORARY_MAX,
     TEMPORARY_SIZE_MAX,
     TICK_S,
-    Lost,
-    Mark,
-    Past,
+    CausalContext,
+    Conflict,
+    Stamp,
     Temporary,
 )
+from onevalue.store.json_parts import PartError, Path, part_of, with_json
+from onevalue.store.json_values import Value, canonical
 from onevalue.store.stage import STAGE_PATH
 
 OBJECT = b"{...}"
@@ -35,30 +35,30 @@ def note(for_s: float) -> str:
 
 
 def begun(
-    before: Mapping[Path, bytes], known: Iterable[Temporary], mark: Mark, time: float, for_s: float
+    before: Mapping[Path, bytes], known: Iterable[Temporary], stamp: Stamp, time: float, for_s: float
 ) -> frozenset[Temporary]:
     """Return what a past remembers of a new change for a while.
 
     Args:
         before: the JSON of the parts that it changes, before it.
         known: the older changes for a while. If one is changed again, it still goes back to what was before both.
-        mark: that of the change.
+        stamp: that of the change.
         time: when it was made.
         for_s: seconds after which it goes back.
     """
     first = {each.path: each.before for each in known}
     until = time + for_s
     return frozenset(
-        Temporary(path, first.get(path, text), until, for_s, mark.generation, mark.writer)
+        Temporary(path, first.get(path, text), until, for_s, stamp.generation, stamp.writer)
         for path, text in before.items()
         if path != STAGE_PATH
     )
 
 
-def still_there(temporary: frozenset[Temporary], marks: Mapping[Path, Mark]) -> frozenset[Temporary]:
+def still_there(temporary: frozenset[Temporary], stamps: Mapping[Path, Stamp]) -> frozenset[Temporary]:
     """Return those that nobody has changed since."""
     return temporary and frozenset(
-        each for each in temporary if (mark := marks.get(each.path)) is not None and each.is_of(mark)
+        each for each in temporary if (stamp := stamps.get(each.path)) is not None and each.is_of(stamp)
     )
 
 
@@ -69,27 +69,29 @@ def demand_room(temporary: frozenset[Temporary], written: Iterable[Path] = ()) -
     if any(len(each.before) > BEFORE_SIZE_MAX for each in temporary):
         raise TooLargeError(f"a part of over {BEFORE_SIZE_MAX} bytes cannot go back by itself: write it for good")
     is_pruned = not set(written) <= {STAGE_PATH, *(each.path for each in temporary)}
-    if is_pruned or len(canonical(Past(temporary=temporary).to_json())) > TEMPORARY_SIZE_MAX:
+    if is_pruned or len(canonical(CausalContext(temporary=temporary).to_json())) > TEMPORARY_SIZE_MAX:
         limit = f"the names and previous values of all keys with a TTL may take {TEMPORARY_SIZE_MAX} bytes"
         raise TooLargeError(f"cannot use a TTL: {limit}. Use shorter names, or write without a TTL")
 
 
-def way_back(past: Past, temporary: Collection[Temporary], generation: int, writer: str, author: str) -> Mark:
+def way_back(
+    context: CausalContext, temporary: Collection[Temporary], generation: int, writer: str, author: str
+) -> Stamp:
     """Return the mark of a write that takes these changes back, all of one write.
 
     It is only just later than that write. So whoever changes a part at the moment when it goes back, wins.
     """
-    time = max(past.mark(each.path).time for each in temporary)
-    return Mark(time + TICK_S / 2, generation, writer, author)
+    time = max(context.stamp(each.path).time for each in temporary)
+    return Stamp(time + TICK_S / 2, generation, writer, author)
 
 
-def without(value: Value, temporary: Iterable[Temporary], lost: Iterable[Lost] = ()) -> Value:
+def without(value: Value, temporary: Iterable[Temporary], lost: Iterable[Conflict] = ()) -> Value:
     """Return the value without these changes.
 
     A change that has lost against one of them comes back: it would have stood without it. What others have put into an
     object meanwhile stays.
     """
-    newest = {each.path: each.text for each in sorted(lost, key=lambda each: each.mark.key) if each.text is not None}
+    newest = {each.path: each.text for each in sorted(lost, key=lambda each: each.stamp.key) if each.text is not None}
     return restored(value, {each.path: newest.get(each.path, each.before) for each in temporary})
 
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import NotDurableError
+from onevalue.store.causal import Temporary
 from onevalue.store.json_parts import Path
-from onevalue.store.past import Temporary
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 

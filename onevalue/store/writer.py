@@ -32,12 +32,12 @@ from onevalue.common.errors import (
 )
 from onevalue.common.types import Generation
 from onevalue.common.voters import NO_WRITES
+from onevalue.store.causal import Temporary
 from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.merging import built, changed_parts, leads_to, past_of
-from onevalue.store.past import Temporary
+from onevalue.store.merging import apply_write, changed_parts, context_of, leads_to
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
 from onevalue.store.state import GENERATION_MAX, MESSAGE_SIZE_MAX, State, shortened
@@ -227,10 +227,10 @@ class Writer:
         """
 
         def make(base: State) -> State:
-            past = past_of(base)
-            if base.stage is not None or not (due := past.temporary.intersection(changes)):
+            context = context_of(base)
+            if base.stage is not None or not (due := context.temporary.intersection(changes)):
                 raise ConflictError("nothing of it is there any more")
-            return State(Generation(0), without(base.value, due, past.lost))
+            return State(Generation(0), without(base.value, due, context.conflicts))
 
         return await self.derive(make, None, author, message, force=True, takes_back=changes)
 
@@ -408,15 +408,15 @@ class Writer:
         draft = self._credited(write.make(base), write.author, write.message, base.generation + 1, force=write.force)
         writer = self._store.writer
         if write.dismisses is not None:
-            base = base.changed(past=past_of(base).dismissed(write.dismisses))
-        if write.takes_back and (due := past_of(base).temporary.intersection(write.takes_back)):
-            mark = way_back(past_of(base), due, draft.generation, writer, draft.author)
-            return built(base, draft, writer, {each.path: mark for each in due}, at=mark.time)
+            base = base.changed(context=context_of(base).dismissed(write.dismisses))
+        if write.takes_back and (due := context_of(base).temporary.intersection(write.takes_back)):
+            stamp = way_back(context_of(base), due, draft.generation, writer, draft.author)
+            return apply_write(base, draft, writer, {each.path: stamp for each in due}, at=stamp.time)
         if not write.for_s:
-            return built(base, draft, writer)
+            return apply_write(base, draft, writer)
         noted = draft.changed(message=_with_note(draft.message, note(write.for_s)))
-        made = built(base, noted, writer, for_s=write.for_s)
-        demand_room(past_of(made).temporary, changed_parts(base, made))
+        made = apply_write(base, noted, writer, for_s=write.for_s)
+        demand_room(context_of(made).temporary, changed_parts(base, made))
         return made
 
     def _end(self, write: WaitingWrite, outcome: State | Exception, trouble: JournalError | None) -> None:

@@ -6,7 +6,7 @@ then the next one. After a cut, each side does it, and the two agree.
 
 from collections.abc import Iterable, Sequence
 
-from onevalue.store.past import Temporary
+from onevalue.store.causal import Temporary
 
 GRACE_S = 10.0
 """Time that each host has before the next one does its work."""

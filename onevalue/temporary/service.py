@@ -12,8 +12,8 @@ from onevalue.common.errors import WriteRefusedError
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.membership import IMembership
 from onevalue.lib.turns import cancel
-from onevalue.store.merging import past_of
-from onevalue.store.past import Temporary
+from onevalue.store.causal import Temporary
+from onevalue.store.merging import context_of
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 from onevalue.temporary.schedule import Schedule
@@ -66,7 +66,7 @@ class WayBack(Service):
 
     def _look_soon(self) -> None:
         # An observer of the store must not write. Each host looks when its members change, too: its turn may have come.
-        if self.running and (past_of(self._store.current).temporary or self._next_look is not None):
+        if self.running and (context_of(self._store.current).temporary or self._next_look is not None):
             cancel(self._next_look)
             self._next_look = self._reactor.callLater(0, self._look)
 
@@ -74,7 +74,7 @@ class WayBack(Service):
         self._next_look = None
         state, now = self._store.current, self._reactor.seconds()
         # The value of a stage would bring the change back. So it stays until all hosts read the same again.
-        temporary = () if state.stage is not None else past_of(state).temporary
+        temporary = () if state.stage is not None else context_of(state).temporary
         self._schedule.hold(temporary, self._wall_clock(), now)
         if not temporary:
             return
@@ -86,7 +86,7 @@ class WayBack(Service):
             self._next_look = self._reactor.callLater(max(0.0, turn - now), self._look)
 
     async def _take_back(self, due: Sequence[Temporary]) -> None:
-        author = past_of(self._store.current).mark(due[0].path).author
+        author = context_of(self._store.current).stamp(due[0].path).author
         await self._writer.take_back(due, author=author, message=MESSAGE)
 
     def _log_fault(self, failure: Failure) -> None:

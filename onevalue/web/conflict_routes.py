@@ -5,7 +5,7 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError
 from onevalue.store.json_parts import Path, path_text
-from onevalue.store.merging import past_of
+from onevalue.store.merging import context_of
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, shortened
 from onevalue.web.context import Context
 from onevalue.web.merged_told import lost_told
@@ -41,10 +41,10 @@ class ConflictRoutes:
 
 def _affected(state: State, path: Path) -> dict[str, object]:
     """Return what a dismissal of `path` removes from a state, in the fields of /v1/status."""
-    past = past_of(state)
-    after = past.dismissed(path)
-    removed = {path_text(each.path) for each in past.lost - after.lost}
+    causal = context_of(state)
+    after = causal.dismissed(path)
+    removed = {path_text(each.path) for each in causal.conflicts - after.conflicts}
     return {
         "lost": [each for each in lost_told(state) if each["path"] in removed],
-        "possibly_lost": [tag for tag in past.possibly_lost if tag not in after.possibly_lost],
+        "possibly_lost": [tag for tag in causal.possibly_lost if tag not in after.possibly_lost],
     }

@@ -7,12 +7,12 @@ from twisted.internet.defer import TimeoutError as LateError
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
+from onevalue.store.causal import Stamp
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import path_text
 from onevalue.store.left_off import TurnedOff, long_false, turned_off
-from onevalue.store.past import Mark
 from onevalue.store.store import Store
-from onevalue.web.merged_told import mark_told
+from onevalue.web.merged_told import stamp_told
 
 WRITES_READ_MAX = 32
 """Writes that are looked up at a time: own writes wait for the same thread."""
@@ -39,24 +39,27 @@ class LeftOff:
         self._wall_clock = wall_clock
         self._store = store
         self._journal = journal
-        self._known: dict[Mark, TurnedOff] = {}
+        self._known: dict[Stamp, TurnedOff] = {}
 
     async def told(self) -> list[dict[str, object]]:
         """Return the switches that were left off, those that are off for the shortest time first."""
         wanted = long_false(self._store.current, self._wall_clock())
-        self._known = {mark: off for mark, off in self._known.items() if mark in wanted}
-        unknown, end_s = [mark for mark in wanted if mark not in self._known], self._clock.seconds() + READ_TIME_MAX_S
+        self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
+        unknown, end_s = (
+            [stamp for stamp in wanted if stamp not in self._known],
+            self._clock.seconds() + READ_TIME_MAX_S,
+        )
         while unknown and (rest_s := end_s - self._clock.seconds()) > 0:
             some, unknown = unknown[:WRITES_READ_MAX], unknown[WRITES_READ_MAX:]
-            reading = self._journal.read(partial(turned_off, wanted={mark: wanted[mark] for mark in some}))
+            reading = self._journal.read(partial(turned_off, wanted={stamp: wanted[stamp] for stamp in some}))
             try:
                 self._known |= await reading.addTimeout(rest_s, self._clock)
             except (JournalError, LateError):  # the next one who asks learns it
                 break
         found = [
-            {"path": path_text(path), "names": list(path), **mark_told(mark), "message": self._known[mark].message}
-            for mark in sorted(wanted, key=lambda mark: mark.key, reverse=True)
-            if mark in self._known
-            for path in sorted(self._known[mark].paths.intersection(wanted[mark]))
+            {"path": path_text(path), "names": list(path), **stamp_told(stamp), "message": self._known[stamp].message}
+            for stamp in sorted(wanted, key=lambda stamp: stamp.key, reverse=True)
+            if stamp in self._known
+            for path in sorted(self._known[stamp].paths.intersection(wanted[stamp]))
         ]
         return found[:TOLD_MAX]

@@ -3,15 +3,15 @@
 import json
 from collections.abc import Mapping
 
+from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path, path_text
 from onevalue.store.merging import overruled
-from onevalue.store.past import Mark
 from onevalue.store.state import State
 
 
-def changes_told(changes: Mapping[Path, Mark]) -> list[dict[str, object]]:
+def changes_told(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
     """Return who has changed which part, as `/v1/history` shows it."""
-    return [{"path": path_text(path), **mark_told(mark)} for path, mark in sorted(changes.items())]
+    return [{"path": path_text(path), **stamp_told(stamp)} for path, stamp in sorted(changes.items())]
 
 
 def lost_told(state: State, *, as_texts: bool = False) -> list[dict[str, object]]:
@@ -30,14 +30,14 @@ def lost_told(state: State, *, as_texts: bool = False) -> list[dict[str, object]
             "names": list(each.lost.path),
             "removed": each.lost.text == b"",
             **({"value": told(each.lost.text)} if each.lost.text else {}),
-            **mark_told(each.lost.mark),
+            **stamp_told(each.lost.stamp),
             **({"stands": told(each.stands)} if each.stands else {}),
-            "by": mark_told(each.by),
+            "by": stamp_told(each.by),
         }
         for each in overruled(state)
     ]
 
 
-def mark_told(mark: Mark) -> dict[str, object]:
+def stamp_told(stamp: Stamp) -> dict[str, object]:
     """Return who made a change, and when."""
-    return {"author": mark.author, "origin": mark.host, "time": mark.time, "generation": mark.generation}
+    return {"author": stamp.author, "origin": stamp.host, "time": stamp.time, "generation": stamp.generation}

@@ -6,7 +6,7 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.members import count_by_status
-from onevalue.store.merging import past_of
+from onevalue.store.merging import context_of
 from onevalue.store.state import State
 from onevalue.web.answer_cache import ShownContact
 from onevalue.web.context import Context
@@ -65,7 +65,7 @@ class StatusRoutes:
             "state": _shown(context.store.current),
             "changed": {**changed.facts(), "tag": changed.tag},
             "lost": lost_told(context.store.current),
-            "possibly_lost": past_of(context.store.current).possibly_lost,
+            "possibly_lost": context_of(context.store.current).possibly_lost,
             "temporary": temporary_told(context.store.current),
             "left_off": left_off,
             "value_size_max": context.value_size_max,

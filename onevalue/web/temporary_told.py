@@ -3,7 +3,7 @@
 import json
 
 from onevalue.store.json_parts import path_text
-from onevalue.store.merging import past_of
+from onevalue.store.merging import context_of
 from onevalue.store.state import State
 from onevalue.store.temporary import OBJECT
 
@@ -13,11 +13,11 @@ def temporary_told(state: State, *, as_texts: bool = False) -> list[dict[str, ob
 
     `back` is missing if the part goes then. With `as_texts` it is a JSON text: a browser would round large integers.
     """
-    past = past_of(state)
-    whole = {each.path for each in past.temporary if each.before != OBJECT}
+    context = context_of(state)
+    whole = {each.path for each in context.temporary if each.before != OBJECT}
     shown = [
         each
-        for each in sorted(past.temporary, key=lambda each: (each.until, each.path))
+        for each in sorted(context.temporary, key=lambda each: (each.until, each.path))
         if each.path in whole and not any(each.path[:end] in whole for end in range(len(each.path)))
     ]
     return [
@@ -27,7 +27,7 @@ def temporary_told(state: State, *, as_texts: bool = False) -> list[dict[str, ob
             "until": each.until,
             "for_s": each.for_s,
             **({"back": each.before.decode() if as_texts else json.loads(each.before)} if each.before else {}),
-            "author": past.mark(each.path).author,
+            "author": context.stamp(each.path).author,
             "origin": each.host,
         }
         for each in shown

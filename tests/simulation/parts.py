@@ -36,12 +36,12 @@ class Parts:
         """Return which acknowledged change is not there, as a sentence; None if all are."""
         running = [host.name for host in self._cluster.hosts if host.node is not None]  # others may have it on disk
         for node in self._cluster.nodes:
-            value, past = node.current.value, node.current.past
+            value, context = node.current.value, node.current.context
             for name in (name for name in running if name in self._told):
                 number, state = self._told[name]
-                assert past is not None
-                assert state.past is not None
-                if abs(past.cluster - state.past.cluster) > BEGINNING_S:
+                assert context is not None
+                assert state.context is not None
+                if abs(context.cluster - state.context.cluster) > BEGINNING_S:
                     continue  # two clusters have met, and one of them stands whole
                 held = value.get(name) if isinstance(value, dict) else None
                 if not isinstance(held, int) or held < number:

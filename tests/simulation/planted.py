@@ -37,7 +37,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.store import store
 from onevalue.store.holding import Holding
 from onevalue.store.journal import Journal
-from onevalue.store.merging import rooted
+from onevalue.store.merging import with_context
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -151,7 +151,7 @@ BUGS: dict[str, Sequence[_Patch]] = {
         (Journal, "when_durable", lambda _self, _state: succeed(None)),
         (Spread, "answer_to", _durable_if_asked),
     ],
-    "the larger value wins whole": [(store, "joined", lambda one, other: max(rooted(other), one))],
+    "the larger value wins whole": [(store, "merge", lambda one, other: max(with_context(other), one))],
     "takes a value whole during a cut": [(Contacts, "needs_http_port", lambda _self, _name: True)],
     "writes without learning": [(Learning, "start", _nothing)],
     "does not journal what it learns": [(Journal, "learn", _nothing)],

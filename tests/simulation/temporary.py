@@ -12,7 +12,7 @@ from random import Random
 from twisted.internet.defer import Deferred
 
 from onevalue.simulation.cluster import Cluster
-from onevalue.store.merging import past_of
+from onevalue.store.merging import context_of
 from onevalue.temporary.schedule import GRACE_S
 from tests.simulation.faults import Faults
 from tests.simulation.referee import Complaint
@@ -83,7 +83,7 @@ class Run:
         states = {node.current.digest: node.current for node in self.cluster.nodes}
         if len(states) != 1:
             raise Complaint(f"the nodes hold {[*states.values()]}")
-        if left := past_of(next(iter(states.values()))).temporary:
+        if left := context_of(next(iter(states.values()))).temporary:
             raise Complaint(f"{within_s:g} s later this is still there: {left}")
 
     def _judge(self, wanted, when):

@@ -14,7 +14,7 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication import Rumour, Spread
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built
+from onevalue.store.merging import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
@@ -79,7 +79,7 @@ class Node:
         """Write a value, which is durable at once."""
         above = Generation(self.store.current.generation + 1)
         written = State(above, value, self.spread.name, time=self.now)
-        self.store.merge(built(self.store.current, written, self.store.writer), Source.SET)
+        self.store.merge(apply_write(self.store.current, written, self.store.writer), Source.SET)
 
     def answer(self, name: str, held: State | None, *, learning: bool = False) -> None:
         """Answer for a member that was asked. With None it answers as the original program does."""

@@ -70,7 +70,7 @@ PURE = (
         "store.schema_words",
     ),
     *("replication.core", "replication.agenda", "replication.admission", "replication.bootstrap", "replication.peers"),
-    *("store.past", "store.merging", "store.temporary", "replication.bases", "temporary.schedule"),
+    *("store.causal", "store.merging", "store.temporary", "replication.bases", "temporary.schedule"),
     *("replication.rumours", "replication.fetching", "replication.acknowledgements", "replication.original_program"),
     *("replication.statements", "replication.signing", "replication.hosts", "replication.health"),
     "replication.comparing",

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field, replace
 from onevalue.common.types import Generation
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
+from onevalue.store.causal import Temporary
 from onevalue.store.json_values import Value
-from onevalue.store.past import Temporary
 from onevalue.store.state import State
 from onevalue.store.store import writer_of
 from onevalue.store.temporary import way_back
@@ -31,11 +31,11 @@ class Event:
 
 def followed(one: Held, other: Held) -> Held:
     """Return the state that follows from two, and what has led to it."""
-    if other.state.past is None:  # of an older version
-        return one if other.state <= one.state else replace(other, state=merging.rooted(other.state))
-    state = merging.joined(one.state, other.state)
-    small, big = sorted((one, other), key=lambda each: (each.state.order, merging.past_of(each.state).cluster))
-    ours, theirs = merging.past_of(small.state), merging.past_of(big.state)
+    if other.state.context is None:  # of an older version
+        return one if other.state <= one.state else replace(other, state=merging.with_context(other.state))
+    state = merging.merge(one.state, other.state)
+    small, big = sorted((one, other), key=lambda each: (each.state.order, merging.context_of(each.state).cluster))
+    ours, theirs = merging.context_of(small.state), merging.context_of(big.state)
     is_big = merging._are_strangers(ours, theirs) or (small.state != big.state and theirs.contains(ours))
     return Held(state, big.truth if is_big else one.truth | other.truth)
 
@@ -86,11 +86,13 @@ class Node:
         """Take a state of another node, or an own one that is durable."""
         before = self.current
         if self.old:
-            self.current = before if held.state <= before.state else replace(held, state=held.state.changed(past=None))
+            self.current = (
+                before if held.state <= before.state else replace(held, state=held.state.changed(context=None))
+            )
             return
         self.current = after = followed(before, held)
-        is_whole = held.state.past is None and after is not before
-        is_reported = merging.past_of(after.state).possibly_lost
+        is_whole = held.state.context is None and after is not before
+        is_reported = merging.context_of(after.state).possibly_lost
         if (
             is_whole
             or is_reported
@@ -100,7 +102,7 @@ class Node:
         if dropped := (before.truth | held.truth) - after.truth:
             self.dropped.append((dropped, after.state))
         self.merged += after.state.tag not in {before.state.tag, held.state.tag}
-        self.bases.note(merging.rooted(held.state), after.state)
+        self.bases.note(merging.with_context(held.state), after.state)
         if self.unsent is None:
             self.bases.share(after.state)
 
@@ -130,11 +132,11 @@ class Node:
         made = State(Generation(base.generation + 1), value, self.name, clock + self.skew, author)
         if not self.old:
             if takes_back:
-                mark = way_back(merging.past_of(base), takes_back, made.generation, self.writer, author)
-                also = {each.path: mark for each in takes_back}
-                made = merging.built(base, made, self.writer, also, at=mark.time)
+                stamp = way_back(merging.context_of(base), takes_back, made.generation, self.writer, author)
+                also = {each.path: stamp for each in takes_back}
+                made = merging.apply_write(base, made, self.writer, also, at=stamp.time)
             else:
-                made = merging.built(base, made, self.writer, for_s=for_s)
+                made = merging.apply_write(base, made, self.writer, for_s=for_s)
         self.under_way = Held(made, truth)
 
     def end(self) -> None:
@@ -153,7 +155,7 @@ class Node:
         held, self.unsent = self.unsent, None
         basis = None if self.old else self.bases.basis_of(held.state)
         self.bases.share(self.current.state)
-        return Event(replace(held, state=held.state.changed(past=None)), basis)
+        return Event(replace(held, state=held.state.changed(context=None)), basis)
 
     def save(self) -> None:
         """Write what was learnt to the disk: never while an own write is on its way."""
@@ -163,5 +165,5 @@ class Node:
     def start(self) -> None:
         """Start with what the disk holds."""
         self.up, self.starts = True, self.starts + 1
-        self.current = self.disk if self.old else replace(self.disk, state=merging.rooted(self.disk.state))
+        self.current = self.disk if self.old else replace(self.disk, state=merging.with_context(self.disk.state))
         self.bases = Bases(self.name, str(self.starts), self.current.state)

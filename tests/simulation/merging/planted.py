@@ -7,14 +7,14 @@ from unittest.mock import patch
 
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
-from onevalue.store.past import Mark, Past
+from onevalue.store.causal import CausalContext, Stamp
 from onevalue.store.state import State
 from tests.simulation.merging import nodes
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.referee import BrokenError
 from tests.simulation.merging.schedules import play
 
-_joined, _newer, _take, _start = merging.joined, merging._newer, Node.take, Node.start
+_joined, _newer, _take, _start = merging.merge, merging._newer, Node.take, Node.start
 
 
 @dataclass(frozen=True)
@@ -36,8 +36,8 @@ def _newer_by_number(small: State, big: State, path: Any) -> State:
     """Compare who wrote more often."""
 
     def timeless(side: State) -> State:
-        marks = {each: mark._replace(time=0.0) for each, mark in merging.past_of(side).marks.items()}
-        return side.changed(past=replace(merging.past_of(side), marks=marks))
+        stamps = {each: stamp._replace(time=0.0) for each, stamp in merging.context_of(side).stamps.items()}
+        return side.changed(context=replace(merging.context_of(side), stamps=stamps))
 
     return small if _newer(timeless(small), timeless(big), path).text == small.text else big
 
@@ -51,28 +51,28 @@ def _same_name(self: Node) -> None:
     _start(self)
 
 
-def _way_back_of_now(past: Past, _: object, generation: int, writer: str, author: str) -> Mark:
-    return Mark(past.time_after(0.0) + 1.0, generation, writer, author)
+def _way_back_of_now(context: CausalContext, _: object, generation: int, writer: str, author: str) -> Stamp:
+    return Stamp(context.time_after(0.0) + 1.0, generation, writer, author)
 
 
 BUGS: dict[str, Bug] = {
-    "the larger state wins whole": Bug(merging, "joined", max),
+    "the larger state wins whole": Bug(merging, "merge", max),
     "a lost change is not named": Bug(merging, "_newly_lost", lambda *_: frozenset()),
     "a lost change is forgotten at the next merge": Bug(merging, "_still_lost", lambda *_: frozenset()),
     "a lost change is named for ever": Bug(merging, "_overlaps", lambda *_: False),
-    "a merged state has no generation of its own": Bug(merging, "joined", _without_generation),
+    "a merged state has no generation of its own": Bug(merging, "merge", _without_generation),
     "an event leaves out what else has changed": Bug(
         Bases, "basis_of", lambda self, _: Basis(self._shared.digest, self._start)
     ),
     "the disk takes a learnt state too soon": Bug(Node, "save", _save_at_once),
     "a forgotten writer was never seen": Bug(
-        Past, "_has", lambda self, writer, generation: generation <= self.seen.get(writer, 0), is_quick=False
+        CausalContext, "_has", lambda self, writer, generation: generation <= self.seen.get(writer, 0), is_quick=False
     ),
-    "a write takes the time of its clock": Bug(Past, "time_after", lambda _, clock: clock, is_quick=False),
+    "a write takes the time of its clock": Bug(CausalContext, "time_after", lambda _, clock: clock, is_quick=False),
     "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
     "who wrote more often wins": Bug(merging, "_newer", _newer_by_number),
     "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
-    "an event names the tag of its base, and not its past": Bug(Past, "digest", lambda _, tag: tag),
+    "an event names the tag of its base, and not its past": Bug(CausalContext, "digest", lambda _, tag: tag),
     "parts at any depth are mixed": Bug(merging, "DEPTH_MAX", 99, is_quick=False),
     "a way back counts as a change of now": Bug(nodes, "way_back", _way_back_of_now, is_quick=False),
     "what should go back is forgotten": Bug(merging, "still_there", lambda *_: frozenset()),

@@ -137,13 +137,13 @@ class Referee:
         if gone := old.truth - new.truth:
             raise BrokenError(f"{node.name} had write {min(gone)}, and has lost it")
         known = [self._writes[number] for number in new.truth]
-        for path, mark in credits_between(old.state, new.state).items():
+        for path, stamp in credits_between(old.state, new.state).items():
             text = parts_of(new.state.value).get(path, ABSENT)
             setting = {w for w in known if w.changes.get(path) == text or is_inside(path, w.changes)}
             # A way back is credited also with what was so already, and with an object that has members of others.
             authors = {w.author for w in setting | {w for w in known if w.is_way_back}} if setting else ()
-            if authors and mark.author not in authors:
-                raise BrokenError(f"{node.name} says that {mark.author!r} changed {path}, and it was {authors}")
+            if authors and stamp.author not in authors:
+                raise BrokenError(f"{node.name} says that {stamp.author!r} changed {path}, and it was {authors}")
         key = new.state.tag, new.state.digest, new.truth
         if key not in self._judged:
             self._judged.add(key)
@@ -201,8 +201,8 @@ class Referee:
             is_repeated = any(other.changes[path] == change for other in setting if other not in newest)
             if not (is_answered or is_repeated or _names(state, write, path) or (around and change == ABSENT)):
                 raise BrokenError(f"{path}: {write} was lost in {state.tag}, and nobody says so")
-        for lost in state.past.lost if state.past is not None and text != ABSENT else ():
-            dot = lost.mark.generation, lost.mark.writer
+        for lost in state.context.conflicts if state.context is not None and text != ABSENT else ():
+            dot = lost.stamp.generation, lost.stamp.writer
             loser = next((write for write in known if (write.generation, write.writer) == dot), None)
             if lost.path == path and loser and any(w.knew(loser) and w.changes[path] == text for w in newest):
                 raise BrokenError(f"{path}: {lost} is called lost in {state.tag}, and somebody has changed it since")
@@ -232,10 +232,10 @@ def _judge_ways_back(path: Path, text: str, setting: Sequence[Write], newest: Se
 def _names(state: State, write: Write, path: Path) -> bool:
     """Return whether a state names the change of a part as lost, or the same change by somebody else."""
     dot = write.generation, write.writer
-    for lost in () if state.past is None else state.past.lost:
+    for lost in () if state.context is None else state.context.conflicts:
         value = ABSENT if not lost.text else text_of(json.loads(lost.text))
         is_same = lost.path == path and value == write.changes[path]
-        if is_same or (path[: len(lost.path)] == lost.path and (lost.mark.generation, lost.mark.writer) == dot):
+        if is_same or (path[: len(lost.path)] == lost.path and (lost.stamp.generation, lost.stamp.writer) == dot):
             return True
     return False
 

@@ -7,8 +7,8 @@ from typing import Any
 from unittest.mock import patch
 
 from onevalue.common.types import Generation
-from onevalue.store import merging, past
-from onevalue.store.past import Temporary
+from onevalue.store import causal, merging
+from onevalue.store.causal import Temporary
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from onevalue.store.temporary import without
@@ -86,10 +86,10 @@ class Cluster:
     def take_back(self, node: Node) -> None:
         """Begin the write that takes a temporary write back, as onevalue/temporary does."""
         state = node.current.state
-        past = merging.past_of(state)
-        mark = past.mark(min(past.temporary).path)
-        together = [each for each in past.temporary if each.is_of(mark)]
-        self.write(node, without(state.value, together, past.lost), takes_back=together)
+        context = merging.context_of(state)
+        stamp = context.stamp(min(context.temporary).path)
+        together = [each for each in context.temporary if each.is_of(stamp)]
+        self.write(node, without(state.value, together, context.conflicts), takes_back=together)
 
     def send(self, node: Node) -> None:
         """Send the event of the newest own write to all."""
@@ -133,7 +133,7 @@ class Cluster:
 
     def _write_something(self, node: Node) -> None:
         state = node.current.state
-        if merging.past_of(state).temporary and not state.stage and self.rng.random() < 0.3:
+        if merging.context_of(state).temporary and not state.stage and self.rng.random() < 0.3:
             self.take_back(node)
         else:
             self.write(node, self._new_value(node), for_s=self._for_s if self.rng.random() < 0.3 else 0.0)
@@ -151,7 +151,9 @@ class Cluster:
                 return
             for node in self.nodes:
                 self.exchange(node, self.rng.choice([each for each in self.nodes if each is not node]))
-        raise BrokenError(f"no agreement: {[(node.current.state.tag, node.current.state.past) for node in self.nodes]}")
+        raise BrokenError(
+            f"no agreement: {[(node.current.state.tag, node.current.state.context) for node in self.nodes]}"
+        )
 
     def finish(self) -> None:
         """Heal the cluster, and check that it agrees, and that a last write stands as it was written."""
@@ -160,7 +162,7 @@ class Cluster:
             self.referee.end(self.nodes)
         elif not rollout_in(self.nodes[0].current.state.whole):
             node = self.nodes[0]
-            while merging.past_of(node.current.state).temporary:
+            while merging.context_of(node.current.state).temporary:
                 self.take_back(node)
                 self.do(node, node.end)
                 self.settle()
@@ -248,8 +250,8 @@ def bounds(kind: str) -> Iterator[None]:
     """Have the bounds that a kind of schedules needs."""
     tiny, size = kind == "tiny", 80 if kind == "large" else merging.VALUE_SIZE_MAX
     with (
-        patch.object(past, "MARKS_MAX", 4 if tiny else past.MARKS_MAX),
-        patch.object(past, "WRITERS_MAX", 2 if tiny else past.WRITERS_MAX),
+        patch.object(causal, "STAMPS_MAX", 4 if tiny else causal.STAMPS_MAX),
+        patch.object(causal, "WRITERS_MAX", 2 if tiny else causal.WRITERS_MAX),
         patch.object(merging, "VALUE_SIZE_MAX", size),
     ):
         yield

@@ -50,9 +50,9 @@ class Story:
     @property
     def lost(self) -> dict[str, bytes | None]:
         """The lost changes that all name."""
-        past = self.cluster.nodes[0].current.state.past
-        assert past is not None
-        return {".".join(lost.path): lost.text for lost in past.lost}
+        context = self.cluster.nodes[0].current.state.context
+        assert context is not None
+        return {".".join(lost.path): lost.text for lost in context.conflicts}
 
 
 def test_a_hotfix_stands_beside_more_changes_on_the_other_side():

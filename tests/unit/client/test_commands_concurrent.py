@@ -3,7 +3,7 @@
 from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built
+from onevalue.store.merging import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
@@ -40,7 +40,7 @@ class ConcurrentWriteTests(CommandTestCase):
             current = self.node.store.current
             base = self.base if concurrently else current
             state = State(Generation(base.generation + writes), value, "n2", current.time + 1, "bob")
-            self.node.store.merge(built(base, state, "n2~a") if self.merges else state, Source.EVENT)
+            self.node.store.merge(apply_write(base, state, "n2~a") if self.merges else state, Source.EVENT)
         return super().exchange(url, request, timeout_s, ca_file)
 
     def outcome(self, *arguments: str) -> tuple[int, Value, str]:

@@ -3,8 +3,8 @@
 import json
 
 from onevalue.common.types import Generation
-from onevalue.store.merging import built, joined, past_of, rooted
-from onevalue.store.past import LOST_MAX
+from onevalue.store.causal import CONFLICTS_MAX
+from onevalue.store.merging import apply_write, context_of, merge, with_context
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from tests.support.command_in_memory import CommandTestCase, answer
@@ -20,9 +20,9 @@ class DismissTests(CommandTestCase):
 
     def conflict(self, ann, bob):
         """Start a node that has merged these two concurrent values."""
-        first = rooted(State(Generation(0), {"shop": {}}))
+        first = with_context(State(Generation(0), {"shop": {}}))
         sides = (State(Generation(1), ann, "n1", 1.0, "ann"), State(Generation(1), bob, "n2", 2.0, "bob"))
-        self.node = WebNode(state=joined(*(built(first, side, side.origin) for side in sides)))
+        self.node = WebNode(state=merge(*(apply_write(first, side, side.origin) for side in sides)))
 
     def check(self):
         """Return the exit status of `status --check`."""
@@ -41,7 +41,7 @@ class DismissTests(CommandTestCase):
         status, out, _ = self.run_("dismiss", ".shop", "-m", "beta is right")
         assert (status, "onevalue set .shop.checkout=false" in out, ".pay" in out) == (0, True, False)
         current = self.node.store.current
-        assert (current.value, [each.path for each in past_of(current).lost]) == (value, [("pay",)])
+        assert (current.value, [each.path for each in context_of(current).conflicts]) == (value, [("pay",)])
         assert current.author
         assert current.message.endswith(".shop: beta is right")
         assert self.check() == 6
@@ -50,7 +50,7 @@ class DismissTests(CommandTestCase):
 
     def test_unlisted_conflicts_need_a_dismissal_of_everything(self):
         self.conflict(*({"shop": {f"k{number}": side for number in range(40)}} for side in (1, 2)))
-        assert len(self.node.get("/v1/status").json["lost"]) == LOST_MAX
+        assert len(self.node.get("/v1/status").json["lost"]) == CONFLICTS_MAX
         assert self.run_("dismiss", ".shop")[0] == 0
         [tag] = self.node.get("/v1/status").json["possibly_lost"]
         assert self.check() == 6
@@ -70,7 +70,9 @@ class DismissTests(CommandTestCase):
     def test_a_rollout_is_not_aborted(self):
         current = self.node.store.current
         whole = staged(current.value, Stage(("n1",), {**current.value, "release": 2}))
-        self.node = WebNode(state=built(current, State(Generation(current.generation + 1), whole, "n1", 3.0), "n1"))
+        self.node = WebNode(
+            state=apply_write(current, State(Generation(current.generation + 1), whole, "n1", 3.0), "n1")
+        )
         before = self.node.store.current
         assert before.stage is not None
         status, _, err = self.run_("dismiss")

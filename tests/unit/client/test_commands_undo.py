@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built
+from onevalue.store.merging import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
@@ -66,7 +66,7 @@ class UndoTests(AskingTestCase):
         base = self.node.store.current
         for host, key in (("n2", "a"), ("n3", "b")):
             write = State(base.generation + 1, {**base.value, key: 1}, host, base.time + 1)
-            self.node.store.merge(built(base, write, host), Source.EVENT)
+            self.node.store.merge(apply_write(base, write, host), Source.EVENT)
         merge = self.node.store.current
         status, _, err = self.run_("undo", "--yes")
         assert (status, self.value, merge.tag in err) == (0, {**base.value, "a": 1}, False)
@@ -130,7 +130,7 @@ class UndoTests(AskingTestCase):
         self.write(".percent=20")
         self.write(".percent=30")
         draft = State(other.generation + 1, {**other.value, "new": 1}, "n3", other.time - 1)
-        store.merge(built(other, draft, "n3"), Source.EVENT)
+        store.merge(apply_write(other, draft, "n3"), Source.EVENT)
         assert self.run_("undo")[2].endswith("To do it: onevalue undo --yes\n")
         assert self.run_("undo", "--yes")[0] == 0
         assert self.value == {"on": False, "percent": 20, "new": 1}

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.node.self_report import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLines
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built
+from onevalue.store.merging import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -43,8 +43,8 @@ class ChangeLinesTests(SynchronousTestCase):
         assert self.learn(0, "ann", "INC-412") == "ann on n1 set the value to 0 (was 42), generation 1: INC-412"
         assert self.learn(1) == "somebody on n1 set the value to 1 (was 0), generation 2"
         assert self.learn(2, origin="") == "somebody set the value to 2 (was 1), generation 3"
-        joined = "somebody on n1 set the value to 3 (was 2) before this node joined, generation 4"
-        assert self.learn(3, source=Source.JOIN) == joined
+        merge = "somebody on n1 set the value to 3 (was 2) before this node joined, generation 4"
+        assert self.learn(3, source=Source.JOIN) == merge
 
     def test_a_part_of_an_object_is_named(self) -> None:
         """Name the first that changed, and count the others."""
@@ -77,7 +77,7 @@ class ChangeLinesTests(SynchronousTestCase):
         first = self.store.current
 
         def write(at: str, value: Value, time: float) -> State:
-            return built(first, State(Generation(1), value, at, time, f"{at}'s"), at)
+            return apply_write(first, State(Generation(1), value, at, time, f"{at}'s"), at)
 
         self.store.merge(write("n1", {"a": 1, "b": 1}, 5.0), Source.SET)
         self.lines.clear()
@@ -89,9 +89,9 @@ class ChangeLinesTests(SynchronousTestCase):
     def test_two_clusters_that_meet_are_told(self) -> None:
         """One value stands whole, and the history has the other."""
         first = self.store.current
-        self.store.merge(built(first, State(Generation(1), "ours", "n1", 5.0), "n1"), Source.SET)
+        self.store.merge(apply_write(first, State(Generation(1), "ours", "n1", 5.0), "n1"), Source.SET)
         self.lines.clear()
-        theirs = built(first, State(Generation(1), "theirs", "n2", 500.0), "n2")
+        theirs = apply_write(first, State(Generation(1), "theirs", "n2", 500.0), "n2")
         self.store.merge(theirs, Source.NOTIFY)
         assert "1-" in self.lines[1]
         assert "may have overwritten" in self.lines[1]

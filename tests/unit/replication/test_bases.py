@@ -11,14 +11,14 @@ from onevalue.replication.bases import KNOWN_MAX, Bases, Basis
 from onevalue.replication.fetching import PATIENCE_S
 from onevalue.replication.rumours import Told, decode_event, encode_event
 from onevalue.replication.statements import Statement
+from onevalue.store.causal import Stamp
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built, rooted
-from onevalue.store.past import Mark
+from onevalue.store.merging import apply_write, with_context
 from onevalue.store.state import State
 from onevalue.store.store import writer_of
 from tests.support.replication_node import Node, member, state
 
-FIRST = rooted(state(0, 42))
+FIRST = with_context(state(0, 42))
 
 
 class Writer:
@@ -33,7 +33,7 @@ class Writer:
         """Write a value."""
         self.time += 1
         made = State(Generation(self.current.generation + 1), value, "b", self.time, "bob")
-        self.current = built(self.current, made, writer_of("b", "x1"))
+        self.current = apply_write(self.current, made, writer_of("b", "x1"))
         return self.current
 
     def event(self, *, fresh: bool = True) -> UserEvent:
@@ -86,8 +86,8 @@ class EventTests(SynchronousTestCase):
         self.other.write({"a": 1, "b": 2, "c": 3})
         self.hear()
         assert self.held.digest == self.other.current.digest
-        assert self.held.past is not None
-        assert self.held.past.mark(("b",)).time == first
+        assert self.held.context is not None
+        assert self.held.context.stamp(("b",)).time == first
 
     def test_a_change_here_stands_beside_it(self) -> None:
         """Merge both, and tell nobody but by the own event."""
@@ -155,9 +155,9 @@ class EventTests(SynchronousTestCase):
         self.node.turn()
         assert self.held.value == 7
         self.node.answer("b", self.other.current)
-        assert self.held.past is not None
-        assert self.held.past.contains(self.other.current.past)
-        assert self.node.store.writer in self.held.past.seen
+        assert self.held.context is not None
+        assert self.held.context.contains(self.other.current.context)
+        assert self.node.store.writer in self.held.context.versions
 
     def test_of_who_takes_no_calls_it_counts_at_once(self) -> None:
         """Wait for nobody who cannot be asked."""
@@ -200,7 +200,7 @@ class BasesTests(SynchronousTestCase):
         """Forget the state that was used least lately."""
         bases, states = Bases("a", "1", FIRST), [FIRST]
         for value in range(KNOWN_MAX):
-            states.append(built(states[-1], state(value + 1, value), "a~1"))
+            states.append(apply_write(states[-1], state(value + 1, value), "a~1"))
             bases.note(states[-1])
         event = state(99, "x")
         assert bases.derived(event, Basis(FIRST.digest, "1")) is None
@@ -208,7 +208,7 @@ class BasesTests(SynchronousTestCase):
 
     def test_marks_that_do_not_fit_are_left_out(self) -> None:
         """Then the past follows from no base, and the others ask."""
-        also = {(f"part-{number}",): Mark(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
+        also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
         payload = encode_event(state(21, "x" * 50), "a", Basis(FIRST.digest, "x7k2", also))
         told = decode_event(payload)
         assert isinstance(told, Told)

@@ -15,7 +15,7 @@ from onevalue.replication.undo import (
     state_before,
 )
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built, joined, rooted
+from onevalue.store.merging import apply_write, merge, with_context
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source, Store
 from tests.support.journals import MemoryJournal
@@ -143,9 +143,9 @@ class UndoTests(SynchronousTestCase):
 
     def test_of_a_merged_state_the_newest_change_is_taken_back(self) -> None:
         """Ask the node of the side where it was made, or look into the own history."""
-        first = rooted(state(1, {"a": 0, "b": 0}))
-        ann = built(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0), "n1")
-        bob = built(first, State(Generation(2), {"a": 0, "b": 2, "c": 3}, "n2", 2.0), "n2")
+        first = with_context(state(1, {"a": 0, "b": 0}))
+        ann = apply_write(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0), "n1")
+        bob = apply_write(first, State(Generation(2), {"a": 0, "b": 2, "c": 3}, "n2", 2.0), "n2")
         self.make(first, ann, bob)
         assert self.store.current.value == {"a": 1, "b": 2, "c": 3}
         self.known_elsewhere[f"2-{ANY_VALUE}"] = first
@@ -158,12 +158,12 @@ class UndoTests(SynchronousTestCase):
 
     def test_the_tag_of_a_merged_state_means_what_the_history_shows(self) -> None:
         """Take back all that the other side has brought, and nothing of this side; also after later writes."""
-        first = rooted(state(1, {"a": 0, "b": 0}))
-        ann = built(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0, "ann"), "n1")
-        bob = built(first, State(Generation(2), {"a": 0, "b": 1}, "n2", 2.0, "bob"), "n2")
-        bob = built(bob, State(Generation(3), {"a": 0, "b": 2}, "n2", 3.0, "bob"), "n2")
-        both = joined(ann, bob)
-        later = built(both, State(Generation(5), {"a": 1, "b": 2, "c": 3}, "n1", 4.0), "n1")
+        first = with_context(state(1, {"a": 0, "b": 0}))
+        ann = apply_write(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0, "ann"), "n1")
+        bob = apply_write(first, State(Generation(2), {"a": 0, "b": 1}, "n2", 2.0, "bob"), "n2")
+        bob = apply_write(bob, State(Generation(3), {"a": 0, "b": 2}, "n2", 3.0, "bob"), "n2")
+        both = merge(ann, bob)
+        later = apply_write(both, State(Generation(5), {"a": 1, "b": 2, "c": 3}, "n1", 4.0), "n1")
         for ours, theirs in [(ann, bob), (bob, ann)]:
             self.make(first, ours, both)
             found = self.propose(both.tag)
@@ -173,9 +173,9 @@ class UndoTests(SynchronousTestCase):
 
     def test_the_undo_of_a_change_brings_back_what_it_has_beaten(self) -> None:
         """That was on all other hosts: a kill switch, say."""
-        first = rooted(state(1, {"checkout": True}))
-        ann = built(first, State(Generation(2), {"checkout": False}, "n1", 1.0), "n1")
-        bob = built(first, State(Generation(2), {"checkout": "beta"}, "n2", 2.0), "n2")
+        first = with_context(state(1, {"checkout": True}))
+        ann = apply_write(first, State(Generation(2), {"checkout": False}, "n1", 1.0), "n1")
+        bob = apply_write(first, State(Generation(2), {"checkout": "beta"}, "n2", 2.0), "n2")
         self.make(first, ann, bob)
         self.known_elsewhere[f"2-{ANY_VALUE}"] = first
         assert self.store.current.value == {"checkout": "beta"}

@@ -11,7 +11,7 @@ from onevalue.simulation.cluster import Cluster, Host
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.home import Home
 from onevalue.store.json_values import Value
-from onevalue.store.merging import built
+from onevalue.store.merging import apply_write
 from onevalue.store.records import EMPTY
 from onevalue.store.state import State
 from tests.unit.simulation.test_cluster import SETTINGS
@@ -74,7 +74,7 @@ class CopyTests(SynchronousTestCase):
         assert first.node is not None
         held = first.node.current
         made = State(Generation(2), {"a": 1}, "image", held.time + 1)
-        third.disk.contents = replace(EMPTY, state=built(held, made, "image"), home=IMAGE)
+        third.disk.contents = replace(EMPTY, state=apply_write(held, made, "image"), home=IMAGE)
         self.start(third)
         assert self.held() == [(1, 7)] * 3
 
@@ -110,7 +110,9 @@ class CopyTests(SynchronousTestCase):
         self.start(first)
         self.write(first, 7)
         assert first.node is not None
-        staging = built(State(Generation(0), 42), State(Generation(5), 1, "n", first.node.current.time - 3600), "n")
+        staging = apply_write(
+            State(Generation(0), 42), State(Generation(5), 1, "n", first.node.current.time - 3600), "n"
+        )
         second.disk.contents = replace(EMPTY, state=staging, home=Home(second.name, "staging").text)
         self.start(second)
         assert self.held() == [(1, 7)] * 2

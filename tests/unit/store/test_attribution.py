@@ -5,19 +5,19 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.replication.undo import Undo
-from onevalue.store.merging import built, joined, rooted
+from onevalue.store.merging import apply_write, merge, with_context
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.journals import MemoryJournal
 
 HOSTS = {"ann": "n1", "bob": "n2", "carl": "n3"}
-FIRST = rooted(State(Generation(1), {"a": 0, "b": 0}))
+FIRST = with_context(State(Generation(1), {"a": 0, "b": 0}))
 
 
 def write(base, author, time, message="", **keys):
     """Return the state after `author` has set these keys at their host."""
     state = State(Generation(base.generation + 1), {**base.value, **keys}, HOSTS[author], time, author, message)
-    return built(base, state, HOSTS[author])
+    return apply_write(base, state, HOSTS[author])
 
 
 class NodeTestCase(SynchronousTestCase):
@@ -48,7 +48,7 @@ class HistoryTests(NodeTestCase):
         ann = write(FIRST, "ann", 1.0, a=1)
         bob, carl = write(ann, "bob", 2.0, b=1), write(ann, "carl", 3.0, b=1)
         self.receive(bob, carl, bob)
-        assert {path: mark.author for path, mark in self.newest_entry().changes.items()} == {("a",): "ann"}
+        assert {path: stamp.author for path, stamp in self.newest_entry().changes.items()} == {("a",): "ann"}
 
     def test_of_two_identical_writes_author_and_host_come_from_the_same_one(self):
         bob, carl = write(FIRST, "bob", 2.0, b=1), write(FIRST, "carl", 3.0, "INC-412", b=1)
@@ -94,13 +94,13 @@ class UndoTests(NodeTestCase):
     def test_a_merge_is_not_mistaken_for_a_write_of_the_same_generation_and_host(self):
         ann, first = write(FIRST, "ann", 1.0, a=9), write(FIRST, "bob", 2.0, "first", b=1)
         second = write(first, "bob", 3.0, "second", b=2)
-        self.receive(joined(ann, first), second)
+        self.receive(merge(ann, first), second)
         reversal = self.undo(before=first)
         assert (reversal.undoes.message, reversal.value) == ("second", {"a": 9, "b": 1})
 
     def test_a_merge_stays_one_beside_a_write_of_its_generation_that_changed_nothing(self):
         ann, first = write(FIRST, "ann", 1.0, a=9), write(FIRST, "bob", 2.0, "first", b=1)
-        self.receive(first, joined(ann, first), write(first, "bob", 3.0, "again"))
+        self.receive(first, merge(ann, first), write(first, "bob", 3.0, "again"))
         reversal = self.undo()
         assert (reversal.undoes.message, reversal.value) == ("first", ann.value)
 
@@ -108,6 +108,6 @@ class UndoTests(NodeTestCase):
         """The journal credits a merge to what it brought to this node, which may be the older write."""
         ann, bob = write(FIRST, "ann", 1.0, a=1), write(FIRST, "bob", 2.0, b=1)
         self.receive(bob, ann)
-        self.receive(self.newest_entry().state.changed(past=self.store.current.past))
+        self.receive(self.newest_entry().state.changed(context=self.store.current.context))
         reversal = self.undo(before=FIRST)
         assert (reversal.undoes.author, reversal.value) == ("bob", ann.value)

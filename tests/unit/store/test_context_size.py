@@ -8,18 +8,27 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.replication.statements import Statement, decode_statement, encode_answer
+from onevalue.store.causal import (
+    STAMPS_MAX,
+    TEMPORARY_MAX,
+    WRITERS_MAX,
+    CausalContext,
+    Conflict,
+    Stamp,
+    Temporary,
+    context_from_json,
+)
 from onevalue.store.json_values import VALUE_SIZE_MAX
-from onevalue.store.merging import built, joined, past_of, rooted
-from onevalue.store.past import MARKS_MAX, TEMPORARY_MAX, WRITERS_MAX, Lost, Mark, Past, Temporary, past_from_json
+from onevalue.store.merging import apply_write, context_of, merge, with_context
 from onevalue.store.state import State
 from tests.support.web_node import WebNode
 
-EMPTY = rooted(State(Generation(0), {}))
+EMPTY = with_context(State(Generation(0), {}))
 
 
 def write(base, value, host="n1", for_s=0.0):
     """Return the state after a write at `host`."""
-    return built(base, State(Generation(base.generation + 1), value, host, 1000.0, "ann"), host, for_s=for_s)
+    return apply_write(base, State(Generation(base.generation + 1), value, host, 1000.0, "ann"), host, for_s=for_s)
 
 
 def received(state):
@@ -36,53 +45,61 @@ def long_names(count, size, prefix=""):
 class ContextSizeTests(SynchronousTestCase):
     """Each component of the context can be the one that is too large."""
 
-    def assert_replicates(self, past):
+    def assert_replicates(self, context):
         """Check that a value of the maximum size is received with this context intact."""
-        state = State(Generation(10**6), "x" * (VALUE_SIZE_MAX - 2), past=past.bounded())
+        state = State(Generation(10**6), "x" * (VALUE_SIZE_MAX - 2), context=context.bounded())
         assert received(state).digest == state.digest
 
     def test_tombstones_of_long_keys(self):
         state = EMPTY
         for batch in range(26):
             state = write(state, {"revoked": dict.fromkeys(long_names(20, 700, f"{batch}-"), True)})
-        self.assert_replicates(state.past)
-        assert all(("revoked", name) in state.past.marks for name in state.value["revoked"]), "the newest stamps stay"
+        self.assert_replicates(state.context)
+        assert all(("revoked", name) in state.context.stamps for name in state.value["revoked"]), (
+            "the newest stamps stay"
+        )
 
     def test_names_that_json_escapes(self):
-        marks = {("\x01" * 100 + name,): Mark(1.0, 1, "n1") for name in long_names(MARKS_MAX, 4)}
-        self.assert_replicates(Past(marks=marks))
+        stamps = {("\x01" * 100 + name,): Stamp(1.0, 1, "n1") for name in long_names(STAMPS_MAX, 4)}
+        self.assert_replicates(CausalContext(stamps=stamps))
 
     def test_long_host_names_and_authors(self):
         writers = long_names(WRITERS_MAX, 250)
-        marks = {(f"k{at}",): Mark(float(at), at, writer, "\x01" * 64) for at, writer in enumerate(writers, 1)}
-        self.assert_replicates(Past({mark.writer: mark.generation for mark in marks.values()}, marks=marks))
+        stamps = {(f"k{at}",): Stamp(float(at), at, writer, "\x01" * 64) for at, writer in enumerate(writers, 1)}
+        self.assert_replicates(
+            CausalContext({stamp.writer: stamp.generation for stamp in stamps.values()}, stamps=stamps)
+        )
 
     def test_conflicts_and_ttls_of_long_keys(self):
         names = long_names(20, 20_000)
-        self.assert_replicates(Past(lost=frozenset(Lost((name,), b"1", Mark(1.0, 1, "n1")) for name in names)))
+        self.assert_replicates(
+            CausalContext(conflicts=frozenset(Conflict((name,), b"1", Stamp(1.0, 1, "n1")) for name in names))
+        )
         ttls = frozenset(Temporary((name,), b"1", 5.0, 1.0, 1, "n1") for name in names)
-        self.assert_replicates(Past(temporary=ttls))
+        self.assert_replicates(CausalContext(temporary=ttls))
 
     def test_pruning_does_not_depend_on_authors(self):
         """An event may lack the author, and all nodes must still compute the same digest."""
-        marks = {(name,): Mark(float(at), at, "n1", "a" * 64) for at, name in enumerate(long_names(MARKS_MAX, 300))}
-        anonymous = {path: mark._replace(author="") for path, mark in marks.items()}
-        assert Past(marks=marks).bounded().digest("1-x") == Past(marks=anonymous).bounded().digest("1-x")
+        stamps = {(name,): Stamp(float(at), at, "n1", "a" * 64) for at, name in enumerate(long_names(STAMPS_MAX, 300))}
+        anonymous = {path: stamp._replace(author="") for path, stamp in stamps.items()}
+        assert CausalContext(stamps=stamps).bounded().digest("1-x") == CausalContext(stamps=anonymous).bounded().digest(
+            "1-x"
+        )
 
     def test_an_oversized_context_of_an_earlier_release_is_pruned_when_read(self):
         """So a cluster that is stuck recovers on upgrade."""
-        marks = {(name,): Mark(float(at), at, "n1") for at, name in enumerate(long_names(MARKS_MAX, 700))}
-        stored = Past({"n1": MARKS_MAX}, marks=marks).to_json()
-        state = State(Generation(MARKS_MAX), 1, past=past_from_json(stored))
+        stamps = {(name,): Stamp(float(at), at, "n1") for at, name in enumerate(long_names(STAMPS_MAX, 700))}
+        stored = CausalContext({"n1": STAMPS_MAX}, stamps=stamps).to_json()
+        state = State(Generation(STAMPS_MAX), 1, context=context_from_json(stored))
         assert received(state).digest == state.digest
 
     def test_ttls_of_both_sides_of_a_partition_are_all_received(self):
         """Together they may exceed the limit for writes."""
         sides = [write(EMPTY, dict.fromkeys(long_names(TEMPORARY_MAX, 4, host), 1), host, 60.0) for host in "ab"]
-        assert len(past_of(received(joined(*sides))).temporary) == 2 * TEMPORARY_MAX
+        assert len(context_of(received(merge(*sides))).temporary) == 2 * TEMPORARY_MAX
 
     def test_a_ttl_that_would_be_pruned_is_refused(self):
-        node = WebNode(state=replace(EMPTY, past=None), serves=False)
+        node = WebNode(state=replace(EMPTY, context=None), serves=False)
         self.successResultOf(node.context.writer.write({"a" * 700: 1}, for_s=60.0))
         for size in (40_000, 100_000):
             refused = node.context.writer.write({"b" * size: 1}, for_s=60.0, force=True)

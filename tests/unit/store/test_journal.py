@@ -27,7 +27,7 @@ from onevalue.store.journal import (
     memory_journal,
     open_journal,
 )
-from onevalue.store.merging import built, joined, rooted
+from onevalue.store.merging import apply_write, merge, with_context
 from onevalue.store.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State
@@ -176,34 +176,34 @@ class CommitTests(Opened):
     @inlineCallbacks
     def test_a_past_is_there_after_reopening(self) -> Steps:
         """Keep it with the state that it belongs to, and who has changed what since the state before."""
-        first = rooted(State(Generation(0), {"a": 0}))
-        ann = built(first, State(Generation(1), {"a": 1}, "n1", 1.0, "ann"), "n1~1")
-        bob = built(ann, State(Generation(2), {"a": 1, "b": 2}, "n2", 2.0, "bob"), "n2~1")
-        eve = built(bob, State(Generation(3), {"a": 1, "b": 3}, "n2", 3.0, "eve"), "n2~1")
+        first = with_context(State(Generation(0), {"a": 0}))
+        ann = apply_write(first, State(Generation(1), {"a": 1}, "n1", 1.0, "ann"), "n1~1")
+        bob = apply_write(ann, State(Generation(2), {"a": 1, "b": 2}, "n2", 2.0, "bob"), "n2~1")
+        eve = apply_write(bob, State(Generation(3), {"a": 1, "b": 3}, "n2", 3.0, "eve"), "n2~1")
         yield self.journal.commit([ann])
         self.journal.learn(eve, Source.EVENT)
         yield self.journal.when_durable(eve)
         yield self.reopen()
         assert self.journal.contents.state is not None
-        assert self.journal.contents.state.past == eve.past
+        assert self.journal.contents.state.context == eve.context
         newest, before = yield self.journal.history(2)
         assert newest.changes == {}, "all that differs is of its author"
         assert before.changes == {}
-        merged = joined(eve, built(ann, State(Generation(2), {"a": 5}, "n3", 9.0, "joe"), "n3~1"))
+        merged = merge(eve, apply_write(ann, State(Generation(2), {"a": 5}, "n3", 9.0, "joe"), "n3~1"))
         self.journal.learn(merged, Source.EVENT)
         yield self.journal.when_durable(merged)
         [newest] = yield self.journal.history(1)
-        assert {path: mark.author for path, mark in newest.changes.items()} == {("a",): "joe"}
+        assert {path: stamp.author for path, stamp in newest.changes.items()} == {("a",): "joe"}
 
     @inlineCallbacks
     def test_a_state_of_an_earlier_release_has_no_past(self) -> Steps:
         """That of the state before does not count for it."""
-        ann = built(rooted(state(0)), state(1, 5), "n1~1")
+        ann = apply_write(with_context(state(0)), state(1, 5), "n1~1")
         yield self.journal.commit([ann])
         yield self.journal.commit([state(2, 6)])  # it does not know of the table
         yield self.reopen()
         assert self.journal.contents.state == state(2, 6)
-        assert self.journal.contents.state.past is None
+        assert self.journal.contents.state.context is None
 
     @inlineCallbacks
     def test_a_learnt_state_never_stands_in_place_of_a_write_that_it_may_lack(self) -> Steps:

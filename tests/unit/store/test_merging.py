@@ -8,11 +8,20 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import built, changes_of_others, credits_between, joined, overruled, past_of, rooted, stands
+from onevalue.store.merging import (
+    apply_write,
+    changes_of_others,
+    context_of,
+    credits_between,
+    merge,
+    overruled,
+    stands,
+    with_context,
+)
 from onevalue.store.state import ERA_SIZE, State
 from tests.support.strategies import LAW
 
-FIRST = rooted(State(Generation(0), {"a": 0, "b": {"x": 0}}))
+FIRST = with_context(State(Generation(0), {"a": 0, "b": {"x": 0}}))
 
 objects = st.fixed_dictionaries(
     {},
@@ -23,7 +32,7 @@ objects = st.fixed_dictionaries(
 def write(base: State, at: str, value: Any, time: float = 1.0, author: str = "") -> State:
     """Return the state that a write makes."""
     made = State(Generation(base.generation + 1), value, at, time, author or f"{at}'s")
-    return built(base, made, at)
+    return apply_write(base, made, at)
 
 
 class JoinedTests(SynchronousTestCase):
@@ -33,7 +42,7 @@ class JoinedTests(SynchronousTestCase):
         """Whoever wrote more often has no advantage."""
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(write(FIRST, "n2", {"a": 0, "b": {"x": 1}}), "n2", {"a": 0, "b": {"x": 2}}, 2.0)
-        both = joined(ann, bob)
+        both = merge(ann, bob)
         assert (both.value, both.generation) == ({"a": 1, "b": {"x": 2}}, 3)
         assert both.is_merged
         assert (both.origin, both.author, both.time) == ("n2", "n2's", 2.0), "the newest change"
@@ -45,22 +54,22 @@ class JoinedTests(SynchronousTestCase):
             base = write(FIRST, "n1", {"a": 0, "b": {"x": old}})
             ann = write(base, "n1", {"a": 0, "b": {"x": new}})
             bob = write(write(base, "n2", {"a": 1, "b": {"x": old}}), "n2", {"a": 2, "b": {"x": old}})
-            assert joined(ann, bob).text == canonical({"a": 2, "b": {"x": new}})
+            assert merge(ann, bob).text == canonical({"a": 2, "b": {"x": new}})
 
     def test_another_order_of_members_is_no_change(self) -> None:
         """So a document that somebody's editor has sorted takes nothing from the other side."""
         base = write(FIRST, "n1", {"a": 0, "b": {"x": {"on": True, "for": 5}}})
         ann = write(base, "n1", {"a": 0, "b": {"x": {"on": False, "for": 5}}})
         bob = write(base, "n2", {"b": {"x": {"for": 5, "on": True}}, "a": 1}, 2.0)
-        assert joined(ann, bob).text == b'{"a":1,"b":{"x":{"for":5,"on":false}}}'
+        assert merge(ann, bob).text == b'{"a":1,"b":{"x":{"for":5,"on":false}}}'
 
     def test_the_later_change_stands(self) -> None:
         """Name the other, also one that was removed."""
         ann, bob = write(FIRST, "n1", {"b": {"x": 0}}), write(FIRST, "n2", {"a": 5, "b": {"x": 0}}, 2.0)
-        both = joined(ann, bob)
+        both = merge(ann, bob)
         assert both.value == {"a": 5, "b": {"x": 0}}
         [each] = overruled(both)
-        assert (each.lost.path, each.lost.text, each.lost.mark.author, each.stands) == (("a",), b"", "n1's", b"5")
+        assert (each.lost.path, each.lost.text, each.lost.stamp.author, each.stands) == (("a",), b"", "n1's", b"5")
         assert each.by.host == "n2"
         assert not stands(ann, "n1", both)
         assert stands(bob, "n2", both)
@@ -70,29 +79,29 @@ class JoinedTests(SynchronousTestCase):
         ahead = write(FIRST, "n1", {"a": 1, "b": {"x": 0}}, 9000.0)
         ann = write(write(ahead, "n2", {"a": 3, "b": {"x": 0}}, 4.5), "n2", {"a": 2, "b": {"x": 0}}, 5.0)
         assert ann.time == 5.0
-        assert past_of(ann).mark(("a",)).time > 9000.0
-        both = joined(ann, write(ahead, "n3", {"a": 1, "b": {"x": 1}}, 4.0))
+        assert context_of(ann).stamp(("a",)).time > 9000.0
+        both = merge(ann, write(ahead, "n3", {"a": 1, "b": {"x": 1}}, 4.0))
         assert (both.value, both.time, both.author) == ({"a": 2, "b": {"x": 1}}, 5.0, "n2's")
 
     def test_what_follows_from_the_other_stays_as_it_is(self) -> None:
         """Return the very same object, so that nobody is told of news."""
         ann = write(FIRST, "n1", {"a": 1})
         later = write(ann, "n2", {"a": 2})
-        assert joined(ann, later) is later
-        assert joined(later, ann) is later
-        assert joined(later, later) is later
+        assert merge(ann, later) is later
+        assert merge(later, ann) is later
+        assert merge(later, later) is later
 
     def test_of_other_eras_and_versions_the_larger_wins_whole(self) -> None:
         """Strict states have no past, and what an earlier release sends has none."""
         ann = write(FIRST, "n1", {"a": 1})
         strict = State(Generation(ERA_SIZE + 1), 7)
-        assert joined(ann, strict) is strict
-        assert joined(strict, ann) is strict
+        assert merge(ann, strict) is strict
+        assert merge(strict, ann) is strict
         old = State(Generation(5), {"c": 1})
-        found = joined(ann, old)
-        assert (found.whole, found.past is not None) == ({"c": 1}, True)
-        assert joined(found, ann).text == found.text, "it counts as containing all up to its generation"
-        assert joined(ann, State(Generation(1), 5)) is ann
+        found = merge(ann, old)
+        assert (found.whole, found.context is not None) == ({"c": 1}, True)
+        assert merge(found, ann).text == found.text, "it counts as containing all up to its generation"
+        assert merge(ann, State(Generation(1), 5)) is ann
 
     @LAW
     @given(st.lists(st.tuples(st.integers(0, 2), objects, st.integers(1, 3)), max_size=6), st.randoms())
@@ -100,12 +109,12 @@ class JoinedTests(SynchronousTestCase):
         """Come to one state in whatever order they exchange theirs, and stay there."""
         heads = [FIRST] * 3
         for at, value, time in writes:
-            heads[at] = write(heads[at], f"n{at}", value, past_of(heads[at]).time_after(time))
+            heads[at] = write(heads[at], f"n{at}", value, context_of(heads[at]).time_after(time))
         for _ in range(12):
             one, other = rng.sample(range(3), 2)
-            heads[one] = heads[other] = joined(heads[one], heads[other])
+            heads[one] = heads[other] = merge(heads[one], heads[other])
         for one, other in ((0, 1), (1, 2), (0, 1)):
-            heads[one] = heads[other] = joined(heads[one], heads[other])
+            heads[one] = heads[other] = merge(heads[one], heads[other])
         assert len({head.tag for head in heads}) == 1
         assert len({head.digest for head in heads}) == 1
 
@@ -117,7 +126,7 @@ class CreditTests(SynchronousTestCase):
         """Also those whose write a node has missed."""
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(ann, "n2", {"a": 1, "b": {"x": 1}})
-        found = {path: mark.author for path, mark in credits_between(FIRST, bob).items()}
+        found = {path: stamp.author for path, stamp in credits_between(FIRST, bob).items()}
         assert found == {("a",): "n1's", ("b", "x"): "n2's"}
-        assert {path: mark.author for path, mark in changes_of_others(FIRST, bob).items()} == {("a",): "n1's"}
+        assert {path: stamp.author for path, stamp in changes_of_others(FIRST, bob).items()} == {("a",): "n1's"}
         assert changes_of_others(ann, bob) == {}

@@ -7,14 +7,21 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.merging import built, is_doubtful, joined, past_of, rooted
-from onevalue.store.past import LOST_MAX, MARKS_MAX, POSSIBLE_LOSSES_MAX, WRITERS_MAX, Past, past_from_json
+from onevalue.store.causal import (
+    CONFLICTS_MAX,
+    POSSIBLE_LOSSES_MAX,
+    STAMPS_MAX,
+    WRITERS_MAX,
+    CausalContext,
+    context_from_json,
+)
+from onevalue.store.merging import apply_write, context_of, is_doubtful, merge, with_context
 from onevalue.store.state import State
 
 
 def write(base, host, keys, time=1.0):
     """Return the state after `host` has set these keys."""
-    return built(base, State(Generation(base.generation + 1), {**base.value, **keys}, host, time), host)
+    return apply_write(base, State(Generation(base.generation + 1), {**base.value, **keys}, host, time), host)
 
 
 def numbered(count, value, prefix="k"):
@@ -24,7 +31,7 @@ def numbered(count, value, prefix="k"):
 
 def dismissed(state):
     """Return the state after a dismissal of everything."""
-    return write(state.changed(past=past_of(state).dismissed(())), "admin", {})
+    return write(state.changed(context=context_of(state).dismissed(())), "admin", {})
 
 
 def after_many_writers(state):
@@ -34,7 +41,7 @@ def after_many_writers(state):
     return state
 
 
-EMPTY = rooted(State(Generation(0), {}))
+EMPTY = with_context(State(Generation(0), {}))
 FIRST = write(EMPTY, "n0", {"a": 0, "b": 0})
 
 
@@ -42,27 +49,27 @@ class ReportedTests(SynchronousTestCase):
     """Each limit of merging."""
 
     def test_more_conflicts_than_are_listed(self):
-        for count, reported in ((LOST_MAX, False), (40, True)):
-            past = past_of(joined(write(FIRST, "n1", numbered(count, 1)), write(FIRST, "n2", numbered(count, 2))))
-            assert (len(past.lost), bool(past.possibly_lost)) == (LOST_MAX, reported)
+        for count, reported in ((CONFLICTS_MAX, False), (40, True)):
+            context = context_of(merge(write(FIRST, "n1", numbered(count, 1)), write(FIRST, "n2", numbered(count, 2))))
+            assert (len(context.conflicts), bool(context.possibly_lost)) == (CONFLICTS_MAX, reported)
 
     def test_listed_conflicts_that_newer_ones_displace(self):
-        full = joined(write(FIRST, "n1", numbered(LOST_MAX, 1)), write(FIRST, "n2", numbered(LOST_MAX, 2)))
-        assert past_of(joined(write(full, "n1", {"a": 1}), write(full, "n2", {"a": 2}))).possibly_lost
+        full = merge(write(FIRST, "n1", numbered(CONFLICTS_MAX, 1)), write(FIRST, "n2", numbered(CONFLICTS_MAX, 2)))
+        assert context_of(merge(write(full, "n1", {"a": 1}), write(full, "n2", {"a": 2}))).possibly_lost
 
     def test_more_stamps_than_are_kept(self):
         base = write(FIRST, "n0", numbered(1000, 0, "x") | numbered(1000, 0, "y"))
         one, other = write(base, "n1", numbered(1000, 1, "x")), write(base, "n2", numbered(1000, 1, "y"))
-        assert past_of(joined(one, other)).possibly_lost
+        assert context_of(merge(one, other)).possibly_lost
 
     def test_a_node_that_returns_after_its_writer_would_have_been_pruned(self):
         offline = write(FIRST, "n1", {"a": 1})
-        merged = joined(offline, after_many_writers(FIRST))
-        assert (merged.value["a"], past_of(merged).possibly_lost) == (0, [offline.tag])
+        merged = merge(offline, after_many_writers(FIRST))
+        assert (merged.value["a"], context_of(merged).possibly_lost) == (0, [offline.tag])
 
     def test_two_clusters(self):
         staging = write(EMPTY, "s1", {"db": "staging"}, time=500.0)
-        assert past_of(joined(FIRST, staging)).possibly_lost == [min(FIRST, staging).tag]
+        assert context_of(merge(FIRST, staging)).possibly_lost == [min(FIRST, staging).tag]
 
 
 class QuietTests(SynchronousTestCase):
@@ -71,20 +78,20 @@ class QuietTests(SynchronousTestCase):
     def assert_quiet(self, base):
         """Check a lagging node, and concurrent writes of different keys."""
         one, other = write(base, "n1", {"a": 1, "k1": 1}), write(base, "n2", {"b": 1, "k2": 1})
-        both = joined(one, other)
-        for merged in (joined(base, one), both, joined(base, both), joined(both, write(both, "n3", {"a": 2}))):
-            assert not past_of(merged).possible_losses
+        both = merge(one, other)
+        for merged in (merge(base, one), both, merge(base, both), merge(both, write(both, "n3", {"a": 2}))):
+            assert not context_of(merged).possible_losses
 
     def test_a_large_document(self):
-        self.assert_quiet(write(FIRST, "n0", numbered(MARKS_MAX + 100, 0)))
+        self.assert_quiet(write(FIRST, "n0", numbered(STAMPS_MAX + 100, 0)))
 
     def test_a_fleet_with_many_past_writers(self):
         self.assert_quiet(after_many_writers(FIRST))
 
     def test_a_write_of_a_release_without_contexts_is_only_logged(self):
-        older = rooted(State(Generation(2), {"a": 5, "b": 0}))
-        merged = joined(FIRST, older)
-        assert (past_of(merged).possibly_lost, is_doubtful(FIRST, older, merged)) == ([], True)
+        older = with_context(State(Generation(2), {"a": 5, "b": 0}))
+        merged = merge(FIRST, older)
+        assert (context_of(merged).possibly_lost, is_doubtful(FIRST, older, merged)) == ([], True)
 
 
 class DismissalTests(SynchronousTestCase):
@@ -92,29 +99,29 @@ class DismissalTests(SynchronousTestCase):
 
     def setUp(self):
         self.sides = write(FIRST, "n1", numbered(40, 1)), write(FIRST, "n2", numbered(40, 2))
-        self.merged = joined(*self.sides)
+        self.merged = merge(*self.sides)
 
     def test_other_writes_do_not_clear_the_warning(self):
-        assert past_of(write(self.merged, "n1", numbered(40, 3))).possibly_lost
+        assert context_of(write(self.merged, "n1", numbered(40, 3))).possibly_lost
 
     def test_no_lagging_node_raises_it_again(self):
         for stale in (FIRST, *self.sides, self.merged, write(self.merged, "n3", {"a": 7})):
-            past = past_of(joined(stale, dismissed(self.merged)))
-            assert (past.lost, past.possibly_lost) == (frozenset(), [])
+            context = context_of(merge(stale, dismissed(self.merged)))
+            assert (context.conflicts, context.possibly_lost) == (frozenset(), [])
 
     def test_a_conflict_that_the_dismissal_did_not_see_stays(self):
-        unseen = joined(write(self.merged, "n1", {"a": 1}), write(self.merged, "n2", {"a": 2}))
-        assert [each.path for each in past_of(joined(unseen, dismissed(self.merged))).lost] == [("a",)]
+        unseen = merge(write(self.merged, "n1", {"a": 1}), write(self.merged, "n2", {"a": 2}))
+        assert [each.path for each in context_of(merge(unseen, dismissed(self.merged))).conflicts] == [("a",)]
 
     def test_only_an_active_warning_changes_the_digest(self):
         """So it replicates, and earlier releases, which drop it, agree again after the dismissal."""
         for state, differs in ((self.merged, True), (dismissed(self.merged), False)):
-            assert past_from_json(state.past.to_json()) == state.past
-            assert (replace(state.past, possible_losses={}).digest(state.tag) != state.digest) == differs
+            assert context_from_json(state.context.to_json()) == state.context
+            assert (replace(state.context, possible_losses={}).digest(state.tag) != state.digest) == differs
 
     def test_active_warnings_are_pruned_last(self):
         old = {f"{generation}-x": True for generation in range(10, 10 + POSSIBLE_LOSSES_MAX)}
-        past = Past().with_possible_losses(old, {"2-x": False})
-        assert (len(past.possible_losses), past.possibly_lost) == (POSSIBLE_LOSSES_MAX, ["2-x"])
+        context = CausalContext().with_possible_losses(old, {"2-x": False})
+        assert (len(context.possible_losses), context.possibly_lost) == (POSSIBLE_LOSSES_MAX, ["2-x"])
         with pytest.raises(RemoteProtocolError):
-            past_from_json({"possible_losses": {"x" * 100: False}})
+            context_from_json({"possible_losses": {"x" * 100: False}})

@@ -7,24 +7,24 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
-from onevalue.store.merging import built, joined, past_of, rooted
-from onevalue.store.past import BEFORE_SIZE_MAX, TEMPORARY_MAX, past_from_json
+from onevalue.store.causal import BEFORE_SIZE_MAX, TEMPORARY_MAX, context_from_json
+from onevalue.store.merging import apply_write, context_of, merge, with_context
 from onevalue.store.state import State
 from onevalue.store.temporary import demand_room, without
 
-FIRST = rooted(State(Generation(0), {"debug": False, "flags": {"new": "a"}}))
+FIRST = with_context(State(Generation(0), {"debug": False, "flags": {"new": "a"}}))
 
 
 def write(base: State, value: Any, for_s: float = 0.0, at: str = "n1", time: float = 1000.0) -> State:
     """Return the state that a write makes."""
     made = State(Generation(base.generation + 1), value, at, time, f"{at}'s")
-    return built(base, made, at, for_s=for_s)
+    return apply_write(base, made, at, for_s=for_s)
 
 
 def taken_back(state: State) -> Any:
     """Return the value without all changes for a while."""
-    past = past_of(state)
-    return without(state.value, past.temporary, past.lost)
+    context = context_of(state)
+    return without(state.value, context.temporary, context.conflicts)
 
 
 class TemporaryTests(SynchronousTestCase):
@@ -51,9 +51,9 @@ class TemporaryTests(SynchronousTestCase):
     def test_it_knows_until_when(self) -> None:
         """Also after a way over disk and wire."""
         state = write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)
-        [each] = past_of(state).temporary
+        [each] = context_of(state).temporary
         assert (each.path, each.before, each.until, each.for_s) == (("debug",), b"false", 1060.0, 60.0)
-        assert past_from_json(past_of(state).to_json()) == past_of(state)
+        assert context_from_json(context_of(state).to_json()) == context_of(state)
 
     def test_a_later_change_stays(self) -> None:
         """Of the same part; all others do not matter."""
@@ -75,17 +75,17 @@ class TemporaryTests(SynchronousTestCase):
         """It would have stood without it."""
         first = write(FIRST, {"debug": False})
         ann = write(first, {"debug": True}, 60.0, "n1", 1002.0)
-        both = joined(ann, write(first, {"debug": "sql"}, 0.0, "n2", 1001.0))
+        both = merge(ann, write(first, {"debug": "sql"}, 0.0, "n2", 1001.0))
         assert (both.value, taken_back(both)) == ({"debug": True}, {"debug": "sql"})
 
     def test_a_past_has_bounds(self) -> None:
         """Refuse what would not go back, and keep the marks of what does."""
-        demand_room(past_of(write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)).temporary)
+        demand_room(context_of(write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)).temporary)
         many = write(FIRST, {f"p{number}": 1 for number in range(TEMPORARY_MAX)}, 60.0)
         long = write(write(FIRST, {"a": "x" * BEFORE_SIZE_MAX}), {"a": 1}, 60.0)
         for state in (many, long):
             with pytest.raises(TooLargeError):
-                demand_room(past_of(state).temporary)
+                demand_room(context_of(state).temporary)
         state = write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)
         for number in range(700):
             state = write(state, {**state.value, f"p{number}": 1})

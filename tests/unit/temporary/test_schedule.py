@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.past import Temporary
+from onevalue.store.causal import Temporary
 from onevalue.temporary.schedule import GRACE_S, Schedule
 
 CHANGE = Temporary(("debug",), b"false", 1060.0, 60.0, 7, "web-2~x1")

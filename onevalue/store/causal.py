@@ -18,13 +18,13 @@ from onevalue.store.json_values import Value, canonical, is_integer
 WRITERS_MAX = 512
 """Writers that a past remembers. Each start of a node that writes is one; the writes of older ones count as seen."""
 
-MARKS_MAX = 512
+STAMPS_MAX = 512
 """Parts of which a past remembers who changed them last."""
 
-LOST_MAX = 32
+CONFLICTS_MAX = 32
 """Lost changes that a past remembers."""
 
-LOST_SIZE_MAX = 256
+CONFLICT_SIZE_MAX = 256
 """Bytes of a lost value. A longer one is only in the history of the hosts that had it."""
 
 POSSIBLE_LOSSES_MAX = 16
@@ -42,7 +42,7 @@ TEMPORARY_SIZE_MAX = 24 * 1024
 BEFORE_SIZE_MAX = 256
 """Bytes of the value to which such a change goes back."""
 
-PAST_SIZE_MAX = 160 * 1024
+CONTEXT_SIZE_MAX = 160 * 1024
 """Bytes of a causal context's JSON that every release accepts from a peer."""
 
 PRUNED_SIZE_MAX = 128 * 1024
@@ -63,7 +63,7 @@ DEPTH_MAX = 2
 GENERATION_MAX = 2**63 - 1
 
 
-class Mark(NamedTuple):
+class Stamp(NamedTuple):
     """Who changed a part. Of two changes that did not know of each other, the one with the larger mark stands.
 
     Attributes:
@@ -90,18 +90,18 @@ class Mark(NamedTuple):
         return _host_of(self.writer)
 
 
-class Lost(NamedTuple):
+class Conflict(NamedTuple):
     """A change that lost against another one, which did not know of it.
 
     Attributes:
         path: of the part.
         text: the canonical JSON of its lost value; b"" if the part was removed, None if the value is too long.
-        mark: who made the change.
+        stamp: who made the change.
     """
 
     path: Path
     text: bytes | None
-    mark: Mark
+    stamp: Stamp
 
 
 class Temporary(NamedTuple):
@@ -128,33 +128,33 @@ class Temporary(NamedTuple):
         """The name of the node that took the change."""
         return _host_of(self.writer)
 
-    def is_of(self, mark: Mark) -> bool:
+    def is_of(self, stamp: Stamp) -> bool:
         """Return whether this change has the mark."""
-        return (self.generation, self.writer) == mark[1:3]
+        return (self.generation, self.writer) == stamp[1:3]
 
 
 @frozen
-class Past:
+class CausalContext:
     """See the module.
 
     Attributes:
-        seen: the generation of the last write of each writer that the state contains.
-        forgotten: writes up to this generation count as seen, if `seen` does not name their writer.
-        marks: who changed each part last, also if the part was removed.
-        older: a part without a mark was changed at this generation, or before.
+        versions: the generation of the last write of each writer that the state contains.
+        versions_floor: writes up to this generation count as seen, if `seen` does not name their writer.
+        stamps: who changed each part last, also if the part was removed.
+        stamps_floor: a part without a mark was changed at this generation, or before.
         cluster: when the first write of the cluster was made; 0.0 before that.
-        lost: the lost changes that nobody has answered by a later change of the same part.
+        conflicts: the lost changes that nobody has answered by a later change of the same part.
         temporary: the parts that go back by themselves.
         possible_losses: merges that may have overwritten changes which `lost` does not list, by the tag of the smaller
             state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
     """
 
-    seen: Mapping[str, int] = field(default_factory=dict)
-    forgotten: int = 0
-    marks: Mapping[Path, Mark] = field(default_factory=dict)
-    older: int = 0
+    versions: Mapping[str, int] = field(default_factory=dict)
+    versions_floor: int = 0
+    stamps: Mapping[Path, Stamp] = field(default_factory=dict)
+    stamps_floor: int = 0
     cluster: float = 0.0
-    lost: frozenset[Lost] = frozenset()
+    conflicts: frozenset[Conflict] = frozenset()
     temporary: frozenset[Temporary] = frozenset()
     possible_losses: Mapping[str, bool] = field(default_factory=dict)
 
@@ -166,15 +166,15 @@ class Past:
     @property
     def has_pruned_writers(self) -> bool:
         """Whether `forgotten` may come from pruning. Otherwise it comes from a state of a release without contexts."""
-        return len(self.seen) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
+        return len(self.versions) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
 
-    def dismissed(self, path: Path) -> "Past":
+    def dismissed(self, path: Path) -> "CausalContext":
         """Return the context without the conflicts at or below `path`. The empty path includes possible losses."""
-        lost = frozenset(each for each in self.lost if each.path[: len(path)] != path)
+        lost = frozenset(each for each in self.conflicts if each.path[: len(path)] != path)
         losses = self.possible_losses if path else dict.fromkeys(self.possible_losses, True)
-        return replace(self, lost=lost, possible_losses=losses)
+        return replace(self, conflicts=lost, possible_losses=losses)
 
-    def with_possible_losses(self, *others: Mapping[str, bool]) -> "Past":
+    def with_possible_losses(self, *others: Mapping[str, bool]) -> "CausalContext":
         """Return the context with the union of its own and these possible losses. A dismissal wins."""
         losses = dict(self.possible_losses)
         for tag, dismissed in (item for other in others for item in other.items()):
@@ -182,30 +182,30 @@ class Past:
         newest = sorted(losses, key=lambda tag: (not losses[tag], len(tag), tag), reverse=True)[:POSSIBLE_LOSSES_MAX]
         return replace(self, possible_losses={tag: losses[tag] for tag in newest})
 
-    def has_seen(self, mark: Mark) -> bool:
+    def has_seen(self, stamp: Stamp) -> bool:
         """Return whether the state contains the write with this mark."""
-        return self._has(mark.writer, mark.generation)
+        return self._has(stamp.writer, stamp.generation)
 
-    def contains(self, other: "Past") -> bool:
+    def contains(self, other: "CausalContext") -> bool:
         """Return whether the state contains all writes of another one."""
-        return all(self._has(writer, last) for writer, last in other.seen.items())
+        return all(self._has(writer, last) for writer, last in other.versions.items())
 
     def _has(self, writer: str, generation: int) -> bool:
-        return generation <= self.forgotten or generation <= self.seen.get(writer, 0)
+        return generation <= self.versions_floor or generation <= self.versions.get(writer, 0)
 
-    def mark(self, path: Path) -> Mark:
+    def stamp(self, path: Path) -> Stamp:
         """Return who changed a part last."""
-        return self.marks.get(path) or Mark(0.0, self.older, "")
+        return self.stamps.get(path) or Stamp(0.0, self.stamps_floor, "")
 
     def time_after(self, clock: float) -> float:
         """Return the time of the next mark: that of the clock, or just after the newest mark if that is later."""
-        return max(clock, max([mark.time for mark in self.marks.values()], default=0.0) + TICK_S)
+        return max(clock, max([stamp.time for stamp in self.stamps.values()], default=0.0) + TICK_S)
 
-    def bounded(self) -> "Past":
+    def bounded(self) -> "CausalContext":
         """Return the context pruned to its limits on entries and bytes, oldest entries first."""
-        seen, parts, lost, temporary = len(self.seen), len(self.marks), len(self.lost), len(self.temporary)
-        if seen > WRITERS_MAX or parts > MARKS_MAX or lost > LOST_MAX:
-            return self._pruned(seen=WRITERS_MAX, parts=MARKS_MAX, lost=LOST_MAX, temporary=temporary).bounded()
+        seen, parts, lost, temporary = len(self.versions), len(self.stamps), len(self.conflicts), len(self.temporary)
+        if seen > WRITERS_MAX or parts > STAMPS_MAX or lost > CONFLICTS_MAX:
+            return self._pruned(seen=WRITERS_MAX, parts=STAMPS_MAX, lost=CONFLICTS_MAX, temporary=temporary).bounded()
         if self._is_clearly_small():
             return self
         counts = {"seen": seen, "parts": parts, "lost": lost, "temporary": temporary}
@@ -217,39 +217,41 @@ class Past:
 
     def _is_clearly_small(self) -> bool:
         """Return whether a cheap upper bound on the size is within the limit. This runs for every write."""
-        strings = chain(self.seen, chain.from_iterable(self.marks), [mark.writer for mark in self.marks.values()])
-        size = len(canonical("".join(strings))) + _ENTRY_OVERHEAD * (len(self.seen) + len(self.marks))
-        if self.lost or self.temporary:
-            size += len(canonical(Past(lost=self.lost, temporary=self.temporary).to_json()))
+        strings = chain(
+            self.versions, chain.from_iterable(self.stamps), [stamp.writer for stamp in self.stamps.values()]
+        )
+        size = len(canonical("".join(strings))) + _ENTRY_OVERHEAD * (len(self.versions) + len(self.stamps))
+        if self.conflicts or self.temporary:
+            size += len(canonical(CausalContext(conflicts=self.conflicts, temporary=self.temporary).to_json()))
         return size <= PRUNED_SIZE_MAX
 
-    def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> "Past":
+    def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> "CausalContext":
         """Return the context with at most so many entries of each kind, named as in its JSON."""
-        writers, forgotten, marks, older = self.seen, self.forgotten, self.marks, self.older
+        writers, versions_floor, stamps, older = self.versions, self.versions_floor, self.stamps, self.stamps_floor
         if len(writers) > seen:
-            forgotten = max(forgotten, sorted(writers.values(), reverse=True)[seen])
-            writers = {writer: last for writer, last in writers.items() if last > forgotten}
+            versions_floor = max(versions_floor, sorted(writers.values(), reverse=True)[seen])
+            writers = {writer: last for writer, last in writers.items() if last > versions_floor}
         ttls = sorted(self.temporary, key=lambda each: (sum(map(len, each.path)), each))[:temporary]
-        if len(marks) > parts:
+        if len(stamps) > parts:
             expiring = {each.path for each in ttls}  # without its stamp, an override would become permanent
-            order = sorted(marks, key=lambda path: (path in expiring, marks[path].key, path), reverse=True)
-            older = max(older, *(marks[path].generation for path in order[parts:]))
-            marks = {path: marks[path] for path in order[:parts]}
-        conflicts = sorted(self.lost, key=lambda each: (each.mark.key, each.path), reverse=True)[:lost]
+            order = sorted(stamps, key=lambda path: (path in expiring, stamps[path].key, path), reverse=True)
+            older = max(older, *(stamps[path].generation for path in order[parts:]))
+            stamps = {path: stamps[path] for path in order[:parts]}
+        conflicts = sorted(self.conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True)[:lost]
         return replace(
             self,
-            seen=writers,
-            forgotten=forgotten,
-            marks=marks,
-            older=older,
-            lost=frozenset(conflicts),
+            versions=writers,
+            versions_floor=versions_floor,
+            stamps=stamps,
+            stamps_floor=older,
+            conflicts=frozenset(conflicts),
             temporary=frozenset(ttls),
         )
 
     def encoded(self) -> bytes:
         """Return the canonical JSON, without the authors if they would make it larger than peers accept."""
         text = canonical(self.to_json())
-        return text if len(text) <= PAST_SIZE_MAX else canonical(self.to_json(with_authors=False))
+        return text if len(text) <= CONTEXT_SIZE_MAX else canonical(self.to_json(with_authors=False))
 
     def digest(self, tag: str) -> str:
         """Return 16 hex digits that identify this context of the state `tag`. Authors do not count.
@@ -264,33 +266,33 @@ class Past:
     def to_json(self, *, with_authors: bool = True) -> dict[str, Value]:
         """Return the past as a JSON object. What is empty is left out."""
 
-        def told(mark: Mark) -> list[Value]:
-            return [*mark] if with_authors and mark.author else [*mark.key]
+        def told(stamp: Stamp) -> list[Value]:
+            return [*stamp] if with_authors and stamp.author else [*stamp.key]
 
-        by_mark: dict[Mark | tuple[float, int, str], list[Path]] = {}
-        for path, mark in self.marks.items():
-            by_mark.setdefault(mark if with_authors else mark.key, []).append(path)
+        by_mark: dict[Stamp | tuple[float, int, str], list[Path]] = {}
+        for path, stamp in self.stamps.items():
+            by_mark.setdefault(stamp if with_authors else stamp.key, []).append(path)
         parts: list[Value] = [
-            [*told(Mark(*mark)), [[*path] for path in sorted(by_mark[mark])]] for mark in sorted(by_mark)
+            [*told(Stamp(*stamp)), [[*path] for path in sorted(by_mark[stamp])]] for stamp in sorted(by_mark)
         ]
         lost: list[Value] = [
-            [[*each.path], None if each.text is None else each.text.decode(), told(each.mark)]
-            for each in sorted(self.lost, key=lambda each: (each.path, each.mark.key))
+            [[*each.path], None if each.text is None else each.text.decode(), told(each.stamp)]
+            for each in sorted(self.conflicts, key=lambda each: (each.path, each.stamp.key))
         ]
         members: dict[str, Value] = {
             "cluster": self.cluster,
-            "forgotten": self.forgotten,
+            "forgotten": self.versions_floor,
             "lost": lost,
-            "older": self.older,
+            "older": self.stamps_floor,
             "parts": parts,
             "possible_losses": dict(self.possible_losses),
-            "seen": dict(self.seen),
+            "seen": dict(self.versions),
             "temporary": [[[*each.path], each.before.decode(), *each[2:]] for each in sorted(self.temporary)],
         }
         return {name: member for name, member in members.items() if member}
 
 
-def past_from_json(obj: object) -> Past:
+def context_from_json(obj: object) -> CausalContext:
     """Read what `Past.to_json` has made, at another node.
 
     Raises:
@@ -299,18 +301,18 @@ def past_from_json(obj: object) -> Past:
     try:
         match obj:
             case dict():
-                marks = {_path(path): _mark(*mark) for *mark, paths in obj.get("parts", ()) for path in paths}
+                stamps = {_path(path): _mark(*stamp) for *stamp, paths in obj.get("parts", ()) for path in paths}
                 lost = frozenset(
-                    Lost(_path(path), None if text is None else _text(text).encode(), _mark(*mark))
-                    for path, text, mark in obj.get("lost", ())
+                    Conflict(_path(path), None if text is None else _text(text).encode(), _mark(*stamp))
+                    for path, text, stamp in obj.get("lost", ())
                 )
                 temporary = frozenset(_temporary(*each) for each in obj.get("temporary", ()))
                 seen = {_text(writer): _count(last) for writer, last in obj.get("seen", {}).items()}
                 floors = _count(obj.get("forgotten", 0)), _count(obj.get("older", 0))
                 begun = seconds_from_json(obj.get("cluster", 0.0))
                 losses = {_tag(tag): dismissed is True for tag, dismissed in obj.get("possible_losses", {}).items()}
-                past = Past(seen, floors[0], marks, floors[1], begun, lost, temporary)
-                return past.bounded().with_possible_losses(losses)
+                context = CausalContext(seen, floors[0], stamps, floors[1], begun, lost, temporary)
+                return context.bounded().with_possible_losses(losses)
     except (TypeError, ValueError, AttributeError, RemoteProtocolError) as error:
         raise RemoteProtocolError(f"the past of a state is malformed: {error}") from None
     raise RemoteProtocolError("the past of a state is a JSON object")
@@ -320,8 +322,8 @@ def _host_of(writer: str) -> str:
     return writer.rpartition("~")[0] or writer
 
 
-def _mark(time: object, generation: object, writer: object, author: object = "") -> Mark:
-    return Mark(seconds_from_json(time), _count(generation), _text(writer), _text(author))
+def _mark(time: object, generation: object, writer: object, author: object = "") -> Stamp:
+    return Stamp(seconds_from_json(time), _count(generation), _text(writer), _text(author))
 
 
 def _temporary(
