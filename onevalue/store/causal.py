@@ -104,6 +104,27 @@ class Conflict(NamedTuple):
     stamp: Stamp
 
 
+class Timer(NamedTuple):
+    """The TTL of one write. All keys of that write expire together.
+
+    Attributes:
+        generation: of the write.
+        writer: see Stamp.
+        until: the deadline, in seconds since 1970 by the writer's clock.
+        for_s: the TTL.
+    """
+
+    generation: int
+    writer: str
+    until: float
+    for_s: float
+
+    @property
+    def host(self) -> str:
+        """The name of the node that accepted the write."""
+        return _host_of(self.writer)
+
+
 class Temporary(NamedTuple):
     """A change for a while: a part that goes back by itself, unless somebody changes it before (onevalue/temporary).
 
@@ -127,6 +148,11 @@ class Temporary(NamedTuple):
     def host(self) -> str:
         """The name of the node that took the change."""
         return _host_of(self.writer)
+
+    @property
+    def timer(self) -> Timer:
+        """Its TTL."""
+        return Timer(self.generation, self.writer, self.until, self.for_s)
 
     def is_of(self, stamp: Stamp) -> bool:
         """Return whether this change has the mark."""
@@ -157,6 +183,11 @@ class CausalContext:
     conflicts: frozenset[Conflict] = frozenset()
     temporary: frozenset[Temporary] = frozenset()
     possible_losses: Mapping[str, bool] = field(default_factory=dict)
+
+    @property
+    def timers(self) -> dict[Timer, Stamp]:
+        """The pending TTLs, each with the stamp of its write."""
+        return {each.timer: self.stamp(each.path) for each in self.temporary}
 
     @property
     def possibly_lost(self) -> list[str]:

@@ -32,7 +32,7 @@ from onevalue.common.errors import (
 )
 from onevalue.common.types import Generation
 from onevalue.common.voters import NO_WRITES
-from onevalue.store.causal import Temporary
+from onevalue.store.causal import Temporary, Timer
 from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import Path
@@ -233,6 +233,11 @@ class Writer:
             return State(Generation(0), without(base.value, due, context.conflicts))
 
         return await self.derive(make, None, author, message, force=True, takes_back=changes)
+
+    async def expire(self, timer: Timer, *, author: str = "", message: str = "") -> State:
+        """Remove the override that has this timer. Raise as `take_back`."""
+        due = [each for each in context_of(self._store.current).temporary if each.timer == timer]
+        return await self.take_back(due, author=author, message=message)
 
     async def dismiss(self, path: Path, *, author: str, message: str) -> State:
         """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.

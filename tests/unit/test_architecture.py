@@ -73,7 +73,7 @@ PURE = (
     *("store.causal", "store.merging", "store.temporary", "replication.bases", "temporary.schedule"),
     *("replication.rumours", "replication.fetching", "replication.acknowledgements", "replication.original_program"),
     *("replication.statements", "replication.signing", "replication.hosts", "replication.health"),
-    "replication.comparing",
+    *("replication.comparing", "store.registers"),
     *("gossip.settings", "gossip.wire", "gossip.swim", "gossip.serf"),
     *(
         "client.answers",
