@@ -16,7 +16,7 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 @ensure_deferred
 @pytest.mark.smoke
 async def test_a_data_folder_of_an_earlier_version_is_whole(house: House, name: str) -> None:
-    """Find the value, the history and the keys that the node of then had, and join the members that it knew."""
+    """Find the value, the history, the TTLs and the keys that the node of then had, and join the members that it knew."""
     told = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
     folder = shutil.copytree(FOLDERS / name, house.folder / "n1")
     (folder / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
@@ -27,8 +27,10 @@ async def test_a_data_folder_of_an_earlier_version_is_whole(house: House, name: 
     assert all(then.items() <= now.items() for then, now in zip(told["history"], history, strict=True))
     keys = (await node.call("GET", "/v1/keys")).json()
     assert (sorted(keys["keys"]), sorted(keys["primary_keys"])) == (told["keys"], told["primary_keys"])
-    strict = (await node.call("GET", "/v1/status")).json()["strict"]
-    assert (strict and strict["era"]) == told["era"]
+    status = (await node.call("GET", "/v1/status")).json()
+    assert (status["strict"] and status["strict"]["era"]) == told["era"]
+    for then, now in zip(told.get("temporary", []), status["temporary"], strict=True):
+        assert all(then[field] == now[field] for field in ("path", "back", "for_s", "author", "origin"))
     assert f"joins {', '.join(told['peers'])}\n" in node.output
 
 

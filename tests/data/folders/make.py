@@ -1,10 +1,13 @@
 """Make a data folder with the code of a commit, for tests/e2e/test_folders.py.
 
-    python tests/data/folders/make.py COMMIT NAME [OPTION...]
+    python -m tests.data.folders.make COMMIT NAME [OPTION...]
 
 Two nodes of that version share a cluster. The first takes writes, learns one, gets a second key, and is killed, so that
 a part of its journal is still in the log of SQLite. Its folder goes to NAME, and what it said of itself to NAME.json.
 Each further OPTION is one of the nodes, such as --voters=n1,n2,n3.
+
+If the release supports TTLs, the last write leaves one pending. The nodes' clocks are 50 years ahead (libfaketime),
+which keeps its deadline in the future.
 """
 
 import json
@@ -18,10 +21,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from tests.drills.scenes.clock import faked_clock
+
 HERE = Path(__file__).parent
 HOSTS = {"n1": "127.0.21.1", "n2": "127.0.21.2", "n3": "127.0.21.3"}
 KEYS = ("b25lIGtleSBmb3IgYWxsIG5vZGVzIG9mIGEgdGVzdCE=", "YW5vdGhlciBrZXkgZm9yIHRoZSBzYW1lIG5vZGVzISE=")
 START_TIME_MAX_S = 30.0
+NESTED = {"checkout": True, "log": {"level": {"app": "info", "db": "info"}}, "pay": {"limits": {"eu": 100, "us": 200}}}
+OVERRIDE = {"checkout": False, "log": {"level": {"app": "debug"}}}
 
 
 def ask(name: str, path: str, method: str = "GET", body: Any = None) -> Any:
@@ -51,6 +58,7 @@ def start(name: str, code: Path, options: list[str]) -> "subprocess.Popen[bytes]
     command = [str(Path(sys.executable).with_name("twistd")), "--nodaemon", "--pidfile=", "onevalue", f"--name={name}"]
     command += [f"--advertise={HOSTS[name]}", f"--join={','.join(HOSTS.values())}", f"--data-dir={code / name}"]
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(code), "HOME": str(code)}
+    environ |= faked_clock("+50y")
     return subprocess.Popen([*command, f"--key-file={code / 'key'}", *options], cwd=code, env=environ)
 
 
@@ -69,6 +77,9 @@ def main(commit: str, name: str, *options: str) -> None:
             for value in (7, "v1.2 \u00e4\u20ac", {"release": "v1.2", "percent": 10}):
                 ask("n1", "/v1/value?ack=all&author=ann&message=INC-412", "PUT", value)
             ask("n2", "/v1/value?ack=all", "PUT", {"release": "v1.3", "percent": 12.5})
+            if not options and "temporary" in ask("n1", "/v1/status"):
+                ask("n2", "/v1/value?ack=all", "PUT", NESTED)
+                ask("n1", "/v1/value?ack=all&author=ann&for=2592000", "PATCH", OVERRIDE)
             ask("n1", "/v1/keys/install", "POST", {"key": KEYS[1]})
             ask("n1", "/v1/keys/use", "POST", {"key": KEYS[1]})
             time.sleep(2)  # peers and clocks are written a second later
@@ -83,6 +94,7 @@ def main(commit: str, name: str, *options: str) -> None:
                 ],
                 "keys": sorted(keys["keys"]),
                 "primary_keys": sorted(keys["primary_keys"]),
+                "temporary": ask("n1", "/v1/status").get("temporary", []),
                 "era": (ask("n1", "/v1/status").get("strict") or {}).get("era"),
             }
         finally:

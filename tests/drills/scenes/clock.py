@@ -22,6 +22,16 @@ def why_no_clock() -> str | None:
     return None if library() else "libfaketime is missing (Debian's package libfaketime)"
 
 
+def faked_clock(offset: str = "") -> dict[str, str]:
+    """Return the environment of a process whose wall clock is wrong by `offset`, such as "+2h"."""
+    return {
+        "LD_PRELOAD": str(library()),
+        "FAKETIME_DONT_FAKE_MONOTONIC": "1",  # no system sets that one back
+        "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # with it Python's threads spin, and hardly anything else runs
+        **({"FAKETIME": offset} if offset else {}),
+    }
+
+
 def clock(exercise: Exercise) -> None:
     """Members and writes go on, the order is untouched, and each write has the time of the clock of its host."""
     story = exercise.story
@@ -29,13 +39,7 @@ def clock(exercise: Exercise) -> None:
     one, two, _ = nodes
     offset = exercise.folder / "offset"
     _set(offset, 0)
-    one.environ = {
-        "LD_PRELOAD": str(library()),
-        "FAKETIME_TIMESTAMP_FILE": str(offset),
-        "FAKETIME_NO_CACHE": "1",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",  # no system sets that one back
-        "FAKETIME_FORCE_MONOTONIC_FIX": "0",  # with it Python's threads spin, and hardly anything else runs
-    }
+    one.environ = {**faked_clock(), "FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_NO_CACHE": "1"}
     exercise.open(nodes)
     story.done("somebody writes through n1, and somebody else through n2, all the time")
     exercise.write_through(one, two)
