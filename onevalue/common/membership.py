@@ -110,8 +110,8 @@ class IMembership(Interface):
     def relay_value_event(raw: bytes, direct: Sequence[Member]) -> None:
         """Send on the value event of another node, as the same bytes."""
 
-    def copy_value_event(direct: Sequence[Member]) -> None:
-        """Send the newest value event to some more members directly."""
+    def copy_value_event(direct: Sequence[Member], raw: bytes | None = None) -> None:
+        """Send the value event `raw`, by default the newest one, to some more members directly."""
 
     def send_event(name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
         """Send a user event of this node by gossip.

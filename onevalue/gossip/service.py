@@ -241,10 +241,10 @@ class GossipService(Observed, Service):
         self._serf.relay_event(raw, direct=_addresses(direct), now=self._reactor.seconds())
         self._drain()
 
-    def copy_value_event(self, direct: Sequence[Member]) -> None:
+    def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
         """See IMembership."""
         for address in _addresses(direct):
-            self._serf.swim.send_user(address, self._newest_value_event, self._reactor.seconds())
+            self._serf.swim.send_user(address, raw or self._newest_value_event, self._reactor.seconds())
         self._drain()
 
     def send_event(self, name: str, payload: bytes, coalesce: bool) -> Deferred[None]:

@@ -65,6 +65,15 @@ class Bases:
         """Note that others have all that led to this state."""
         self._shared = current
 
+    @property
+    def shared(self) -> State:
+        """The base of this node's next event."""
+        return self._shared
+
+    def base_of(self, basis: Basis) -> State | None:
+        """Return the base that an event names; None if this node does not know it."""
+        return next((each for each in self._known if each.digest == basis.on), None) if basis.on else None
+
     def has_led_to(self, current: State, write: State) -> bool:
         """Return whether a write of this node is part of a state."""
         return leads_to(write, self._writer, current)
@@ -92,7 +101,7 @@ class Bases:
 
     def derived(self, state: State, basis: Basis) -> State | None:
         """Return the state of an event with its past; None if this node does not know the base."""
-        base = next((each for each in self._known if each.digest == basis.on), None) if basis.on else None
+        base = self.base_of(basis)
         if base is None:
             return None
         self._known.remove(base)

@@ -172,10 +172,10 @@ class Broadcaster(Service):
     def _send(self, rumour: Rumour) -> None:
         if rumour.payload is not None:
             self._membership.send_value_event(rumour.payload, rumour.direct)
-        elif rumour.raw is not None:
+        elif rumour.raw is not None and rumour.is_gossiped:
             self._membership.relay_value_event(rumour.raw, rumour.direct)
         else:
-            self._membership.copy_value_event(rumour.direct)
+            self._membership.copy_value_event(rumour.direct, rumour.raw)
 
     def _start(self, exchange: Exchange) -> None:
         """Exchange states with a member, and pass the answer or the failure to `Spread`."""

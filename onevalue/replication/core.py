@@ -29,6 +29,7 @@ from onevalue.replication.bootstrap import Learning
 from onevalue.replication.comparing import Comparing, mark_of
 from onevalue.replication.fetching import Fetching, Missed
 from onevalue.replication.original_program import TieWatch
+from onevalue.replication.patches import IncomingPatches, Outcome, Patched
 from onevalue.replication.peers import Contact, Contacts, Holdings
 from onevalue.replication.rumours import Announced, OutgoingRumour, Rumour, Told, decode_event
 from onevalue.replication.statements import Exchange, PushOutcome, Statement, stating
@@ -93,6 +94,7 @@ class Spread:
         self._comparing = Comparing()
         self._bases = Bases(name, store.start, store.current)
         self._outgoing = OutgoingRumour(name, settings, rng, self._bases)
+        self._patches = IncomingPatches(store, self._bases)
         store.observe(self._changed)
 
     # State of this node ---------------------------------------------------------------------------------------------
@@ -231,6 +233,10 @@ class Spread:
             told, event = max(states, key=lambda pair: pair[0].state.order)
             if self._take_told(told, now, is_fresh=event.relay_wanted):
                 self._relay(event)
+        for news, event in admitted:
+            if isinstance(news, Patched):
+                self._take_patch(news, event, now)
+        self._patches.retry()
         if tags:
             tags.sort(key=lambda pair: pair[0].generation)
             announced, event = tags[-1]
@@ -388,12 +394,24 @@ class Spread:
             state = derived
         return self._store.merge(state, Source.EVENT) or state == self._store.current
 
+    def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
+        """Apply a patch or schedule a fetch. Relay it either way: other nodes may hold a base that this one lacks."""
+        outcome = self._patches.receive(patched)
+        is_newest = outcome is Outcome.NEWEST
+        if outcome in {Outcome.KEPT, Outcome.WRONG}:
+            current, count, kept = self._store.current, len(self._members), outcome is Outcome.KEPT
+            holders = [patched.holder]
+            is_newest = self._fetching.heard(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
+        if event.relay_wanted:
+            self._outgoing.relay_patch(event.raw, self._members, is_newest=is_newest)
+        self.wake()
+
     def _take_whole(self, state: State) -> None:
         """Take a state without its past: the larger value wins, as in older versions."""
         if self._store.merge(state, Source.EVENT):
             self.tell_whole(state)
 
-    def _admitted(self, event: UserEvent, now: float) -> Told | Announced | None:
+    def _admitted(self, event: UserEvent, now: float) -> Told | Patched | Announced | None:
         """Return what a value event carries; None if the event is another one, malformed or refused."""
         if event.name != EVENT_NAME:
             return None
@@ -407,6 +425,7 @@ class Spread:
     def _receive_push(self, state: State, now: float) -> PushOutcome:
         refused = self._refuse(state.generation, state.origin, now)
         changed = refused is None and self._store.merge(state, Source.NOTIFY)
+        self._patches.retry()
         return PushOutcome(changed, refused)
 
     def _refuse(self, generation: Generation, sender: str, now: float) -> str | None:
@@ -459,6 +478,7 @@ class Spread:
         self._holdings.answered(contact.name, statement.tag, exchange.our_tag)
         if statement.state is not None:
             self._store.merge(statement.state, source)
+            self._patches.retry()
         else:
             self._hear_of(statement.tag, [contact.name], source, now)
         self._learning.answered(contact, learning=statement.learning, now=now)

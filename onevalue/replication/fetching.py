@@ -27,6 +27,9 @@ announcement gets about 500 questions a second.
 WAIT_MAX_S = 1.0
 """Longest wait before the first question."""
 
+REORDER_S = 0.1
+"""Extra wait before fetching the state of a patch whose base is missing. The base is usually still in transit."""
+
 PATIENCE_S = 5.0
 """Seconds after the first question until a value counts without its past. Otherwise one lost event would freeze a node
 whose calls a firewall stops.
@@ -131,6 +134,7 @@ class Fetching:
         value: State | None = None,
         *,
         at_once: bool = False,
+        has_patch: bool = False,
     ) -> bool:
         """Fetch the state `tag`, which these members hold. Return False if it is known, or older than another one.
 
@@ -143,6 +147,7 @@ class Fetching:
             now: seconds.
             value: the state without its past, if only that is missing.
             at_once: few nodes lack the state, so that none has to wait for the others.
+            has_patch: a patch for the state is kept, so that no fetch is needed if its base arrives.
         """
         generation = generation_of(tag)
         if generation < current.generation or tag in {current.tag, self._compared}:
@@ -156,6 +161,10 @@ class Fetching:
         if self._wanted is not None and generation < self._wanted.generation:
             return False
         wait_s = 0.0 if at_once else self._rng.uniform(0.0, min(WAIT_MAX_S, SPACING_S * members))
+        if has_patch:
+            wait_s += REORDER_S
+            if self._wanted is not None:  # a stream of patches must not postpone the fetch of their base indefinitely
+                wait_s = min(wait_s, self._wanted.next_at - now)
         first = list(dict.fromkeys(name for name in holders if name))
         until = inf if value is None else now + wait_s + PATIENCE_S
         news = _Wanted(tag, generation, source, first, now + wait_s, value=value, until=until)

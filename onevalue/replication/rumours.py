@@ -9,9 +9,12 @@ the node that wrote the state also sends the event directly by UDP:
 
 Two token buckets bound the rate: of events that this node makes, and of direct copies. Many writes a second become few
 events, because only the newest state is sent.
+
+An event carries the value if that fits, else a patch (patches.py), else only the tag (fetching.py).
 """
 
 import math
+from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -23,8 +26,9 @@ from onevalue.lib.deadlines import earliest
 from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.bases import Bases, Basis, basis_from_json, basis_texts
+from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
 from onevalue.replication.statements import load_json
-from onevalue.store.json_values import canonical, object_text
+from onevalue.store.json_values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
 
 EVENT_SIZE_MAX = 512
@@ -58,11 +62,13 @@ class Rumour:
         raw: bytes of another node's event, to be passed on by gossip unchanged; None if there is none.
             If both are None, the newest event goes to the members in `direct` only.
         direct: members that get a copy at once.
+        is_gossiped: False if `raw` goes to the members in `direct` only, and does not replace the newest event.
     """
 
     payload: bytes | None
     raw: bytes | None
     direct: tuple[Member, ...]
+    is_gossiped: bool = True
 
 
 class OutgoingRumour:
@@ -90,6 +96,7 @@ class OutgoingRumour:
         self._copies = TokenBucket(settings.direct_copies_per_s, DIRECT_COPIES_BURST)
         self._copies_wait: float | None = None
         self._newest: Rumour | None = None  # the newest event, with the members that still need a copy
+        self._patches: deque[Rumour] = deque(maxlen=PATCHES_KEPT_MAX)  # waiting for this node's slice
 
     @property
     def waits(self) -> bool:
@@ -109,10 +116,18 @@ class OutgoingRumour:
         """Pass on another node's event by gossip, and directly to the slice that this node heads, if any."""
         self._newest = Rumour(None, raw, tuple(targets_of_head(members, self._name, self._settings.direct_members_max)))
 
+    def relay_patch(self, raw: bytes, members: Sequence[Member], *, is_newest: bool) -> None:
+        """Relay a patch event. The slice gets every patch, because each is the base of the next; gossip the newest."""
+        if targets := targets_of_head(members, self._name, self._settings.direct_members_max):
+            self._patches.append(Rumour(None, raw, tuple(targets), is_gossiped=False))
+        if is_newest:
+            self._newest = Rumour(None, raw, ())
+
     def to_send(self, current: State, members: Sequence[Member], now: float) -> list[Rumour]:
         """Return the events to send now. `current` is the state that this node holds."""
         self._originate(current, members, now)
-        return self._copy(now)
+        self._copies_wait = None
+        return self._copy_patches(now) + self._copy(now)
 
     def _originate(self, current: State, members: Sequence[Member], now: float) -> None:
         """Make the event of the newest own state, if there is a token for it."""
@@ -126,18 +141,34 @@ class OutgoingRumour:
             # A newer event cancels the copies that still wait. So start at a random member, or the end of the list
             # might never get one.
             start = self._rng.randrange(len(targets)) if targets else 0
-            fits = len(self._own.text) <= OWN_EVENT_SIZE_MAX  # else only the tag is sent, and needs no basis
-            payload = encode_event(self._own, self._name, self._bases.basis_of(self._own) if fits else None)
-            self._newest = Rumour(payload, None, tuple(targets[start:] + targets[:start]))
+            self._newest = Rumour(self._payload(self._own), None, tuple(targets[start:] + targets[:start]))
             self._own = None
             self._bases.share(current)
             self.sent += 1
         else:
             self._event_wait = self._events.next_token()
 
+    def _payload(self, state: State) -> bytes:
+        base = self._bases.shared
+        patch = canonical(make_patch(base.whole, state.whole))
+        fits = min(len(state.text), len(patch)) <= OWN_EVENT_SIZE_MAX  # else only the tag is sent, and needs no basis
+        return encode_event(state, self._name, self._bases.basis_of(state) if fits else None, patch, base.tag)
+
+    def _copy_patches(self, now: float) -> list[Rumour]:
+        """Return the waiting patches, in order of arrival, for as many members as there are tokens."""
+        rumours = []
+        while self._patches:
+            rumour = self._patches.popleft()
+            count = self._copies.take(len(rumour.direct), now)
+            rumours.append(replace(rumour, direct=rumour.direct[:count]))
+            if rest := rumour.direct[count:]:
+                self._patches.appendleft(replace(rumour, direct=rest))
+                self._copies_wait = self._copies.next_token()
+                break
+        return rumours
+
     def _copy(self, now: float) -> list[Rumour]:
         """Return the newest event for as many members as there are tokens. The other members wait."""
-        self._copies_wait = None
         rumour, self._newest = self._newest, None
         if rumour is None:
             return []
@@ -172,11 +203,23 @@ class Told:
         return self.state.generation
 
 
-def encode_event(state: State, sender: str = "", basis: Basis | None = None) -> bytes:
+def encode_event(
+    state: State, sender: str = "", basis: Basis | None = None, patch: bytes = b"", base_tag: str = ""
+) -> bytes:
     """Return the payload of the value event, as JSON so that `serf monitor` and event handlers can read it.
 
-    The payload is the whole state, or {"tag", "origin", "time"} if the value is too large. Before that the message is
-    left out, then the author; anti-entropy brings both.
+    The payload is the first of these that fits:
+
+    1. The whole state. If necessary the message is omitted, then the author; anti-entropy delivers both.
+    2. An announcement with a patch. It omits nothing, because nodes with equal tags never exchange a large state.
+    3. The announcement {"tag", "origin", "time"}. Older releases read the second form as this one.
+
+    Args:
+        state: the state to send.
+        sender: name of this node.
+        basis: determines the causal context.
+        patch: canonical JSON of the patch from the base to `state`; empty if there is none.
+        base_tag: names the base in a strict cluster, which has no `basis`.
     """
     if len(state.text) <= OWN_EVENT_SIZE_MAX:
         source = {"from": canonical(sender)} if state.is_merged else {}
@@ -186,14 +229,20 @@ def encode_event(state: State, sender: str = "", basis: Basis | None = None) -> 
                 more = source if known is None else source | basis_texts(known)
                 if len(payload := object_text(shorter.texts | more)) <= OWN_EVENT_SIZE_MAX:
                     return payload
+    if patch and (state.is_strict or (basis is not None and basis.on and not state.is_merged)):
+        facts = {name: text for name, text in state.texts.items() if name not in {"value", "generation"}}
+        base = {"after": canonical(base_tag)} if basis is None else basis_texts(basis)
+        payload = object_text(facts | base | {"tag": canonical(state.tag), "patch": patch})
+        if len(payload) <= OWN_EVENT_SIZE_MAX and not is_deeper(patch, VALUE_DEPTH_MAX):
+            return payload
     return canonical({"tag": state.tag, "origin": sender if state.is_merged else state.origin, "time": state.time})
 
 
-def decode_event(payload: bytes) -> Told | Announced:
+def decode_event(payload: bytes) -> Told | Patched | Announced:
     """Return the state that a value event carries or announces.
 
     Raises:
-        RemoteProtocolError: the payload has more than EVENT_SIZE_MAX bytes, or is neither of the two forms.
+        RemoteProtocolError: the payload has more than EVENT_SIZE_MAX bytes, or is malformed.
     """
     if len(payload) > EVENT_SIZE_MAX:
         raise RemoteProtocolError(f"a value event has at most {EVENT_SIZE_MAX} bytes of payload, not {len(payload)}")
@@ -202,8 +251,22 @@ def decode_event(payload: bytes) -> Told | Announced:
         state = state_from_json(obj)
         told = obj if isinstance(obj, dict) else {}
         return Told(state, _holder(told.get("from", state.origin)), basis_from_json(told))
+    if "patch" in obj and (patched := _decode_patched(obj)) is not None:
+        return patched
     tag = obj["tag"]
     return Announced(str(tag), generation_of(tag), _holder(obj.get("origin", "")))
+
+
+def _decode_patched(obj: dict[str, Value]) -> Patched | None:
+    """Return the patch in an announcement; None if it is unusable, so that the state has to be fetched."""
+    try:
+        header = state_from_json({**obj, "generation": generation_of(obj["tag"]), "value": None})
+        basis = None if header.is_strict else basis_from_json(obj)
+    except RemoteProtocolError:
+        return None
+    if (basis is None and not header.is_strict) or is_deeper(canonical(obj["patch"]), VALUE_DEPTH_MAX):
+        return None
+    return Patched(str(obj["tag"]), header, obj["patch"], basis, str(obj.get("after", "")))
 
 
 def _holder(obj: object) -> str:

@@ -224,7 +224,7 @@ class AgentEngine(AgentRequests, Observed, Service):
     def relay_value_event(self, raw: bytes, direct: Sequence[Member]) -> None:
         """Do nothing: the agent has relayed the event."""
 
-    def copy_value_event(self, direct: Sequence[Member]) -> None:
+    def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
         """Do nothing: an agent only gossips."""
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:

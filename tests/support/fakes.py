@@ -70,7 +70,7 @@ class FakeMembership(Observed):
         self.exchanged_with: list[str] = []
         self.sent_values: list[tuple[bytes, list[Member]]] = []
         self.relayed_values: list[tuple[bytes, list[Member]]] = []
-        self.copied_values: list[list[Member]] = []
+        self.copied_values: list[tuple[bytes | None, list[Member]]] = []
         self.sent_events: list[tuple[str, bytes, bool]] = []
         self.joined: list[str] = []
         self.lost_members: list[Member] = []
@@ -152,9 +152,9 @@ class FakeMembership(Observed):
         """See IMembership."""
         self.relayed_values.append((raw, list(direct)))
 
-    def copy_value_event(self, direct: Sequence[Member]) -> None:
+    def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
         """See IMembership."""
-        self.copied_values.append(list(direct))
+        self.copied_values.append((raw, list(direct)))
 
     def send_event(self, name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
         """See IMembership."""

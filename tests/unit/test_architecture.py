@@ -74,6 +74,7 @@ PURE = (
     *("replication.rumours", "replication.fetching", "replication.acknowledgements", "replication.original_program"),
     *("replication.statements", "replication.signing", "replication.hosts", "replication.health"),
     *("replication.comparing", "store.registers"),
+    "replication.patches",
     *("gossip.settings", "gossip.wire", "gossip.swim", "gossip.serf"),
     *(
         "client.answers",

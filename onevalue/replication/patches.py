@@ -1,0 +1,158 @@
+"""Delta-encode a value, so that a small change to a large document fits in a gossip event.
+
+The format extends JSON merge patch (RFC 7396), which can neither store null nor change part of an array:
+
+    {"key": PATCH}            patch keys of an object
+    null                      remove the key
+    [VALUE]                   replace with VALUE, which is taken literally
+    [START, COUNT, ITEMS]     replace COUNT elements of an array, from index START, with the array ITEMS
+    any other scalar          replace with that scalar
+
+A receiver verifies the result against the tag in the event, so a wrong patch or a wrong base costs only a fetch.
+"""
+
+from collections import deque
+from dataclasses import replace
+from enum import Enum, auto
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import Generation
+from onevalue.lib.frozen import frozen
+from onevalue.replication.bases import Bases, Basis
+from onevalue.store.json_values import VALUE_SIZE_MAX, Value, is_same
+from onevalue.store.state import State
+from onevalue.store.store import Source, Store
+
+PATCHES_KEPT_MAX = 8
+"""Patches that a node keeps while their base is missing, because the events of a burst can arrive out of order."""
+
+
+@frozen
+class Patched:
+    """A value event that carries a patch.
+
+    Attributes:
+        tag: of the state that results.
+        header: that state without its value: generation, origin, time, author and message.
+        patch: turns the value of the base into the new value.
+        basis: names the base, and determines the causal context. None in a strict cluster, which has no context.
+        after: the tag of the base in a strict cluster.
+    """
+
+    tag: str
+    header: State
+    patch: Value
+    basis: Basis | None
+    after: str = ""
+
+    @property
+    def generation(self) -> Generation:
+        """The generation of the state that results."""
+        return self.header.generation
+
+    @property
+    def holder(self) -> str:
+        """The member from which the state can be fetched."""
+        return self.header.origin
+
+    def applied_to(self, base: State) -> State | None:
+        """Return the resulting state, without a context; None if the patch does not produce the announced tag."""
+        try:
+            state = replace(self.header, whole=apply_patch(base.whole, self.patch))
+        except RemoteProtocolError:
+            return None
+        return state if state.tag == self.tag and len(state.text) <= VALUE_SIZE_MAX else None
+
+
+class Outcome(Enum):
+    """What became of a patch."""
+
+    NEWEST = auto()
+    """It changed the store or equals its state, and no later patch is known."""
+
+    SUPERSEDED = auto()
+    """It was applied, but a later state is known."""
+
+    KEPT = auto()
+    """Its base is missing."""
+
+    WRONG = auto()
+    """It did not produce the announced tag."""
+
+
+class IncomingPatches:
+    """Applies patches to the store, and keeps the last PATCHES_KEPT_MAX whose base is missing."""
+
+    def __init__(self, store: Store, bases: Bases) -> None:
+        self._store = store
+        self._bases = bases
+        self._kept: deque[Patched] = deque(maxlen=PATCHES_KEPT_MAX)
+
+    def receive(self, patched: Patched) -> Outcome:
+        """Merge the state that a patch produces, or keep the patch. Call `retry` afterwards."""
+        base = self._base_of(patched)
+        if base is None:
+            self._kept.append(patched)
+            return Outcome.KEPT
+        state = patched.applied_to(base)
+        if state is not None and patched.basis is not None:
+            state = self._bases.derived(state, patched.basis)
+        if state is None:
+            return Outcome.WRONG
+        is_news = self._store.merge(state, Source.EVENT) or state == self._store.current
+        is_last = all(each.generation <= patched.generation for each in self._kept)
+        return Outcome.NEWEST if is_news and is_last else Outcome.SUPERSEDED
+
+    def retry(self) -> None:
+        """Apply the kept patches whose base has arrived. Must not be called from an observer of the store."""
+        while ready := next((each for each in self._kept if self._base_of(each) is not None), None):
+            self._kept.remove(ready)
+            self.receive(ready)  # if it is wrong, the fetch that was scheduled on its arrival goes ahead
+
+    def _base_of(self, patched: Patched) -> State | None:
+        if patched.basis is not None:
+            return self._bases.base_of(patched.basis)
+        return self._store.current if self._store.current.tag == patched.after else None
+
+
+def make_patch(old: Value, new: Value) -> Value:
+    """Return a patch that turns `old` into `new`. It is nested at least as deeply as anything that it adds."""
+    match old, new:
+        case dict(), dict():
+            removed: dict[str, Value] = dict.fromkeys(old.keys() - new.keys())
+            return removed | {
+                key: make_patch(old.get(key), value)
+                for key, value in new.items()
+                if key not in old or not is_same(old[key], value)
+            }
+        case list(), list():
+            start = _common_prefix(old, new)
+            end = _common_prefix(old[start:][::-1], new[start:][::-1])
+            return [start, len(old) - start - end, new[start : len(new) - end]]
+        case _:
+            return [new] if new is None or isinstance(new, dict | list) else new
+
+
+def apply_patch(old: Value, patch: Value) -> Value:
+    """Return `old` with a patch applied. Neither argument is modified.
+
+    Raises:
+        RemoteProtocolError: the patch is malformed, or was made for a value of another shape.
+    """
+    match patch, old:
+        case dict(), dict():
+            changed = {key: apply_patch(old.get(key), each) for key, each in patch.items() if each is not None}
+            return {key: value for key, value in old.items() if key not in patch or key in changed} | changed
+        case [int(start), int(count), list(items)], list():
+            return [*old[:start], *items, *old[start + count :]]
+        case [value], _:
+            return value
+        case str() | int() | float(), _:
+            return patch
+        case _:
+            raise RemoteProtocolError("the patch does not match its base")
+
+
+def _common_prefix(one: list[Value], other: list[Value]) -> int:
+    pairs = enumerate(zip(one, other, strict=False))
+    return next((index for index, pair in pairs if not is_same(*pair)), min(len(one), len(other)))
