@@ -40,7 +40,7 @@ def write_request(  # noqa: PLR0913  # one for each thing that a write can say
     asked = {} if ack is None else {"ack": ack, "timeout": ack_s}
     asked |= {name: text for name, text in (("author", author), ("message", message)) if text}
     asked |= {"force": "true"} if force else {}
-    asked |= {} if for_s is None else {"for": f"{for_s:g}"}
+    asked |= {} if for_s is None else {"for": f"{for_s:.15g}"}
     method, _, path = route.partition(" ")
     path = f"{path or '/v1/value'}?{urlencode(asked)}".removesuffix("?")
     return Request(method, path, body, {"Content-Type": "application/json", **headers}, has_ttl=for_s is not None)

@@ -47,6 +47,7 @@ from onevalue.replication.inquiry import Inquiry
 from onevalue.replication.own_holding import OwnHolding
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
+from onevalue.store.countdown import Countdown
 from onevalue.store.home import Home
 from onevalue.store.journal import Journal, memory_journal, open_journal
 from onevalue.store.records import state_at_start
@@ -240,6 +241,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         writer=writer,
         broadcaster=broadcaster,
         applied=applied,
+        countdown=Countdown(store, reactor.seconds, world.wall_clock, journal.contents.countdown),
         undo=Undo(config.name, config.initial, store, journal, broadcaster.ask_before),
         keeper=Keeper(reactor=reactor, store=store, membership=engine, journal=journal),
         copied=copied,

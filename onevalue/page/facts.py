@@ -188,7 +188,7 @@ class LiveTopics:
             **facts_of(state),
             **stage_told(state, whole=small),
             "lost": lost_told(state, as_texts=True),
-            "temporary": temporary_told(state, as_texts=True),
+            "temporary": temporary_told(state, self._context.countdown, as_texts=True),
             "left_off": await self._left_off.told(),
         }
         return {**told, "text": state.without_stage.text.decode()} if small else told

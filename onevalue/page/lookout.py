@@ -158,6 +158,8 @@ class Lookout:
         self._life.renew(HEARTBEAT)
         self._watchers.news()
         self._touch(self._hosts)
+        if self._context.countdown.due:  # a peer's remainder or a jump of the wall clock may have moved a deadline
+            self._touch(self._state)
 
     # Events ---------------------------------------------------------------------------------------------------------
 

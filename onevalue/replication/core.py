@@ -69,6 +69,8 @@ class Spread:
         tell_whole: called with a state that was taken without its past, so that changes may be lost.
         tell_refused: called with the name of a node that pushed a state ("" if unknown) and the reason why the state
             was refused.
+        annotate: adds the fields of features to each statement of this node.
+        on_statement: called with each statement of another node, after its state was merged.
         counters: number of events since the start, by the names in COUNTERS.
     """
 
@@ -77,6 +79,8 @@ class Spread:
         self.wake: Callable[[], None] = lambda: None
         self.tell_whole: Callable[[State], None] = lambda _state: None
         self.tell_refused: Callable[[str, str], None] = lambda _name, _reason: None
+        self.annotate: Callable[[Statement], Statement] = lambda statement: statement
+        self.on_statement: Callable[[Statement], None] = lambda _statement: None
         self.counters = dict.fromkeys(COUNTERS, 0)
         self._store = store
         self._settings = settings
@@ -139,7 +143,7 @@ class Spread:
 
     def statement(self, *, whole: bool = False) -> Statement:
         """Return this node's statement. A large value is in it only if `whole`; else its tag is."""
-        return Statement(self.name, self.learning, **stating(self._store.current, whole=whole))
+        return self.annotate(Statement(self.name, self.learning, **stating(self._store.current, whole=whole)))
 
     def statement_for(self, exchange: Exchange) -> Statement:
         """Return the statement that begins an exchange, with a large value only if the member needs to be sent it."""
@@ -166,7 +170,7 @@ class Spread:
         lacks = statement.generation <= held.generation and differs
         if self._contacts.knows(statement.name):
             self._holdings.answered(statement.name, held.tag if lacks else statement.tag, held.tag)
-        return Statement(self.name, self.learning, durable=durable, **stating(held, whole=lacks))
+        return self.annotate(Statement(self.name, self.learning, durable=durable, **stating(held, whole=lacks)))
 
     def contact_of(self, name: str) -> Contact | None:
         """Return how to reach a member that runs OneValue; None if there is none of this name."""
@@ -207,11 +211,13 @@ class Spread:
     def receive_statement(self, statement: Statement, now: float) -> PushOutcome:
         """Take the state that another node pushed with `POST /notify`, or fetch it if the node sent only its tag."""
         if statement.state is not None:
-            return self._receive_push(statement.state, now)
-        refused = self._refuse(statement.generation, statement.name, now)
-        if refused is None:
-            self._hear_of(statement.tag, [statement.name], Source.NOTIFY, now)
-        return PushOutcome(changed=False, refused=refused)
+            outcome = self._receive_push(statement.state, now)
+        else:
+            outcome = PushOutcome(changed=False, refused=self._refuse(statement.generation, statement.name, now))
+            if outcome.refused is None:
+                self._hear_of(statement.tag, [statement.name], Source.NOTIFY, now)
+        self.on_statement(statement)
+        return outcome
 
     def receive_original(self, state: State, now: float) -> PushOutcome:
         """Take a state that was pushed in the original program's form. It does not prove the name of the sender."""
@@ -481,6 +487,7 @@ class Spread:
             self._patches.retry()
         else:
             self._hear_of(statement.tag, [contact.name], source, now)
+        self.on_statement(statement)
         self._learning.answered(contact, learning=statement.learning, now=now)
         # By now another node, or this one, may have the member's address: its disk must not count as the member's.
         if statement.durable and statement.name == contact.name:

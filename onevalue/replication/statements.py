@@ -12,16 +12,19 @@ A request, and an answer from a node that also has the value 42:
   answer says so with `"durable": true`.
 - `"before": "4-6b86b273ff34fce1"` in a request asks which state stood before this write of the receiver. The answer has
   that state as `"before"`, if the receiver's history still has both.
+- `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
 """
 
+from dataclasses import field, replace
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.replication.peers import Contact
-from onevalue.store.causal import CONTEXT_SIZE_MAX, DIGEST_LENGTH
+from onevalue.store.causal import CONTEXT_SIZE_MAX, DIGEST_LENGTH, seconds_from_json
+from onevalue.store.countdown import Remainders, remainders_from_json
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, object_text, parse_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
 from onevalue.store.store import Source
@@ -48,6 +51,8 @@ class Statement:
         confirm: asks the receiver to answer when its state is on its disk.
         durable: the state is on the node's disk. Only an answer to `confirm` says so.
         before: in a request the tag of a write of the receiver; in the answer the state that stood before that write.
+        remainders: of the node's pending TTLs.
+        clock: the node's wall clock; None from an older version.
     """
 
     name: str
@@ -58,6 +63,8 @@ class Statement:
     durable: bool = False
     before: str | State | None = None
     named_digest: str = ""
+    remainders: Remainders = field(default_factory=dict, compare=False)
+    clock: float | None = field(default=None, compare=False)
 
     @property
     def tag(self) -> str:
@@ -126,6 +133,11 @@ def decode_statement(body: bytes) -> Statement:
     obj = load_json(body, "a statement")
     if not isinstance(obj, dict):
         raise RemoteProtocolError("a statement is a JSON object")
+    clock = seconds_from_json(obj["clock"]) if "clock" in obj else None
+    return replace(_statement(obj), remainders=remainders_from_json(obj.get("remainders", {})), clock=clock)
+
+
+def _statement(obj: dict[str, Value]) -> Statement:
     name, learning = obj.get("name"), obj.get("learning")
     confirm, durable = obj.get("confirm", False), obj.get("durable", False)
     if not is_text(name, ORIGIN_LENGTH_MAX) or not name:
@@ -174,4 +186,8 @@ def _fields(statement: Statement) -> dict[str, bytes]:
             fields["digest"] = canonical(statement.named_digest)
     if statement.before is not None:
         fields["before"] = canonical(statement.before) if isinstance(statement.before, str) else statement.before.json
+    if statement.remainders:
+        fields["remainders"] = canonical(dict(statement.remainders))
+    if statement.clock is not None:
+        fields["clock"] = canonical(statement.clock)
     return fields | {key: b"true" for key in ("confirm", "durable") if getattr(statement, key)}

@@ -17,6 +17,7 @@ class Backlog:
         clocks: the Lamport clocks.
         decided: all own writes that voters have decided.
         home: who uses the journal, as JSON.
+        countdown: the remainders of TTLs, as JSON.
     """
 
     learnt: HistoryEntry | None = None
@@ -24,6 +25,7 @@ class Backlog:
     clocks: LamportClocks | None = None
     decided: tuple[HistoryEntry, ...] = ()
     home: str | None = None
+    countdown: str | None = None
 
     def __bool__(self) -> bool:
         return self != Backlog()
@@ -36,4 +38,5 @@ class Backlog:
             clocks=older.clocks if self.clocks is None else self.clocks,
             decided=(*older.decided, *self.decided)[-DECIDED_MAX:],
             home=older.home if self.home is None else self.home,
+            countdown=older.countdown if self.countdown is None else self.countdown,
         )

@@ -229,6 +229,10 @@ class Journal:
         """Replace the marks of who uses the journal, with the next transaction."""
         self._backlog = Backlog(home=home).over(self._backlog)
 
+    def save_countdown(self, countdown: str) -> None:
+        """Replace the remainders of TTLs soon."""
+        self._add(Backlog(countdown=countdown))
+
     def doubt(self) -> None:
         """Let the next state that somebody has written replace the one in the journal, however small it is."""
         self._written, self._replaces = None, True
@@ -352,7 +356,9 @@ class Journal:
         try:
             entries = self._attributed(entries)
             vote = None if voted is None else self._vote
-            transaction = Transaction(entries, backlog.peers, backlog.clocks, vote, backlog.home, self._replaces)
+            transaction = Transaction(
+                entries, backlog.peers, backlog.clocks, vote, backlog.home, self._replaces, backlog.countdown
+            )
             await self._storage.write(transaction)
         except Exception as reason:  # noqa: BLE001  # a fault of ours must not stop the journal either
             self._stalled = False

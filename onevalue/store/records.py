@@ -60,6 +60,7 @@ class Contents:
         changed: the oldest state since which the value has been the same, as far as the history goes back.
         vote: what the node has promised as a voter of a strict cluster, as JSON; "" if it is none.
         home: who has used the journal last (home.py), as JSON; "" if that is not known.
+        countdown: the remainders of TTLs (countdown.py), as JSON; "" if none were ever saved.
     """
 
     state: State | None
@@ -68,6 +69,7 @@ class Contents:
     changed: State | None = None
     vote: str = ""
     home: str = ""
+    countdown: str = ""
 
 
 EMPTY = Contents(state=None, peers=(), clocks=None)
@@ -109,6 +111,7 @@ class Transaction:
         vote: the new vote; None keeps the old one.
         home: who uses the journal now; None keeps the old mark.
         replaces: the present state does not count, so that a smaller one of `entries` takes its place.
+        countdown: the new remainders of TTLs; None keeps the old ones.
     """
 
     entries: Sequence[HistoryEntry] = ()
@@ -117,3 +120,4 @@ class Transaction:
     vote: str | None = None
     home: str | None = None
     replaces: bool = False
+    countdown: str | None = None

@@ -97,11 +97,8 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 )
 """The statements that lead from schema version n to n + 1. Never change a version that was released."""
 
-VOTE = "CREATE TABLE IF NOT EXISTS vote (one INTEGER PRIMARY KEY CHECK (one = 1), vote TEXT NOT NULL)"
-"""What a voter of a strict cluster has promised. The table is made with the first vote, as `credits` is."""
-
-HOME = "CREATE TABLE IF NOT EXISTS home (one INTEGER PRIMARY KEY CHECK (one = 1), home TEXT NOT NULL)"
-"""Who uses the file. The table is made with the first transaction, as `credits` is."""
+TEXT_TABLES = ("vote", "home", "countdown")
+"""The fields of a Transaction that each have a table with one string. It is created on demand, as `credits` is."""
 
 COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
 """The id of the last state in the history that the file had brought with it, when a smaller one took its place."""
@@ -167,12 +164,11 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
         clocks = transaction.clocks
         times = (str(clocks.member), str(clocks.event), str(clocks.query))
         connection.execute("INSERT OR REPLACE INTO clocks VALUES (1, ?, ?, ?)", times)
-    if transaction.vote is not None:
-        connection.execute(VOTE)
-        connection.execute("INSERT OR REPLACE INTO vote VALUES (1, ?)", (transaction.vote,))
-    if transaction.home is not None:
-        connection.execute(HOME)
-        connection.execute("INSERT OR REPLACE INTO home VALUES (1, ?)", (transaction.home,))
+    for name in TEXT_TABLES:
+        if (text := getattr(transaction, name)) is not None:
+            columns = f"one INTEGER PRIMARY KEY CHECK (one = 1), {name} TEXT NOT NULL"
+            connection.execute(f"CREATE TABLE IF NOT EXISTS {name} ({columns})")
+            connection.execute(f"INSERT OR REPLACE INTO {name} VALUES (1, ?)", (text,))  # noqa: S608  # a constant
     if replace(transaction, replaces=False) == Transaction():
         connection.execute(_TOUCH)
 
@@ -356,6 +352,7 @@ def _read(connection: sqlite3.Connection) -> Contents:
         changed=_read_changed(connection),
         vote=_read_text(connection, "vote", "SELECT vote FROM vote"),
         home=_read_text(connection, "home", "SELECT home FROM home"),
+        countdown=_read_text(connection, "countdown", "SELECT countdown FROM countdown"),
     )
 
 

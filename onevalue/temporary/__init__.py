@@ -1,1 +1,1 @@
-"""Changes for a while (`onevalue set --for`): they go back by themselves, whichever host is still there."""
+"""Temporary overrides (`onevalue set --for`): any surviving host expires them. Also the check for clock skew."""

@@ -1,19 +1,22 @@
-"""Who takes a change back, and when.
+"""Decide which host expires a timer, and when.
 
-The host that took the change does so at the deadline. If it is gone, the first of the others by name does 10 s later,
-then the next one. After a cut, each side does it, and the two agree.
+The host that took the write does so at the deadline. If it is gone, the first of the others by name does 10 s later,
+then the next one. In a partition each side expires the timer, and the results merge.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
+from math import inf
 
-from onevalue.store.causal import Temporary
+from onevalue.store.causal import Timer
 
 GRACE_S = 10.0
-"""Time that each host has before the next one does its work."""
+"""Time that each host has before the next one takes over, and before it retries."""
 
 
 class Schedule:
-    """What one node has to take back.
+    """One node's turns.
+
+    Its methods take the deadlines (`Countdown.due`) and the hosts that are up, sorted by name.
 
     Args:
         name: name of the node.
@@ -21,39 +24,27 @@ class Schedule:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._due: dict[Temporary, float] = {}
+        self._retries: dict[Timer, float] = {}
 
-    def hold(self, temporary: Iterable[Temporary], clock: float, now: float) -> None:
-        """Take the changes that are there.
+    def next_turn(self, due: Mapping[Timer, float], hosts: Sequence[str]) -> float | None:
+        """Return when this node next has a timer to expire; None if there is none."""
+        return min(self._turns(due, hosts).values(), default=None)
 
-        The deadline counts by the clock of this host when it first hears of a change. A wrong clock may bring that
-        forward, but never lets a change last longer than it was to last from now on.
+    def take_due(self, due: Mapping[Timer, float], hosts: Sequence[str], now: float) -> Sequence[Timer]:
+        """Return the timers to expire now. One that is still there after GRACE_S is returned again."""
+        taken = sorted(timer for timer, turn in self._turns(due, hosts).items() if turn <= now)
+        self._retries = {timer: at for timer, at in self._retries.items() if timer in due}
+        self._retries |= dict.fromkeys(taken, now + GRACE_S)
+        return taken
 
-        Args:
-            temporary: the changes.
-            clock: seconds since 1970, by the clock of this host.
-            now: seconds of a clock that never jumps.
-        """
-        self._due = {
-            each: self._due[each] if each in self._due else now + min(max(0.0, each.until - clock), each.for_s)
-            for each in temporary
+    def _turns(self, due: Mapping[Timer, float], hosts: Sequence[str]) -> dict[Timer, float]:
+        return {
+            timer: max(deadline + GRACE_S * self._place(timer, hosts), self._retries.get(timer, -inf))
+            for timer, deadline in due.items()
         }
 
-    def next_turn(self, hosts: Sequence[str]) -> float | None:
-        """Return when this node has something to do; None if there is nothing. `hosts` are present, sorted by name."""
-        return min((self._turn(each, hosts) for each in self._due), default=None)
-
-    def take_due(self, hosts: Sequence[str], now: float) -> Sequence[Temporary]:
-        """Return what to take back now, all of one write. If it is still there after GRACE_S, it is due again."""
-        due = sorted(each for each in self._due if self._turn(each, hosts) <= now)
-        together = [each for each in due if each[-2:] == due[0][-2:]]
-        for each in together:
-            self._due[each] += GRACE_S * (1 + (now - self._turn(each, hosts)) // GRACE_S)
-        return together
-
-    def _turn(self, change: Temporary, hosts: Sequence[str]) -> float:
-        if change.host == self._name:
-            return self._due[change]
-        others = [name for name in hosts if name != change.host]
-        place = others.index(self._name) if self._name in others else len(others)
-        return self._due[change] + GRACE_S * (1 + place)
+    def _place(self, timer: Timer, hosts: Sequence[str]) -> int:
+        if timer.host == self._name:
+            return 0
+        others = [name for name in hosts if name != timer.host]
+        return 1 + (others.index(self._name) if self._name in others else len(others))

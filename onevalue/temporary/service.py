@@ -1,6 +1,4 @@
-"""Takes changes back when their time is over."""
-
-from collections.abc import Callable, Sequence
+"""The services that expire overrides and save their remaining time."""
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
@@ -11,23 +9,28 @@ from twisted.python.failure import Failure
 from onevalue.common.errors import WriteRefusedError
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.membership import IMembership
+from onevalue.lib.services import RepeatingService
 from onevalue.lib.turns import cancel
-from onevalue.store.causal import Temporary
+from onevalue.store.countdown import Countdown
+from onevalue.store.journal import Journal
 from onevalue.store.merging import context_of
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 from onevalue.temporary.schedule import Schedule
 
-MESSAGE = "back, as its time is over"
-"""The message of the write that takes a change back."""
+MESSAGE = "override expired"
+"""The message of the write that expires an override."""
+
+SAVE_INTERVAL_S = 60.0
+"""Time between two saves of the remainders. A crash of the whole fleet prolongs a TTL by this and the downtime."""
 
 
-class WayBack(Service):
-    """Writes what `Schedule` has due. Without changes for a while it does nothing.
+class Expirer(Service):
+    """Expires the timers that `Schedule` assigns to this node. Without timers it is idle.
 
     Args:
         reactor: delayed calls.
-        wall_clock: returns seconds since 1970.
+        countdown: has the deadlines.
         store: the value.
         writer: makes the writes.
         membership: knows the hosts.
@@ -36,60 +39,74 @@ class WayBack(Service):
     _log = Logger()
 
     def __init__(
-        self,
-        *,
-        reactor: IReactorTime,
-        wall_clock: Callable[[], float],
-        store: Store,
-        writer: Writer,
-        membership: IMembership,
+        self, *, reactor: IReactorTime, countdown: Countdown, store: Store, writer: Writer, membership: IMembership
     ) -> None:
         self._reactor = reactor
-        self._wall_clock = wall_clock
+        self._countdown = countdown
         self._store = store
         self._writer = writer
         self._membership = membership
         self._schedule = Schedule(store.host)
-        self._next_look: IDelayedCall | None = None
-        store.observe(lambda _: self._look_soon())
-        membership.observe_members(self._look_soon)
+        self._next_tick: IDelayedCall | None = None
+        store.observe(lambda _: self._tick_soon())
+        membership.observe_members(self._tick_soon)  # this node's turn may have come
+        countdown.on_shortened = self._tick_soon
 
     def startService(self) -> None:
-        """Go on with what the disk has."""
+        """Resume the timers that the journal has."""
         super().startService()
-        self._look_soon()
+        self._tick_soon()
 
     def stopService(self) -> None:
-        """Do nothing more: the other hosts will."""
+        """Leave the timers to the other hosts."""
         super().stopService()
-        cancel(self._next_look)
+        cancel(self._next_tick)
 
-    def _look_soon(self) -> None:
-        # An observer of the store must not write. Each host looks when its members change, too: its turn may have come.
-        if self.running and (context_of(self._store.current).temporary or self._next_look is not None):
-            cancel(self._next_look)
-            self._next_look = self._reactor.callLater(0, self._look)
+    def _tick_soon(self) -> None:
+        cancel(self._next_tick)
+        if self.running and self._countdown.due:
+            self._next_tick = self._reactor.callLater(0, self._tick)  # an observer of the store must not write
 
-    def _look(self) -> None:
-        self._next_look = None
-        state, now = self._store.current, self._reactor.seconds()
-        # The value of a stage would bring the change back. So it stays until all hosts read the same again.
-        temporary = () if state.stage is not None else context_of(state).temporary
-        self._schedule.hold(temporary, self._wall_clock(), now)
-        if not temporary:
+    def _tick(self) -> None:
+        state, due, now = self._store.current, self._countdown.due, self._reactor.seconds()
+        if state.stage is not None:  # the stage's value would bring the override back, so wait for its end
             return
         members = self._membership.members()
         hosts = [member.name for member in members if member.is_present and HTTP_TAG in member.tags]
-        if due := self._schedule.take_due(hosts, now):
-            Deferred.fromCoroutine(self._take_back(due)).addErrback(self._log_fault)
-        if (turn := self._schedule.next_turn(hosts)) is not None:
-            self._next_look = self._reactor.callLater(max(0.0, turn - now), self._look)
-
-    async def _take_back(self, due: Sequence[Temporary]) -> None:
-        author = context_of(self._store.current).stamp(due[0].path).author
-        await self._writer.take_back(due, author=author, message=MESSAGE)
+        expired = self._schedule.take_due(due, hosts, now)
+        if (turn := self._schedule.next_turn(due, hosts)) is not None:
+            self._next_tick = self._reactor.callLater(max(0.0, turn - now), self._tick)
+        for timer in expired:
+            expiring = self._writer.expire(timer, author=context_of(state).timers[timer].author, message=MESSAGE)
+            Deferred.fromCoroutine(expiring).addErrback(self._log_fault)
 
     def _log_fault(self, failure: Failure) -> None:
-        # Somebody was faster, the disk fails, or the node stops. What is still there is due again, here or elsewhere.
+        # Another host was faster, the disk fails, or the node is stopping. A timer that remains is retried.
         if failure.check(WriteRefusedError) is None:
-            self._log.failure("a change for a while was not taken back", failure=failure)
+            self._log.failure("expiring an override failed", failure=failure)
+
+
+class CountdownSaver(RepeatingService):
+    """Saves the remainders of pending timers in the journal, periodically and at shutdown."""
+
+    name = "saving of TTLs"
+
+    def __init__(self, reactor: IReactorTime, countdown: Countdown, journal: Journal) -> None:
+        super().__init__(reactor, SAVE_INTERVAL_S)
+        self._countdown = countdown
+        self._journal = journal
+
+    def startService(self) -> None:
+        """Save at once if nothing was ever saved, so that no later start resumes a timer by the wall clock."""
+        super().startService()
+        if not self._journal.contents.countdown:
+            self._journal.save_countdown(self._countdown.encoded())
+
+    def stopService(self) -> None:
+        """Save for the last time."""
+        super().stopService()
+        self._look()
+
+    def _look(self) -> None:
+        if self._countdown.due:
+            self._journal.save_countdown(self._countdown.encoded())

@@ -17,6 +17,7 @@ from onevalue.replication.health_report import HealthReport
 from onevalue.replication.inquiry import Inquiry
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
+from onevalue.store.countdown import Countdown
 from onevalue.store.journal import Journal
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT
 from onevalue.store.store import Store
@@ -38,6 +39,7 @@ class Context:
         inquiry: asks the hosts what they hold.
         health: says how the node and its fleet are.
         journal: the value and its history on disk.
+        countdown: knows when each TTL is due.
         undo: knows what takes back a write.
         applied: takes what programs on this host say about the value.
         signer: signs statements between nodes, and checks signatures.
@@ -65,6 +67,7 @@ class Context:
     inquiry: Inquiry
     health: HealthReport
     journal: Journal
+    countdown: Countdown
     undo: Undo
     applied: Applied
     signer: Signer

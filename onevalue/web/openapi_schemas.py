@@ -161,7 +161,7 @@ def temporary(value: Part) -> Part:
             {
                 "path": {**TEXT, "description": "the part, such as .debug"},
                 "names": listed(TEXT, description="the same as a list"),
-                "until": {"type": "number", "description": "when, seconds since 1970"},
+                "until": {"type": "number", "description": "the deadline, in seconds since 1970 on this host's clock"},
                 "for_s": {**SECONDS, "description": "from the change until then"},
                 "author": {**TEXT, "description": "who has changed it; empty if unknown"},
                 "origin": {**TEXT, "description": "the node that took the change"},
@@ -377,11 +377,17 @@ def _between_nodes() -> Part:
         "changed": FLAG,
         "refused": {"type": ["string", "null"], "description": "why the state was refused"},
     }
+    timing: Part = {
+        "clock": {**SECONDS, "description": "the sender's wall clock, in seconds since 1970"},
+        "remainders": {"type": "object", "additionalProperties": SECONDS, "description": "of pending TTLs, by id"},
+    }
     speaker: Part = {"name": {**NAME, "maxLength": ORIGIN_LENGTH_MAX}, "learning": FLAG}
     return {
         "StrictCall": record({"name": NAME, "do": words(("look", "prepare", "accept", "enter", "hand"))}),
-        "Statement": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG}, **held),
-        "StatementAnswer": record({**speaker, **outcome}, {"durable": FLAG, "before": ref("BareState")}, **held),
+        "Statement": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
+        "StatementAnswer": record(
+            {**speaker, **outcome}, {"durable": FLAG, "before": ref("BareState"), **timing}, **held
+        ),
         "Pushed": both(ref("BareState"), outcome),
     }
 

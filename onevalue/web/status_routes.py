@@ -66,7 +66,7 @@ class StatusRoutes:
             "changed": {**changed.facts(), "tag": changed.tag},
             "lost": lost_told(context.store.current),
             "possibly_lost": context_of(context.store.current).possibly_lost,
-            "temporary": temporary_told(context.store.current),
+            "temporary": temporary_told(context.store.current, context.countdown),
             "left_off": left_off,
             "value_size_max": context.value_size_max,
             "schema": None if context.writer.schema is None else context.writer.schema.facts,

@@ -31,7 +31,7 @@ async def test_a_change_for_a_while_goes_back(house: House) -> None:
     await at_once(*(node.holds('{"debug":false,"level":5,"old":7}', 60.0) for node in nodes))
     assert (await three.call("GET", "/v1/status")).json()["temporary"] == []
     messages = [each.get("message") for each in (await one.call("GET", "/v1/history")).json()["history"]]
-    assert messages[:3] == ["back, as its time is over", None, "INC-7 (for 20 s)"]
+    assert messages[:3] == ["override expired", None, "INC-7 (for 20 s)"]
 
 
 @ensure_deferred

@@ -1,12 +1,13 @@
-"""`python -m tests.simulation.temporary`: changes for a while, through cuts, restarts and wrong clocks.
+"""`python -m tests.simulation.temporary`: overrides under partitions, restarts, and skewed or jumping clocks.
 
-None stays for ever, and none undoes what somebody else has changed. `tests/simulation/merging` judges each step;
-here are whole nodes.
+None expires early, none stays permanently, and none reverts another write. This runs whole nodes;
+`tests/simulation/merging` checks each merge.
 """
 
 import gc
 import sys
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 from twisted.internet.defer import Deferred
@@ -26,6 +27,9 @@ PARTS = ("a", "b", "c", "d")
 
 FOR_S = (2.0, 5.0, 20.0, 60.0)
 
+SKEWS_S = (0.0, 0.0, 7200.0, -7200.0)
+"""Errors of a wall clock at the start of a node."""
+
 SETTLE_S = 60.0
 """Virtual seconds after the last fault within which all nodes agree."""
 
@@ -40,6 +44,7 @@ class Run:
         self.cluster = Cluster(seed, self.scenario.nodes, self.scenario.link, self.scenario.settings)
         self._faults = Faults(self.scenario, self.cluster, Wiped(), self._start, lambda _: None)
         self._number, self._for_good, self._writing = 0, {None}, True
+        self._begun, self._early = {}, []  # the true time at which each timer first appeared on any node
         self.made = self.for_a_while = 0
 
     def play(self):
@@ -80,10 +85,12 @@ class Run:
         """Wait until nothing goes back any more."""
         clock = self.cluster.clock
         clock.run_until(clock.now + within_s + 5)
+        if self._early:
+            raise Complaint(self._early[0])
         states = {node.current.digest: node.current for node in self.cluster.nodes}
         if len(states) != 1:
             raise Complaint(f"the nodes hold {[*states.values()]}")
-        if left := context_of(next(iter(states.values()))).temporary:
+        if left := context_of(next(iter(states.values()))).timers:
             raise Complaint(f"{within_s:g} s later this is still there: {left}")
 
     def _judge(self, wanted, when):
@@ -100,6 +107,21 @@ class Run:
     def _start(self, host):
         if host.node is None:
             self.cluster.start(host, [self.cluster.hosts[0].address, self.cluster.hosts[-1].address])
+            writer = host.node.parts.writer
+            writer.expire = partial(self._expiring, writer.expire)
+            host.node.clock.wall_offset_s += self._rng.choice(SKEWS_S)
+            host.node.parts.store.observe(lambda change: self._note(change.new))
+            self._note(host.node.current)
+
+    def _note(self, state):
+        for timer in context_of(state).timers:
+            self._begun.setdefault(timer, self.cluster.clock.now)
+
+    def _expiring(self, expire, timer, **keywords):
+        """Record an expiry that a node attempts before the TTL has passed in true time."""
+        if (early_s := self._begun[timer] + timer.for_s - self.cluster.clock.now) > 1e-6:
+            self._early.append(f"{timer} expired {early_s:g} s early")
+        return expire(timer, **keywords)
 
     def _write_something(self):
         if self._writing:

@@ -4,7 +4,8 @@ from unittest.mock import patch
 
 import pytest
 
-from onevalue.temporary.service import WayBack
+from onevalue.store.countdown import Countdown
+from onevalue.temporary.service import Expirer
 from tests.simulation.temporary import play
 
 
@@ -17,9 +18,17 @@ def test_each_change_goes_back(seed):
 
 def test_a_host_that_forgets_them_is_found():
     """Otherwise the campaign would prove nothing."""
-
-    async def forget(*_):
-        """Write nothing."""
-
-    with patch.object(WayBack, "_take_back", forget):
+    with patch.object(Expirer, "_tick", lambda _: None):
         assert play(0)[1] is not None
+
+
+def test_a_host_that_counts_by_its_wall_clock_is_found():
+    """The injected bug expires overrides early on hosts whose clock is ahead."""
+    track = Countdown._track
+
+    def by_wall_clock(self):
+        track(self)
+        self._due = {timer: self._seconds() + timer.until - self._wall_clock() for timer in self._due}
+
+    with patch.object(Countdown, "_track", by_wall_clock):
+        assert "early" in play(0)[1]

@@ -33,6 +33,7 @@ from onevalue.replication.health_report import HealthReport
 from onevalue.replication.inquiry import Inquiry
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
+from onevalue.store.countdown import Countdown
 from onevalue.store.journal import Journal
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT
 from onevalue.store.state import State
@@ -229,8 +230,17 @@ class WebNode:
         world = SimpleNamespace(
             reactor=clock, wall_clock=wall_clock, envelope=Envelope(), access=Access(), connections_max=100
         )
+        countdown = Countdown(self.store, clock.seconds, wall_clock, self.journal.contents.countdown)
         parts = SimpleNamespace(
-            store=self.store, writer=writer, health=self.health, membership=self.membership, applied=self.applied
+            store=self.store,
+            writer=writer,
+            health=self.health,
+            membership=self.membership,
+            applied=self.applied,
+            countdown=countdown,
+            journal=self.journal,
+            spread=self.spread,
+            fleet=self.fleet,
         )
         if "features" not in more:
             config = _config(tuple(more.pop("options", ())))
@@ -246,6 +256,7 @@ class WebNode:
             ),
             health=self.health,
             journal=self.journal,
+            countdown=countdown,
             undo=Undo(
                 "n1",
                 42 if state is None else state.value,

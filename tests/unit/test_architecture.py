@@ -75,6 +75,7 @@ PURE = (
     *("replication.statements", "replication.signing", "replication.hosts", "replication.health"),
     *("replication.comparing", "store.registers"),
     "replication.patches",
+    *("store.countdown", "temporary.clock_skew"),
     *("gossip.settings", "gossip.wire", "gossip.swim", "gossip.serf"),
     *(
         "client.answers",

@@ -1,0 +1,98 @@
+"""Count TTLs down on this host's monotonic clock. Expiry may be late, but never early.
+
+Every figure here is an upper bound on a timer's remaining time: its full length when this host first sees it, the
+remainder saved before a restart, and the remainder that a peer reports. The smallest bound wins, so neither a new host
+nor one that was down prolongs a TTL.
+"""
+
+import hashlib
+import json
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from math import ceil
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.store.causal import Timer, seconds_from_json
+from onevalue.store.merging import context_of
+from onevalue.store.store import Store
+
+Remainders = Mapping[str, float]
+"""The remaining seconds of timers, by `timer_id`."""
+
+REMAINDERS_SENT_MAX = 128
+"""Remainders in one sync message, the smallest first. They take at most 4 KiB."""
+
+
+class Countdown:
+    """The deadlines of the timers in the store's current state.
+
+    Args:
+        store: has the timers.
+        seconds: a monotonic clock.
+        wall_clock: seconds since 1970.
+        saved: what `encoded` returned before the restart; "" if the journal is new or from an earlier release.
+
+    Attributes:
+        on_shortened: called when a peer has moved a deadline forward.
+    """
+
+    def __init__(self, store: Store, seconds: Callable[[], float], wall_clock: Callable[[], float], saved: str) -> None:
+        self.on_shortened: Callable[[], None] = lambda: None
+        self._store = store
+        self._seconds = seconds
+        self._wall_clock = wall_clock
+        self._due: dict[Timer, float] = {}
+        self._track()
+        store.observe(lambda _: self._track())
+        if saved:
+            with suppress(ValueError, RemoteProtocolError):  # damaged: count from the start
+                self.shorten(remainders_from_json(json.loads(saved)))
+        else:
+            # An earlier release saved no remainders. It would have resumed by the wall clock, so do that once.
+            self.shorten({timer_id(timer): max(0.0, timer.until - wall_clock()) for timer in self._due})
+
+    @property
+    def due(self) -> Mapping[Timer, float]:
+        """The deadline of each timer, on the monotonic clock."""
+        return self._due
+
+    def remaining_s(self, timer: Timer) -> float:
+        """Return the seconds until a timer is due; its full length if this host has not begun to count it."""
+        return max(0.0, self._due[timer] - self._seconds()) if timer in self._due else timer.for_s
+
+    def until(self, timer: Timer) -> float:
+        """Return what this host's wall clock will show when a timer is due."""
+        return self._wall_clock() + self.remaining_s(timer)
+
+    def remainders(self, limit: int | None = REMAINDERS_SENT_MAX) -> Remainders:
+        """Return the smallest remainders, rounded up to milliseconds."""
+        soonest = sorted(self._due, key=lambda timer: (self._due[timer], timer))[:limit]
+        return {timer_id(timer): ceil(self.remaining_s(timer) * 1000) / 1000 for timer in soonest}
+
+    def encoded(self) -> str:
+        """Return all remainders as JSON, for the journal."""
+        return json.dumps(self.remainders(None))
+
+    def shorten(self, remainders: Remainders) -> None:
+        """Adopt the remainders that are smaller than this host's. Unknown timers are ignored."""
+        now = self._seconds()
+        bounds = {timer: now + remainders[name] for timer in self._due if (name := timer_id(timer)) in remainders}
+        if earlier := {timer: due for timer, due in bounds.items() if due < self._due[timer]}:
+            self._due |= earlier
+            self.on_shortened()
+
+    def _track(self) -> None:
+        now, timers = self._seconds(), context_of(self._store.current).timers
+        self._due = {timer: self._due.get(timer, now + timer.for_s) for timer in timers}
+
+
+def timer_id(timer: Timer) -> str:
+    """Return 16 hex digits that identify a timer. The writer's name can be too long to repeat in every message."""
+    return hashlib.sha256(f"{timer.generation} {timer.writer}".encode()).hexdigest()[:16]
+
+
+def remainders_from_json(obj: object) -> Remainders:
+    """Validate remainders from a peer or from the journal. Raise RemoteProtocolError if they are malformed."""
+    if not isinstance(obj, dict):
+        raise RemoteProtocolError("the remainders of TTLs must be an object")
+    return {name: seconds_from_json(seconds) for name, seconds in obj.items()}

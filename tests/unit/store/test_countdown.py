@@ -1,0 +1,69 @@
+"""Test that a TTL is counted down on the monotonic clock, across restarts and hosts."""
+
+import pytest
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import Generation
+from onevalue.replication.statements import Statement, decode_statement, encode_statement
+from onevalue.store.countdown import Countdown
+from onevalue.store.merging import apply_write, context_of
+from onevalue.store.state import State
+from onevalue.store.store import Source, Store
+
+WRITTEN_AT = 1e6
+BASE = State(Generation(0), {"debug": False})
+STATE = apply_write(BASE, State(Generation(1), {"debug": True}, "w", WRITTEN_AT), "w~1", for_s=600.0)
+(TIMER,) = context_of(STATE).timers
+
+
+class Host:
+    """A countdown with its own clocks."""
+
+    def __init__(self, state=STATE, saved="{}", wall=WRITTEN_AT):
+        self.now, self.wall, self.store = 50.0, wall, Store(state, "h")
+        self.countdown = Countdown(self.store, lambda: self.now, lambda: self.wall, saved)
+
+    @property
+    def remaining_s(self):
+        """Of the one timer."""
+        return self.countdown.remaining_s(TIMER)
+
+
+class CountdownTests(SynchronousTestCase):
+    """A TTL of ten minutes."""
+
+    def test_the_wall_clock_only_labels_the_deadline(self):
+        """A new host with a fast clock counts the full length."""
+        host = Host(BASE, saved="", wall=9e9)
+        host.store.merge(STATE, Source.EVENT)
+        host.now, host.wall = host.now + 100, 7.0
+        assert (host.remaining_s, host.countdown.until(TIMER)) == (500, 507)
+
+    def test_a_restart_resumes_from_the_saved_remainder(self):
+        """Without one, or with a damaged one, the count starts again."""
+        host = Host()
+        host.now += 100
+        assert Host(saved=host.countdown.encoded(), wall=9e9).remaining_s == 500
+        assert [Host(saved=saved, wall=9e9).remaining_s for saved in ("{}", "[", '{"a": -1}')] == [600] * 3
+
+    def test_an_upgrade_resumes_by_the_wall_clock(self):
+        """It never adds time."""
+        walls = (WRITTEN_AT + 100, 0.0, 9e9)
+        assert [Host(saved="", wall=wall).remaining_s for wall in walls] == [500, 600, 0]
+
+    def test_the_smallest_remainder_wins(self):
+        """A host that was down adopts it, and prolongs nothing."""
+        up, back = Host(), Host()
+        up.now += 100
+        for sender, receiver in ((back, up), (up, back)):
+            sent = Statement("h", learning=False, state=STATE, remainders=sender.countdown.remainders())
+            receiver.countdown.shorten(decode_statement(encode_statement(sent)).remainders)
+        assert (up.remaining_s, back.remaining_s) == (500, 500)
+
+    def test_malformed_fields_are_refused(self):
+        """Nothing of such a message is used."""
+        start = b'{"name": "h", "learning": false, "tag": "1-0123456789abcdef", '
+        for field in (b'"remainders": []', b'"remainders": {"a": -1}', b'"remainders": {"a": "1"}', b'"clock": null'):
+            with pytest.raises(RemoteProtocolError):
+                decode_statement(start + field + b"}")
