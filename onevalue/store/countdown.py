@@ -22,6 +22,9 @@ Remainders = Mapping[str, float]
 REMAINDERS_SENT_MAX = 128
 """Remainders in one sync message, the smallest first. They take at most 4 KiB."""
 
+ENDED_MAX = 256
+"""Timers that have ended and are still counted, because an undo may recreate them. The oldest are dropped."""
+
 
 class Countdown:
     """The deadlines of the timers in the store's current state.
@@ -33,21 +36,22 @@ class Countdown:
         saved: what `encoded` returned before the restart; "" if the journal is new or from an earlier release.
 
     Attributes:
-        on_shortened: called when a peer has moved a deadline forward.
+        on_change: called when `due` may have changed. It must not write.
     """
 
     def __init__(self, store: Store, seconds: Callable[[], float], wall_clock: Callable[[], float], saved: str) -> None:
-        self.on_shortened: Callable[[], None] = lambda: None
+        self.on_change: Callable[[], None] = lambda: None
         self._store = store
         self._seconds = seconds
         self._wall_clock = wall_clock
         self._due: dict[Timer, float] = {}
+        self._others: dict[str, float] = {}  # the deadlines of timers that the state does not have, by id
+        with suppress(ValueError, RemoteProtocolError):  # nothing saved, or damaged
+            self._others = {name: seconds() + each for name, each in remainders_from_json(json.loads(saved)).items()}
         self._track()
         store.observe(lambda _: self._track())
-        if saved:
-            with suppress(ValueError, RemoteProtocolError):  # damaged: count from the start
-                self.shorten(remainders_from_json(json.loads(saved)))
-        else:
+        store.observe_explanations(lambda _: self._track())  # a merge of equal values changes only the context
+        if not saved:
             # An earlier release saved no remainders. It would have resumed by the wall clock, so do that once.
             self.shorten({timer_id(timer): max(0.0, timer.until - wall_clock()) for timer in self._due})
 
@@ -57,21 +61,23 @@ class Countdown:
         return self._due
 
     def remaining_s(self, timer: Timer) -> float:
-        """Return the seconds until a timer is due; its full length if this host has not begun to count it."""
-        return max(0.0, self._due[timer] - self._seconds()) if timer in self._due else timer.for_s
+        """Return the seconds until a timer is due, even if it has ended; its full length if this host never saw it."""
+        due = self._due[timer] if timer in self._due else self._others.get(timer_id(timer))
+        return timer.for_s if due is None else max(0.0, due - self._seconds())
 
     def until(self, timer: Timer) -> float:
         """Return what this host's wall clock will show when a timer is due."""
         return self._wall_clock() + self.remaining_s(timer)
 
-    def remainders(self, limit: int | None = REMAINDERS_SENT_MAX) -> Remainders:
-        """Return the smallest remainders, rounded up to milliseconds."""
-        soonest = sorted(self._due, key=lambda timer: (self._due[timer], timer))[:limit]
-        return {timer_id(timer): ceil(self.remaining_s(timer) * 1000) / 1000 for timer in soonest}
+    def remainders(self) -> Remainders:
+        """Return the smallest remainders of pending timers, for a peer."""
+        soonest = sorted(self._due, key=lambda timer: (self._due[timer], timer))[:REMAINDERS_SENT_MAX]
+        return {timer_id(timer): self._rounded_up_s(self._due[timer]) for timer in soonest}
 
     def encoded(self) -> str:
         """Return all remainders as JSON, for the journal."""
-        return json.dumps(self.remainders(None))
+        deadlines = self._others | {timer_id(timer): due for timer, due in self._due.items()}
+        return json.dumps({name: self._rounded_up_s(due) for name, due in deadlines.items()})
 
     def shorten(self, remainders: Remainders) -> None:
         """Adopt the remainders that are smaller than this host's. Unknown timers are ignored."""
@@ -79,16 +85,25 @@ class Countdown:
         bounds = {timer: now + remainders[name] for timer in self._due if (name := timer_id(timer)) in remainders}
         if earlier := {timer: due for timer, due in bounds.items() if due < self._due[timer]}:
             self._due |= earlier
-            self.on_shortened()
+            self.on_change()
+
+    def _rounded_up_s(self, due: float) -> float:
+        return ceil(max(0.0, due - self._seconds()) * 1000) / 1000
 
     def _track(self) -> None:
         now, timers = self._seconds(), context_of(self._store.current).timers
-        self._due = {timer: self._due.get(timer, now + timer.for_s) for timer in timers}
+        if timers.keys() == self._due.keys():
+            return
+        for timer in sorted(timers.keys() - self._due.keys()):
+            self._due[timer] = self._others.pop(timer_id(timer), now + timer.for_s)
+        ended = [(timer_id(timer), self._due.pop(timer)) for timer in sorted(self._due.keys() - timers.keys())]
+        self._others = dict([*self._others.items(), *ended][-ENDED_MAX:])
+        self.on_change()
 
 
 def timer_id(timer: Timer) -> str:
     """Return 16 hex digits that identify a timer. The writer's name can be too long to repeat in every message."""
-    return hashlib.sha256(f"{timer.generation} {timer.writer}".encode()).hexdigest()[:16]
+    return hashlib.sha256(f"{timer.generation} {timer.writer} {timer.for_s:.3f}".encode()).hexdigest()[:16]
 
 
 def remainders_from_json(obj: object) -> Remainders:

@@ -48,9 +48,9 @@ class Expirer(Service):
         self._membership = membership
         self._schedule = Schedule(store.host)
         self._next_tick: IDelayedCall | None = None
-        store.observe(lambda _: self._tick_soon())
+        store.observe(lambda _: self._tick_soon())  # a rollout may have ended
         membership.observe_members(self._tick_soon)  # this node's turn may have come
-        countdown.on_shortened = self._tick_soon
+        countdown.on_change = self._tick_soon
 
     def startService(self) -> None:
         """Resume the timers that the journal has."""
@@ -87,7 +87,7 @@ class Expirer(Service):
 
 
 class CountdownSaver(RepeatingService):
-    """Saves the remainders of pending timers in the journal, periodically and at shutdown."""
+    """Saves the remainders of timers in the journal, periodically and at shutdown."""
 
     name = "saving of TTLs"
 
@@ -95,12 +95,13 @@ class CountdownSaver(RepeatingService):
         super().__init__(reactor, SAVE_INTERVAL_S)
         self._countdown = countdown
         self._journal = journal
+        self._saved = journal.contents.countdown
 
     def startService(self) -> None:
         """Save at once if nothing was ever saved, so that no later start resumes a timer by the wall clock."""
         super().startService()
-        if not self._journal.contents.countdown:
-            self._journal.save_countdown(self._countdown.encoded())
+        if not self._saved:
+            self._look()
 
     def stopService(self) -> None:
         """Save for the last time."""
@@ -108,5 +109,6 @@ class CountdownSaver(RepeatingService):
         self._look()
 
     def _look(self) -> None:
-        if self._countdown.due:
-            self._journal.save_countdown(self._countdown.encoded())
+        if (encoded := self._countdown.encoded()) != self._saved:
+            self._saved = encoded
+            self._journal.save_countdown(encoded)

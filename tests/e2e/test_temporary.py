@@ -1,10 +1,15 @@
-"""`onevalue set --for`: the change goes back by itself, also if the host is gone where it was made."""
+"""`onevalue set --for` with real nodes: expiry, extension, undo, wrong clocks and upgrades."""
 
 import sys
+import time
 
+import pytest
+
+from tests.drills.scenes.clock import faked_clock, why_no_clock
 from tests.support.harness import House, Node
 from tests.support.namespaces import run
-from tests.support.waiting import at_once, ensure_deferred
+from tests.support.releases import code_of
+from tests.support.waiting import at_once, ensure_deferred, eventually
 
 
 async def command(node: Node, *words: str) -> str:
@@ -46,3 +51,47 @@ async def test_another_host_takes_it_back(house: House) -> None:
     await at_once(*(node.holds('{"debug":false}', 40.0) for node in (two, three)))
     await one.start()
     await one.holds('{"debug":false}')
+
+
+async def remaining_s(node: Node, skew_s: float = 0.0) -> dict[str, float]:
+    """Return the remaining time of each override, as a node whose clock is `skew_s` ahead shows it."""
+    overrides = (await node.call("GET", "/v1/status")).json()["temporary"]
+    return {each["path"]: each["until"] - skew_s - time.time() for each in overrides}
+
+
+@pytest.mark.skipif(why_no_clock() is not None, reason=str(why_no_clock()))
+@ensure_deferred
+async def test_a_host_whose_clock_is_two_hours_ahead(house: House) -> None:
+    """It expires nothing early, adopts the remaining time when it joins, and is named on the other hosts."""
+    one, two = await house.cluster(2)
+    await one.call("PUT", "/v1/value", json={"checkout": True, "debug": False})
+    await one.call("PATCH", "/v1/value?for=3600", json={"checkout": False})
+    deadline = time.time() + 3600
+    fast = await house.node("fast", join=[one, two], environ=faked_clock("+2h")).start()
+    assert (await remaining_s(fast, 7200))[".checkout"] == pytest.approx(deadline - time.time(), abs=0.5)
+
+    begun = time.monotonic()
+    await fast.call("PATCH", "/v1/value?for=2&ack=all", json={"debug": True})
+    await two.holds('{"checkout":false,"debug":false}')
+    assert time.monotonic() - begun >= 2
+
+    async def is_named() -> bool:
+        troubles = (await one.call("GET", "/v1/fleet")).json()["health"]["troubles"]
+        return [each["text"] for each in troubles] == ["the clock of fast is 2 h ahead of the other hosts"]
+
+    await eventually(is_named, 60.0, "n1 names the host with the wrong clock")
+
+
+@pytest.mark.skipif(why_no_clock() is not None, reason=str(why_no_clock()))
+@ensure_deferred
+async def test_a_ttl_survives_an_upgrade_and_a_restart(house: House) -> None:
+    """The upgrade resumes by the wall clock. The restart uses the saved remainder, although the clock has jumped."""
+    old = {"PYTHONPATH": code_of("acaf664", house.folder), **faked_clock("-10m")}
+    node = await house.node("n1", environ=old).start()
+    await node.call("PUT", "/v1/value", json={"checkout": True})
+    await node.call("PATCH", "/v1/value?for=3600", json={"checkout": False})
+    for environ, skew_s in (({}, 0), (faked_clock("+2h"), 7200)):
+        await node.stop()
+        node.environ = environ
+        await node.start()
+        assert 2940 < (await remaining_s(node, skew_s))[".checkout"] < 3001

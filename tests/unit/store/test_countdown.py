@@ -61,6 +61,22 @@ class CountdownTests(SynchronousTestCase):
             receiver.countdown.shorten(decode_statement(encode_statement(sent)).remainders)
         assert (up.remaining_s, back.remaining_s) == (500, 500)
 
+    def test_an_ended_timer_is_still_counted(self):
+        """An undo recreates it with that remainder, also after a restart."""
+        host = Host()
+        host.now += 100
+        ended = apply_write(STATE, State(Generation(2), {"debug": 1}, "w", WRITTEN_AT + 1), "w~1")
+        host.store.merge(ended, Source.EVENT)
+        host.now += 100
+        assert (host.countdown.due, host.remaining_s) == ({}, 400)
+        assert Host(ended, saved=host.countdown.encoded()).remaining_s == 400
+
+    def test_a_timer_that_arrives_without_a_new_state_is_counted(self):
+        """The value came first, and its context later."""
+        host = Host(STATE.changed(context=context_of(BASE)))
+        host.store.merge(STATE, Source.ANTI_ENTROPY)
+        assert host.countdown.due == {TIMER: 650}
+
     def test_malformed_fields_are_refused(self):
         """Nothing of such a message is used."""
         start = b'{"name": "h", "learning": false, "tag": "1-0123456789abcdef", '
