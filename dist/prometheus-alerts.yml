@@ -124,10 +124,10 @@ groups:
           description: "`onevalue status --all` names it. With more than half of the voters silent, nobody can write."
 
       - alert: OneValueRolloutStands
-        # Each stage changes the value, so the last change is the last stage.
+        # Each stage changes the number of hosts.
         expr: |
-          max by (job) (onevalue_rollout_hosts) > 0
-          and on (job) time() - max by (job) (onevalue_value_changed_timestamp_seconds) > 3600
+          max by (job) (onevalue_rollout_hosts offset 1h) > 0
+          and on (job) max by (job) (changes(onevalue_rollout_hosts[1h])) == 0
         labels: {severity: ticket}
         annotations:
           summary: "A rollout of {{ $labels.job }} has stood still for an hour"

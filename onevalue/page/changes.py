@@ -32,6 +32,8 @@ def stage_told(state: State, *, whole: bool) -> dict[str, object]:
     if state.stage is None:
         return {}
     told = {"on": list(state.stage.on), **_differences_told([*differences(state.value, state.newest)])}
+    if state.stage.id:
+        told |= {"id": state.stage.id, "started": state.stage.start.view()}
     return {"rollout": {**told, "text": canonical(state.newest).decode()} if whole else told}
 
 

@@ -80,7 +80,11 @@ def _events() -> Part:
     }
     rollout = record(
         {"on": listed(NAME, description="hosts that have the new value"), **changes},
-        {"text": {**TEXT, "description": "the new value as JSON, unless it is large"}},
+        {
+            "text": {**TEXT, "description": "the new value as JSON, unless it is large"},
+            "id": {**TEXT, "description": "missing if any write ends the rollout"},
+            "started": record({"time": {"type": "number"}, "generation": COUNT, "origin": TEXT, "author": TEXT}),
+        },
         description="only during a rollout",
     )
     step = {**TEXT, "description": "what the write did to a rollout, such as: on 2 hosts"}

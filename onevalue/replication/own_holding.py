@@ -59,6 +59,8 @@ class OwnHolding:
             report=self._applied.report,
             trouble=self._journal.trouble,
             worry=self._health.worry(),
+            rollout=self._applied.rollout_id,
+            works=None if self._applied.verdict is None else self._applied.verdict.ok,
         )
 
     def answer_trouble(self, payload: bytes) -> bytes:

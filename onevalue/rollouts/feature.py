@@ -19,7 +19,7 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     way_back = RolloutReturn(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
     return Feature(
         services=[way_back],
-        routes=lambda context, http: [RolloutRoutes(context, http.writes), Heartbeats(context)],
+        routes=lambda context, http: [RolloutRoutes(context, http.writes, world.wall_clock), Heartbeats(context)],
         status=partial(status, parts.store),
         gauges=lambda: {"onevalue_rollout_hosts": (HOSTS, len(hosts_of(parts.store) or ()))},
         description=description,
@@ -34,5 +34,7 @@ def hosts_of(store: Store) -> list[str] | None:
 
 def status(store: Store) -> dict[str, object]:
     """Return the rollout that is under way, for /v1/status; nothing without one."""
-    on = hosts_of(store)
-    return {} if on is None else {"rollout": {"on": on}}
+    stage = store.current.stage
+    if stage is None:
+        return {}
+    return {"rollout": {"on": [*stage.on]} | ({"id": stage.id, "started": stage.start.view()} if stage.id else {})}

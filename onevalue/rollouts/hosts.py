@@ -7,7 +7,7 @@ from collections.abc import Collection
 
 from onevalue.client.answers import Document, document_of
 from onevalue.client.nodes import Nodes
-from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
 from onevalue.store.holding import Holding, decode_holding
 
@@ -43,3 +43,12 @@ def ask_often(nodes: Nodes, names: Collection[str]) -> dict[str, Holding]:
         if answers.keys() >= set(names):
             break
     return answers
+
+
+def failed_hosts(nodes: Nodes, rollout_id: str) -> list[str]:
+    """Return the hosts on which this rollout has failed, as far as they respond."""
+    try:
+        answers = ask(nodes)
+    except (ClientError, RemoteProtocolError):
+        return []
+    return sorted(name for name, each in answers.items() if each.rollout == rollout_id and each.works is False)

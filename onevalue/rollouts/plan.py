@@ -19,6 +19,9 @@ from onevalue.store.state import ERA_SIZE, generation_of
 TAKEN_BACK = "rollout taken back: "
 """What the message of a return begins with."""
 
+FAILS = "does not work with the new value"
+"""Follows the name of a host whose program has reported a failure."""
+
 ANSWER_TIME_MAX_S = 10.0
 """Seconds that the hosts of a stage have to say that they work with the new value."""
 
@@ -137,8 +140,34 @@ def without_era(tag: str) -> tuple[int, str]:
     return generation_of(tag) % ERA_SIZE, tag.partition("-")[2]
 
 
+@frozen
+class _Goal:
+    """What the hosts of a stage must report: the rollout's id or, without one, the tags of the state and of `next`."""
+
+    rollout_id: str
+    tag: str
+    next_tag: str
+
+    def is_ended_by(self, answer: Holding) -> bool:
+        return not self.rollout_id and generation_of(answer.tag) > generation_of(self.tag) and not self.is_held(answer)
+
+    def is_held(self, answer: Holding) -> bool:
+        if self.rollout_id:
+            return answer.rollout == self.rollout_id
+        return without_era(answer.tag) == without_era(self.tag)
+
+    def works(self, answer: Holding) -> bool | None:
+        if self.rollout_id:
+            return answer.works
+        return answer.report.ok if answer.report is not None and answer.report.etag == self.next_tag else None
+
+
 def plan(
-    stages: Sequence[Sequence[str]], hosts: Collection[str], next_value: Value, reporting: Collection[str]
+    stages: Sequence[Sequence[str]],
+    hosts: Collection[str],
+    next_value: Value,
+    reporting: Collection[str],
+    rollout_id: str = "",
 ) -> Generator[Step, Any, None]:
     """Go from stage to stage, and then give the new value to all hosts.
 
@@ -147,6 +176,8 @@ def plan(
         hosts: all hosts that knew rollouts at the start.
         next_value: the new value.
         reporting: those of them with a program that reports whether it works with the value.
+        rollout_id: "" for a rollout that any write ends. With an id, newer states prove nothing, so the plan never
+            yields Stop: the caller must check at each step that the rollout is still in progress.
     """
     next_tag = tag_of(canonical(next_value))
     before: Collection[str] = ()
@@ -155,7 +186,7 @@ def plan(
         tag = yield Begin(on)
         checked = yield Observe()
         added = [name for name in on if name not in before]
-        why = yield from _doubt(on, added, hosts, reporting, tag, next_tag, checked)
+        why = yield from _doubt(on, added, hosts, reporting, _Goal(rollout_id, tag, next_tag), checked)
         if why is not None:
             yield TakeBack(why) if why else Stop()
             return
@@ -168,8 +199,7 @@ def _doubt(
     added: Collection[str],
     hosts: Collection[str],
     reporting: Collection[str],
-    tag: str,
-    next_tag: str,
+    goal: _Goal,
     checked: str | None,
 ) -> Generator[Step, Any, str | None]:
     """Ask the members until all hosts of a stage work with the new value, or time is up.
@@ -188,8 +218,7 @@ def _doubt(
         cluster: Cluster = yield Ask(silent)
         heard.update({name: (cluster.now, answer) for name, answer in cluster.answers.items()})
         answers = {name: answer for name, (at, answer) in heard.items() if cluster.now - at <= ANSWER_AGE_MAX_S}
-        newer = [answer.tag for answer in answers.values() if generation_of(answer.tag) > generation_of(tag)]
-        if any(without_era(each) != without_era(tag) for each in newer):
+        if any(map(goal.is_ended_by, answers.values())):
             return ""
         absent = [name for name in hosts if name not in answers and name not in cluster.left]
         silent = tuple(sorted(name for name in absent if name not in added))
@@ -198,21 +227,19 @@ def _doubt(
             continue
         until = cluster.now + ANSWER_TIME_MAX_S if until is None else until
         there = [name for name in on if name in added or name not in cluster.left]
-        troubles = {name: _trouble(answers.get(name), name in reporting, tag, next_tag) for name in there}
+        troubles = {name: _trouble(answers.get(name), name in reporting, goal) for name in there}
         found = next((f"{name} {trouble}" for name, trouble in troubles.items() if trouble), None)
         if checked is not None or found is None or cluster.now >= until:
             return checked or found
 
 
-def _trouble(answer: Holding | None, reports: bool, tag: str, next_tag: str) -> str:
+def _trouble(answer: Holding | None, reports: bool, goal: _Goal) -> str:
     """Return why a host of the stage is not known to work with the new value; "" if it does."""
     if answer is None:
         return "does not answer"
-    if without_era(answer.tag) != without_era(tag):
+    if not goal.is_held(answer):
         return "does not have the new value"
-    if answer.report is None and not reports:
-        return ""
-    if answer.report is None or answer.report.etag != next_tag:
-        return "has not reported that it works with the new value"
+    if (works := goal.works(answer)) is None:
+        return "has not reported that it works with the new value" if reports or answer.report is not None else ""
     # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
-    return "" if answer.report.ok else "does not work with the new value"
+    return "" if works else FAILS

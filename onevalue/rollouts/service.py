@@ -11,7 +11,7 @@ from onevalue.lib.turns import cancel
 from onevalue.replication.applied import Applied
 from onevalue.rollouts.plan import TAKEN_BACK
 from onevalue.rollouts.stages import NoRolloutError, end_rollout
-from onevalue.store.reports import Report, fails_on, has_failed
+from onevalue.store.reports import Report
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -54,28 +54,23 @@ class RolloutReturn(Service):
         self._next_look = None
 
     def _look_soon(self, pause_s: float = 0.0) -> None:
-        """Take the rollout back soon if it has failed. An observer of the store must not write at once."""
+        """Schedule the rollback if the rollout has failed here. An observer of the store must not write at once."""
         idle = self.running and not self._writes and self._next_look is None
-        if idle and self._failure() is not None:
+        if idle and self._applied.failure is not None:
             self._next_look = self._reactor.callLater(pause_s, self._look)
-
-    def _failure(self) -> Report | None:
-        """Return the last report if it says that the new value has failed, and this host is in the stage."""
-        state, report = self._store.current, self._applied.report
-        return report if has_failed(state, report) and fails_on(state, self._store.host, report) else None
 
     def _look(self) -> None:
         self._next_look = None
-        if (report := self._failure()) is not None:
+        if (report := self._applied.failure) is not None and (stage := self._store.current.stage) is not None:
             self._writes = True
-            Deferred.fromCoroutine(self._take_back(report)).addErrback(self._log_bug)
+            Deferred.fromCoroutine(self._take_back(stage.key, report)).addErrback(self._log_bug)
 
-    async def _take_back(self, report: Report) -> None:
+    async def _take_back(self, key: str, report: Report) -> None:
         pause_s = 0.0
         reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
         why = shortened(f"{TAKEN_BACK}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
         try:
-            await end_rollout(self._writer, report.etag, message=why)
+            await end_rollout(self._writer, key, message=why)
             self._log.info("the rollout was taken back, as its new value failed here: {why}", why=report.reason)
         except NoRolloutError:  # somebody else was faster. That write may still wait for the disk, and fail
             pause_s = RETRY_S

@@ -1,15 +1,22 @@
-"""The two writes of a rollout at a node: a stage begins, and the rollout ends."""
+"""The writes of a rollout at a node: start it, add hosts, promote it, and roll it back.
+
+Each is derived from the newest state when the writer commits it, so none reverts a write to another key.
+"""
+
+from dataclasses import replace
 
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
-from onevalue.store.stage import Stage, staged
+from onevalue.store.json_values import Value, is_same
+from onevalue.store.rebasing import ends_rollout, rebased
+from onevalue.store.stage import Stage, Start, UnfitRolloutError, staged
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.store.writer import Writer
 
 
 class NoRolloutError(OneValueError):
-    """There is no rollout that could end."""
+    """The rollout is not in progress."""
 
 
 async def begin_stage(
@@ -17,45 +24,104 @@ async def begin_stage(
     stage: Stage,
     condition: Condition | None = None,
     *,
+    old: Value = None,
     author: str = "",
     message: str = "",
     force: bool = False,
 ) -> State:
-    """Write the newest value with this stage, as `Writer.change` does.
+    """Write the newest value with this stage. With an id, that starts a rollout.
+
+    The caller sets the time and the writer of `stage.start`. `old` is the value from which the client derived `next`:
+    keys that have changed since keep their newer values.
 
     Raises:
         WriteRefusedError: as `Writer.change`.
-        UnfitRolloutError: as `staged`.
+        UnfitRolloutError: as `staged`; or the stage has an id and a rollout is in progress; or a key that the rollout
+            changes differs from `old`.
         TooLargeError: as `staged`, and as `Drafts.of` for the value of the stage.
     """
     writer.drafts.of(dict(stage.next))
 
     def make(base: State) -> State:
-        return State(Generation(0), staged(base.value, stage))
+        if not stage.id:
+            return State(Generation(0), staged(base.value, stage))
+        if base.stage is not None:
+            raise UnfitRolloutError("a rollout is in progress; wait until it ends, or roll it back")
+        first = replace(stage, start=Start(stage.start.time, base.generation + 1, stage.start.writer, author))
+        if old is not None and not is_same(old, base.value):
+            if ends_rollout(stage, old, base.value):
+                raise UnfitRolloutError("another write has just changed a key of this rollout; check it and retry")
+            first = rebased(first, old, base.value)
+        return State(Generation(0), staged(base.value, first))
 
     return await writer.derive(make, condition, author, message, force=force)
 
 
-async def end_rollout(
+async def add_hosts(
     writer: Writer,
-    next_tag: str | None = None,
+    rollout_id: str,
+    hosts: tuple[str, ...],
     condition: Condition | None = None,
     *,
     author: str = "",
     message: str = "",
 ) -> State:
-    """Write the newest value without its rollout, as `Writer.change` does. With `next_tag`, end only that rollout.
-
-    The schema never refuses this: a way back must work.
+    """Begin the next stage of a rollout. The schema is not checked again, as neither value changes.
 
     Raises:
         WriteRefusedError: as `Writer.change`.
-        NoRolloutError: there is none.
+        NoRolloutError: that rollout is not in progress.
+        TooLargeError: as `staged`.
     """
 
     def make(base: State) -> State:
-        if base.stage is None or next_tag not in {None, base.stage.next_tag}:
-            raise NoRolloutError("no rollout is under way")
+        stage = _running(base, rollout_id)
+        return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
+
+    return await writer.derive(make, condition, author, message, force=True)
+
+
+async def promote(
+    writer: Writer, rollout_id: str, condition: Condition | None = None, *, author: str = "", message: str = ""
+) -> State:
+    """Make `next` the value of all hosts. The schema is not checked again.
+
+    Raises:
+        WriteRefusedError: as `Writer.change`.
+        NoRolloutError: that rollout is not in progress.
+    """
+
+    def make(base: State) -> State:
+        return State(Generation(0), dict(_running(base, rollout_id).next))
+
+    return await writer.derive(make, condition, author, message, force=True)
+
+
+async def end_rollout(
+    writer: Writer,
+    key: str | None = None,
+    condition: Condition | None = None,
+    *,
+    author: str = "",
+    message: str = "",
+) -> State:
+    """Roll back the rollout with this `Stage.key`, or any. The schema never refuses a rollback.
+
+    Raises:
+        WriteRefusedError: as `Writer.change`.
+        NoRolloutError: that rollout is not in progress.
+    """
+
+    def make(base: State) -> State:
+        _running(base, key)
         return base.without_stage
 
     return await writer.derive(make, condition, author, message, force=True)
+
+
+def _running(state: State, key: str | None) -> Stage:
+    if state.stage is None:
+        raise NoRolloutError("no rollout is under way")
+    if key not in {None, state.stage.key}:
+        raise NoRolloutError(f"rollout {key} is not in progress; another one is")
+    return state.stage

@@ -1,7 +1,7 @@
-"""The writes of a rollout: each is made in place of the state before, and its outcome is found out.
+"""The command's writes for a rollout without an id, which a cluster with nodes of earlier releases needs.
 
-The answer to a write can be lost, a disk can take seconds, and Ctrl-C can come meanwhile. Then the write may be made
-later, when nobody waits for it any more. So `restore` replaces all states that were written, or may still be.
+Each write is a compare-and-swap on the tag of the previous one, so any other write ends the rollout. A write whose
+response was lost, or that was interrupted, may still be committed later. `restore` therefore supersedes all of them.
 """
 
 import time
@@ -22,7 +22,8 @@ from onevalue.common.errors import (
 from onevalue.common.types import Generation
 from onevalue.rollouts.plan import without_era
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.state import MESSAGE_SIZE_MAX, State, shortened
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
 
 OUTCOME_TIME_MAX_S = 30.0
 """Seconds in which a node must say what has become of a write."""
@@ -36,24 +37,48 @@ def overtaken_by(state: Document) -> ConditionFailedError:
     return ConditionFailedError("somebody else has written", 412, {"current": state})
 
 
-class RolloutWrites:
+class WritesByTag:
     """Makes the writes of one rollout.
 
     Args:
         nodes: the nodes to ask.
-        known: the state before the rollout.
+        before: the state before the rollout.
+        new: the value to roll out.
+        force: write even if the node's schema refuses the value.
 
     Attributes:
-        known: the newest state that a node has told of. The next write replaces this one, and no other.
-        made: all states that were written, or may still be.
+        rollout_id: "" here.
+        known: the newest state of the rollout that a node has reported.
+        base: the value that hosts outside the stage last read during the rollout.
     """
 
-    def __init__(self, nodes: Nodes, known: Reading) -> None:
-        self.known = known
-        self.made: list[State] = []
-        self._nodes = nodes
+    rollout_id = ""
 
-    def write(self, path: str, body: bytes, makes: Value, message: str, *, force: bool) -> Reading:
+    def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
+        self.known = before
+        self.base = before.value
+        self._made: list[State] = []  # all states that were written, or may still be
+        self._nodes = nodes
+        self._new = new
+        self._force = force
+
+    @property
+    def needs_rollback(self) -> bool:
+        """Whether the rollout is, or may be, in progress."""
+        return bool(self._made)
+
+    def begin(self, on: tuple[str, ...], message: str) -> Reading:
+        """Write a stage. Raise as `_write`."""
+        body, makes = canonical({"on": list(on), "next": self._new}), staged(self.base, Stage(on, self._new))
+        return self._write("/v1/rollout", body, makes, message, force=self._force)
+
+    def finish(self, message: str) -> Reading:
+        """Give the new value to all hosts. Raise as `_write`."""
+        written = self._write("/v1/value", canonical(self._new), self._new, message, force=self._force)
+        self._made.clear()
+        return written
+
+    def _write(self, path: str, body: bytes, makes: Value, message: str, *, force: bool) -> Reading:
         """Write, and return the new state. If the outcome is open, write again: that makes the same state.
 
         Args:
@@ -68,13 +93,12 @@ class RolloutWrites:
             OutcomeOpenError: no node has said in time whether it was written.
             UnreachableError, RefusedError: nothing was written.
         """
-        why = shortened(message, MESSAGE_SIZE_MAX)
         proposed = State(Generation(self.known.generation + 1), makes)
-        self.made.append(proposed)
+        self._made.append(proposed)
         is_open, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
         while True:
             tag = self.known.tag  # an attempt may find that the known state has a new one
-            request = write_request(f"PUT {path}", body, if_match=tag, author=author(), message=why, force=force)
+            request = write_request(f"PUT {path}", body, if_match=tag, author=author(), message=message, force=force)
             try:
                 self.known = self._attempt(request, proposed)
             except (OutcomeOpenError, UnreachableError, RefusedError) as error:
@@ -84,7 +108,7 @@ class RolloutWrites:
                 elif is_open:
                     raise OutcomeOpenError(str(error)) from None
                 else:
-                    self.made.remove(proposed)
+                    self._made.remove(proposed)
                     raise
             else:
                 return self.known
@@ -123,7 +147,7 @@ class RolloutWrites:
                 raise overtaken_by(current.document)
             self.known = current
 
-    def restore(self, value: Value, message: str) -> None:
+    def restore(self, message: str) -> None:
         """Write the value from before the rollout in place of all that was written, or may still be.
 
         Raises:
@@ -132,14 +156,14 @@ class RolloutWrites:
         """
         while True:
             try:
-                self.write("/v1/value", canonical(value), value, message, force=True)
+                self._write("/v1/value", canonical(self.base), self.base, message, force=True)
             except ConditionFailedError as error:
                 current = reading_of(error.document.get("current"))
-                if not any(_is_same_write(current.state, each) for each in self.made):
+                if not any(_is_same_write(current.state, each) for each in self._made):
                     raise
                 self.known = current  # nobody had waited for the end of this write
             else:
-                if self.known.state >= max(self.made):  # else a write that turns up later would win
+                if self.known.state >= max(self._made):  # else a write that turns up later would win
                     return
 
 

@@ -33,6 +33,8 @@ class Holding:
         worry: what else is wrong on its host, in words that name the host; "" if nothing is.
         held_s: for how long it has had the state; None if it does not say.
         knows_stages: False for early versions.
+        rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
+        works: whether a program there works with that rollout; None if none has reported.
     """
 
     tag: str
@@ -41,6 +43,8 @@ class Holding:
     worry: str = ""
     held_s: float | None = None
     knows_stages: bool = True
+    rollout: str = ""
+    works: bool | None = None
 
 
 def encode_holding(
@@ -51,6 +55,8 @@ def encode_holding(
     report: Report | None = None,
     trouble: str | None = None,
     worry: str = "",
+    rollout: str = "",
+    works: bool | None = None,
 ) -> bytes:
     """Return the answer of this node, as JSON of at most ANSWER_SIZE_MAX bytes.
 
@@ -65,6 +71,8 @@ def encode_holding(
         "learning": learning,
         "tag": state.tag,
     }
+    if rollout:
+        answer |= {"rollout": rollout, "works": works}
     for name, text in (("trouble", trouble), ("worry", worry)):
         if text:
             answer[name] = shortened(text, TROUBLE_SIZE_MAX)
@@ -95,6 +103,8 @@ def decode_holding(payload: bytes | str) -> Holding | None:
         _text(told.get("worry")),
         held_s,
         "applied" in told,
+        _text(told.get("rollout")),
+        works if isinstance(works := told.get("works"), bool) else None,
     )
 
 

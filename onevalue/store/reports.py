@@ -1,7 +1,8 @@
 """What programs report of the value that they read, and what a write does to a stage."""
 
 from onevalue.lib.frozen import frozen
-from onevalue.store.json_values import Value, tag_of
+from onevalue.store.json_values import Value
+from onevalue.store.rebasing import is_promoted
 from onevalue.store.state import State, shortened
 
 REASON_SIZE_MAX = 120
@@ -40,13 +41,6 @@ def report_from_json(obj: object) -> Report | None:
     return None
 
 
-def has_failed(state: State, report: Report | None) -> bool:
-    """Return whether the report says that the new value of the stage has failed."""
-    if report is None or report.ok or state.stage is None:
-        return False
-    return state.stage.next_tag == report.etag
-
-
 def fails_on(state: State, host: str, report: Report | None) -> bool:
     """Return whether a host's report is a failure with the value that its programs read now."""
     return report is not None and not report.ok and state.on(host).value_tag == report.etag
@@ -54,8 +48,11 @@ def fails_on(state: State, host: str, report: Report | None) -> bool:
 
 def step_between(old: State | None, new: State) -> str:
     """Return what a write did to a stage: "on 2 hosts", "on all hosts" or "taken back"; "" if it did nothing."""
-    if new.stage is not None:
-        return f"on {len(new.stage.on)} host{'s' * (len(new.stage.on) != 1)}"
-    if old is None or old.stage is None:
+    before, stage = None if old is None else old.stage, new.stage
+    if stage is not None:
+        if stage.id and before is not None and (before.id, before.on) == (stage.id, stage.on):
+            return ""
+        return f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"
+    if old is None or before is None:
         return ""
-    return EVERYWHERE if tag_of(new.text) == old.stage.next_tag else "taken back"
+    return EVERYWHERE if is_promoted(before, old.value, new.value) else "taken back"

@@ -1,17 +1,20 @@
 """Staged rollouts: some hosts read a new value before all others do.
 
-During a rollout every node holds the same value, for example
+During a rollout every node holds the same document, for example
 
-    {"release": "v1.2", "$rollout": {"on": ["web-1"], "next": {"release": "v1.3"}, "from": "1f0c4d2a9b3e5f67"}}
+    {"release": "v1.2", "$rollout": {"on": ["web-1"], "next": {"release": "v1.3"}, "from": "1f0c4d2a9b3e5f67", ...}}
 
-Programs on web-1 read `{"release": "v1.3"}`, programs on all other hosts `{"release": "v1.2"}`. `State.on` tells
-what a host reads. Order, tags, spreading and journal know nothing of rollouts.
+Programs on web-1 read `{"release": "v1.3"}`, and programs on all other hosts `{"release": "v1.2"}` (`State.on`).
 
-`from` is the tag of the value without the rollout. A node of an older version keeps `$rollout` when it changes a member
-beside it. Then `from` is wrong, and the rollout has ended: the change holds on all hosts.
+A rollout with an `id` owns the registers in which `next` differs from the value. Changes to other registers are applied
+to both documents (rebasing.py). A stage without an `id` ends with any write.
+
+`from` is the tag of the value without the rollout. Release 0c9fe4b keeps `$rollout` when it changes another key. That
+invalidates `from`, which ends the rollout.
 """
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.lib.frozen import frozen
@@ -29,6 +32,20 @@ class UnfitRolloutError(OneValueError):
     """The value cannot be rolled out in stages."""
 
 
+class Start(NamedTuple):
+    """The stamp (causal.py) of the write that started a rollout. It is part of the stage, so it is never pruned."""
+
+    time: float = 0.0
+    generation: int = 0
+    writer: str = ""
+    author: str = ""
+
+    def view(self) -> dict[str, Value]:
+        """Serialize it for `/v1/status` and the page, with the field names of a state."""
+        host = self.writer.rpartition("~")[0] or self.writer
+        return {"time": self.time, "generation": self.generation, "origin": host, "author": self.author}
+
+
 @frozen
 class Stage:
     """One stage of a rollout.
@@ -36,25 +53,39 @@ class Stage:
     Attributes:
         on: names of the hosts whose programs read `next`.
         next: the new value, an object.
+        id: identifies the rollout across its stages; "" for a stage that ends with any write.
+        start: the first write of a rollout with an id.
     """
 
     on: tuple[str, ...]
     next: Mapping[str, Value]
+    id: str = ""
+    start: Start = Start()
 
     @property
     def next_tag(self) -> str:
         """The tag of `next` (`json_values.tag_of`), by which programs name the value that they have applied."""
         return tag_of(canonical(dict(self.next)))
 
+    @property
+    def key(self) -> str:
+        """What all stages of one rollout have in common: the id, or else the tag of `next`."""
+        return self.id or self.next_tag
+
 
 def stage_of(value: Value) -> Stage | None:
-    """Return the stage in a value; None if there is no rollout, or if it has ended by a change beside it."""
+    """Return the stage in a value; None if there is no rollout, or if `from` shows that it has ended."""
     if not isinstance(value, dict) or ROLLOUT not in value:
         return None
     match value[ROLLOUT]:
         case {"on": list(on), "next": dict(next_value), "from": str(tag)} if tag == tag_of(canonical(plain(value))):
-            return Stage(tuple(name for name in on if isinstance(name, str)), next_value)
-    return None
+            hosts = tuple(name for name in on if isinstance(name, str))
+        case _:
+            return None
+    match value[ROLLOUT]:
+        case {"id": str(rollout_id), "start": [int(time) | float(time), int(generation), str(writer), str(author)]}:
+            return Stage(hosts, next_value, rollout_id, Start(time, generation, writer, author))
+    return Stage(hosts, next_value)
 
 
 def stage_member_of(value: Value) -> Value:
@@ -70,9 +101,9 @@ def plain(value: Value) -> Value:
 
 
 def refuse_reserved(value: Value) -> None:
-    """Raise RemoteProtocolError if a value that a client writes has a member ROLLOUT that is no rollout.
+    """Raise RemoteProtocolError if a client writes a key ROLLOUT that is not a rollout.
 
-    Each write ends the rollout, so it leaves this member out, and the client would miss it.
+    The writer strips this key from every value, so the client's data would be lost.
     """
     if isinstance(value, dict) and ROLLOUT in value:
         match value[ROLLOUT]:
@@ -97,7 +128,9 @@ def staged(value: Value, stage: Stage) -> Value:
     # That holds if no other name begins with `$rollout`.
     if reserved := [name for name in (*value, *stage.next) if name.startswith(ROLLOUT)]:
         raise UnfitRolloutError(f"the name {reserved[0]!r} is reserved for rollouts")
-    rollout: Value = {"on": list(stage.on), "next": dict(stage.next), "from": tag_of(canonical(value))}
+    rollout: dict[str, Value] = {"on": list(stage.on), "next": dict(stage.next), "from": tag_of(canonical(value))}
+    if stage.id:
+        rollout |= {"id": stage.id, "start": [*stage.start]}
     result: Value = {**value, ROLLOUT: rollout}
     demand_size(result, VALUE_SIZE_MAX)
     if is_deeper(canonical(result), VALUE_DEPTH_MAX):

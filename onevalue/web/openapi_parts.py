@@ -32,6 +32,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "curGeneration": ("path", number(0, PUSHED_GENERATION_MAX), "its generation"),
     "action": ("path", words(KEY_ACTIONS), "what to do with the key"),
     "name": ("path", TEXT, "name of the file"),
+    "id": ("query", {**TEXT, "pattern": "^[A-Za-z0-9_-]{1,32}$"}, "only the rollout with this id; else 404"),
     "notifier": ("query", TEXT, "name of the sender, for the log"),
     NONCE_HEADER: ("header", TEXT, "required if the cluster has a key"),
     SIGNATURE_HEADER: ("header", TEXT, "required if the cluster has a key"),

@@ -99,9 +99,8 @@ def _look_once(self: Any, pause_s: float = 0.0) -> None:
         _look_soon(self, pause_s)
 
 
-def _only_a_no_counts(answer: Holding | None, reports: bool, tag: str, next_tag: str) -> str:
-    silent = answer is None or answer.report is None or answer.report.etag != next_tag
-    return "" if silent else _trouble(answer, reports, tag, next_tag)
+def _only_a_no_counts(answer: Holding | None, reports: bool, goal: Any) -> str:
+    return "" if answer is None or goal.works(answer) is None else _trouble(answer, reports, goal)
 
 
 def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:

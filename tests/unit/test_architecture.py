@@ -85,6 +85,7 @@ PURE = (
         "tasks.register",
         "strict.lineage",
         "rollouts.plan",
+        "store.rebasing",
     ),
     *("client.flag_documents", "client.flag_rules", "client.flag_switch"),
 )
@@ -223,7 +224,12 @@ class ImportTests(SynchronousTestCase):
                 assert [each for each in others if each not in {*sys.stdlib_module_names, "onevalue"}] == [], name
 
 
-COMMANDS = ("__main__", "client", "lib.garbage", "rollouts.command", "rollouts.hosts", "rollouts.writes")
+COMMANDS = (
+    "__main__",
+    "client",
+    "lib.garbage",
+    *(f"rollouts.{name}" for name in ("command", "hosts", "rolling", "writes", "writes_by_id")),
+)
 """What runs without a node."""
 
 WITH_TWISTED = ("client.api", "client.watched_value")

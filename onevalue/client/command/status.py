@@ -139,7 +139,8 @@ def _rollout(document: Document, fleet: FleetAnswer) -> dict[str, str]:
     on = (document.get("rollout") or {}).get("on")
     if not on:
         return {}
-    since = _changed({**document["state"], "message": None})  # the line above has the message
+    # Without an id, the last write is the stage. The line above has its message.
+    since = _changed(document["rollout"].get("started") or {**document["state"], "message": None})
     back = "To take it back: onevalue rollout --back"
     return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {back}"}
 

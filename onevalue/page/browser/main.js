@@ -63,7 +63,7 @@ const views = [
   new LostView((lost, who) => page.writable && writing.bringBack(lost, who)),
   new TemporaryView(),
   new LeftOffView(),
-  new RolloutView(undo),
+  new RolloutView(() => page.writable && writing.rollBack()),
   new HostsView(),
   new HistoryView(undo),
   writing,

@@ -7,10 +7,10 @@ import { lines, sayWho } from "./value.js";
 import { haveIt } from "./words.js";
 
 export class RolloutView {
-  /** `undo(state)` is called when a person wants to take the rollout back. */
-  constructor(undo) {
+  /** `rollBack()` is called when the user wants to roll back. */
+  constructor(rollBack) {
     this.told = null;
-    byId("take-back").addEventListener("click", () => undo(this.state));
+    byId("take-back").addEventListener("click", () => rollBack());
   }
 
   render(page) {
@@ -18,9 +18,9 @@ export class RolloutView {
     const rollout = state?.rollout;
     byId("rollout").hidden = rollout === undefined || hosts === null;
     if (byId("rollout").hidden) return;
-    this.state = state;
     say("rollout-where", `A rollout is under way: ${haveIt(rollout.on, hosts.expected)}`);
-    sayWho("rollout-by", "This stage was begun", state, page.now());
+    if (rollout.started) sayWho("rollout-by", "Started", rollout.started, page.now());
+    else sayWho("rollout-by", "This stage was begun", state, page.now());
     enable(byId("take-back"), writable);
     if (rollout === this.told) return;
     this.told = rollout;

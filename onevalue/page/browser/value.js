@@ -76,9 +76,9 @@ export class ValueView {
     byId("value").replaceChildren(...(shown === null ? [nothing] : lines(shown, "", depth)));
   }
 
-  /** Who wrote the value. Of a stage of a rollout, the rollout says so. */
+  /** Who wrote the value. During a rollout without an id, the last write is its stage, which the rollout shows. */
   by(state, now) {
-    byId("by").hidden = state.rollout !== undefined;
+    byId("by").hidden = state.rollout !== undefined && state.rollout.id === undefined;
     if (state.generation === 0) say("by", "Nobody has changed it yet.");
     else sayWho("by", "Changed", state, now);
   }

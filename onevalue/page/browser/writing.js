@@ -13,6 +13,7 @@ const CONTEXT = 2; // lines around a change
 const TAGS = { "-": "del", "+": "ins", " ": "span" };
 const AUTHOR = "onevalue.author";
 const ENDS = "A rollout is under way. This write ends it: all hosts will read what you write.";
+const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
 const LOST = "The page is disconnected. Wait until it is back.";
 
 /** Who wrote a state, in words. */
@@ -103,6 +104,13 @@ export class Writing {
     await this.propose();
   }
 
+  async rollBack() {
+    this.open("Take the rollout back?", "");
+    this.takesBack = true;
+    this.enter("review");
+    await this.propose();
+  }
+
   open(heading, undoes) {
     this.opened += 1;
     this.undoes = undoes; // the tag; null: the text is edited
@@ -146,20 +154,34 @@ export class Writing {
   }
 
   async propose() {
+    if (this.takesBack) return this.proposeRollback();
     const { opened } = this;
     const answer = await this.asked(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
     if (answer === null || opened !== this.opened) return;
-    const { current, undoes } = JSON.parse(answer);
+    const { before, current, undoes } = JSON.parse(answer);
     const tree = parsed(answer);
-    const whole = member(member(tree, "current"), "value");
-    const newest = undoes.tag === current.tag ? next(whole) : undefined;
-    this.takesBack = newest !== undefined;
-    if (this.takesBack) say("writing-heading", "Take the rollout back?");
+    // Only for a rollback does the node propose the current state without its stage as the one before.
+    this.takesBack = before.generation === current.generation && current.value?.$rollout !== undefined;
+    if (this.takesBack) return this.proposeRollback();
     this.undoes = undoes.tag;
-    this.base = { tag: current.tag, text: indented(newest ?? plain(whole)) };
+    this.base = { tag: current.tag, text: indented(plain(member(member(tree, "current"), "value"))) };
     const what = undoes.message?.slice(0, 90) || `the change by ${undoes.author || undoes.origin}`;
     byId("message").value ||= `undo of ${what}`;
     this.compare(indented(member(tree, "value")));
+  }
+
+  async proposeRollback() {
+    const { opened } = this;
+    const answer = await this.asked("v1/value");
+    if (answer === null || opened !== this.opened) return;
+    const { tag, value } = JSON.parse(answer);
+    const whole = member(parsed(answer), "value");
+    say("writing-heading", "Take the rollout back?");
+    const newest = next(whole);
+    if (newest === undefined) return say("writing-news", "The rollout has already ended.");
+    this.base = { tag, text: indented(newest), rollout: value.$rollout.id };
+    byId("message").value ||= "undo of the rollout";
+    this.compare(indented(plain(whole)));
   }
 
   /** The change cannot be taken back by itself: list the states to which one can go back. */
@@ -252,8 +274,9 @@ export class Writing {
     const { base, busy, looking, page, same, step, wanted } = this;
     const fits = step === "edit" ? faultOf(this.text.value) === "" : wanted !== null && !looking && !same;
     enable(this.go, base !== null && !busy && page.live && fits);
-    const ends = step === "review" && !this.takesBack && page.state.rollout !== undefined;
-    say("writing-ends", ends ? ENDS : "");
+    const rollout = step === "review" && !this.takesBack ? page.state.rollout : undefined;
+    const ends = rollout !== undefined && rollout.id === undefined;
+    say("writing-ends", ends ? ENDS : rollout ? MAY_END : "");
     const written = ends ? "End the rollout and write it" : "Write it";
     const deed = this.takesBack ? "Take it back" : this.forced ? "Write it all the same" : written;
     const label = busy ? "Writing" : step === "edit" ? "See what changes" : deed;
@@ -275,14 +298,12 @@ export class Writing {
 
   async overtaken(state) {
     const { base: old, opened } = this;
+    if (old.rollout !== undefined && old.rollout === state.rollout?.id) return; // the rollback is still the same
     this.base = this.wanted = null; // nothing is written before it is compared with the new value
-    if (this.takesBack) {
-      if (state.rollout === undefined) {
-        byId("diff").replaceChildren();
-        say("writing-news", `The rollout was ended by ${writerOf(state)} meanwhile.`);
-        return;
-      }
-      this.undoes = state.tag; // the next stage
+    if (this.takesBack && state.rollout === undefined) {
+      byId("diff").replaceChildren();
+      say("writing-news", `The rollout was ended by ${writerOf(state)} meanwhile.`);
+      return;
     }
     await (this.undoes === null ? this.load() : this.propose());
     if (opened !== this.opened) return;
@@ -373,6 +394,10 @@ export class Writing {
     const about = Object.entries(all).filter(([, text]) => text !== "");
     const query = new URLSearchParams(about);
     const headers = { "Content-Type": "application/json", "If-Match": `"${this.base.tag}"` };
+    if (this.base.rollout !== undefined) {
+      query.set("id", this.base.rollout);
+      delete headers["If-Match"]; // writes to other keys do not matter
+    }
     if (this.takesBack) return ask(`v1/rollout?${query}`, { method: "DELETE", headers });
     return ask(`v1/value?${query}`, { method: "PUT", headers, body: this.wanted });
   }

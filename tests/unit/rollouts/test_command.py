@@ -8,7 +8,7 @@ from onevalue.client.answers import Place, reading_of
 from onevalue.client.command.verb import Exit
 from onevalue.client.failover import Lost
 from onevalue.common.types import Generation
-from onevalue.rollouts import command
+from onevalue.rollouts.rolling import Rolling
 from onevalue.store.json_values import Value
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import ERA_SIZE, State
@@ -125,7 +125,7 @@ class RolloutTests(CommandTestCase):
         """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
         stages: list[tuple[str, ...]] = []
         self.members_answer(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
-        self.patch(command._Rolling, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
+        self.patch(Rolling, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
         return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
 
     def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
@@ -189,7 +189,7 @@ class RolloutTests(CommandTestCase):
         ]:
             assert right in self.run_("rollout", *words)[2]
         self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
-        self.patch(command._Rolling, "carry_out", lambda _: Exit.DONE)
+        self.patch(Rolling, "carry_out", lambda _: Exit.DONE)
         told = 'was the text "v1.2" and is a number now. For a text: onevalue rollout \'.release="2.0"\''
         err = self.run_("rollout", ".release=2.0", "--stages", "n1,100%", "--check", "true")[2]
         assert err == f"onevalue: this is rolled out, and .release {told}\n"

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value
-from onevalue.store.reports import Report, fails_on, has_failed, report_from_json, step_between
+from onevalue.store.reports import Report, fails_on, report_from_json, step_between
 from onevalue.store.stage import ROLLOUT, Stage, UnfitRolloutError, plain, stage_of, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -129,15 +129,7 @@ class StoreTests(SynchronousTestCase):
 
 
 class ReportTests(SynchronousTestCase):
-    """`has_failed`."""
-
-    def test_only_a_failure_with_the_new_value_counts(self) -> None:
-        found = state(staged(OLD, STAGE))
-        assert has_failed(found, Report(STAGE.next_tag, ok=False))
-        assert not has_failed(found, Report(STAGE.next_tag, ok=True))
-        assert not has_failed(found, Report(state(OLD).value_tag, ok=False))
-        assert not has_failed(found, None)
-        assert not has_failed(state(dict(STAGE.next)), Report(STAGE.next_tag, ok=False)), "there is no rollout any more"
+    """`fails_on` and `report_from_json`."""
 
     def test_a_program_fails_if_it_does_not_work_with_what_its_host_reads_now(self) -> None:
         found = state(staged(OLD, STAGE))
