@@ -18,6 +18,7 @@ from pathlib import Path
 import bench_against
 import bench_clients
 import bench_flood
+import bench_key
 import bench_large
 import bench_nodes
 import bench_speed
@@ -29,6 +30,7 @@ PAGE = Path(__file__).parents[1] / "docs" / "benchmarks.md"
 PARTS: dict[str, Callable[..., Iterator[str]]] = {
     "alone": bench_nodes.alone,
     "together": bench_nodes.together,
+    "key": bench_key.table,
     "large": bench_large.table,
     "reads": bench_speed.reads,
     "writes": bench_speed.writes,

@@ -155,23 +155,25 @@ def spread_ms_beside_agents(writes: int) -> list[float]:
         return spread_ms(bench_agents.beside_agents(NODES, Path(folder), stack), writes)
 
 
-def spread_ms(hosts: Sequence[str], count: int, *, from_request: bool = False) -> list[float]:
+def spread_ms(hosts: Sequence[str], count: int, *, from_request: bool = False, key: str = "") -> list[float]:
     """Write `count` times on a random node; return the ms from each answer until the last of the others shows it.
 
     `from_request` counts from the request instead. Else, of two versions, the one that answers later would look faster.
+    With a `key`, only that key of the document is written and read.
     """
     connections = [Connection(host) for host in hosts]
     selector = selectors.DefaultSelector()
     for connection in connections:
         selector.register(connection.socket, selectors.EVENT_READ, connection)
-    times = []
+    times, path = [], f"/v1/value.json?pointer=/{key}" if key else "/get"
     for value in range(1, count + 1):
         writer, asked = random.choice(connections), time.monotonic()
-        status, _ = writer.ask("PUT", "/v1/value", str(value).encode())
+        body = json.dumps({key: value} if key else value).encode()
+        status, _ = writer.ask("PATCH" if key else "PUT", "/v1/value", body)
         if status != 200:
             raise RuntimeError(f"write refused: {status}")
         begun = asked if from_request else time.monotonic()
-        last = _when_all_show(selector, [each for each in connections if each is not writer], value)
+        last = _when_all_show(selector, [each for each in connections if each is not writer], value, path)
         times.append(1000 * (last - begun))
         time.sleep(PAUSE_S)
     for connection in connections:
@@ -179,7 +181,7 @@ def spread_ms(hosts: Sequence[str], count: int, *, from_request: bool = False) -
     return times
 
 
-def _when_all_show(selector: selectors.BaseSelector, connections: Sequence[Connection], value: int) -> float:
+def _when_all_show(selector: selectors.BaseSelector, connections: Sequence[Connection], value: int, path: str) -> float:
     """Return when the last of these has shown the value; each is asked every POLL_S."""
     due = {connection: time.monotonic() + random.random() * POLL_S for connection in connections}
     last = time.monotonic()
@@ -187,7 +189,7 @@ def _when_all_show(selector: selectors.BaseSelector, connections: Sequence[Conne
         now = time.monotonic()
         for connection, at in due.items():
             if not connection.waiting and at <= now:
-                connection.send("GET", "/get")
+                connection.send("GET", path)
                 due[connection] = now + POLL_S
         for key, _ in selector.select(timeout=0.001):
             connection = key.data

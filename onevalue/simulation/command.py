@@ -5,6 +5,9 @@ import json
 import math
 import os
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
 from pathlib import Path
 from typing import TextIO
 
@@ -14,8 +17,10 @@ from onevalue.client.command.verb import Verb
 from onevalue.lib.garbage import uncollected
 from onevalue.node.config import PROFILES
 from onevalue.simulation.cluster import Settings
+from onevalue.simulation.key_change import WRITES, compare
 from onevalue.simulation.network import LATENCIES
 from onevalue.simulation.planning import CRASH_AT, WRITE_AT, Outcome, Plan, simulate
+from onevalue.store.json_values import VALUE_SIZE_DEFAULT
 
 NODES_MAX = 10_000
 
@@ -46,12 +51,21 @@ crashes after 1/2. The same seed gives the same run.
     parser.add_argument(
         "--cold", action="store_true", help="the nodes do not know each other at the start: all join the first three"
     )
+    parser.add_argument(
+        "--document",
+        type=_size,
+        metavar="BYTES",
+        help="instead, compare how quickly a tiny value and one key of a document of this size reach all nodes",
+    )
     parser.add_argument("--json", action="store_true", help="print one line of JSON instead of a table")
     parser.add_argument("--plot", type=Path, metavar="FILE.png", help="also write a picture (needs onevalue[plot])")
 
 
 def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Simulate a plan, and print the outcome. Return the exit status."""
+    if options.document and (options.cold or options.plot):
+        err.write("onevalue: --document cannot be combined with --cold or --plot\n")
+        return 2
     if options.plot is not None:
         try:
             from onevalue.simulation.plots import draw  # noqa: PLC0415  # matplotlib is an extra, and takes long to load
@@ -72,6 +86,9 @@ def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         cold=options.cold,
         settings=Settings(with_journal=False, swim=PROFILES[options.latency]),
     )
+    if options.document:
+        out.write(_comparison(plan, options.document, err, as_json=options.json))
+        return 0
     outcome = timed(plan, err)
     out.write(json.dumps(outcome.to_json()) + "\n" if options.json else table(outcome))
     out.flush()
@@ -86,6 +103,33 @@ def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 def timed(plan: Plan, err: TextIO) -> Outcome:
     """Return the outcome of a plan, with the real time that it took. Write progress to `err` meanwhile."""
+    began = time.monotonic()
+    with _running(err, f" of {plan.duration_s:g}") as progress:
+        outcome = simulate(plan, progress)
+    outcome.wall_s = time.monotonic() - began
+    return outcome
+
+
+def _comparison(plan: Plan, size: int, err: TextIO, *, as_json: bool) -> str:
+    """Run the scenario of `--document`, and return its output."""
+    with _running(err) as progress:
+        found = compare(plan, size, progress)
+    if as_json:
+        return json.dumps({"nodes": plan.nodes, "loss": plan.loss, "seed": plan.seed, **asdict(found)}) + "\n"
+    return _aligned(
+        [
+            ("cluster", f"{plan.nodes} nodes, {plan.latency}, {100 * plan.loss:g}% loss, seed {plan.seed}"),
+            ("time to the last node", f"median of {WRITES} writes"),
+            ("  a tiny value", _time(found.tiny_s)),
+            (f"  one key of {found.document_bytes} bytes", _time(found.key_s)),
+            ("  ratio", f"{found.key_s / found.tiny_s:.2f}" if found.key_s and found.tiny_s else "-"),
+        ]
+    )
+
+
+@contextmanager
+def _running(err: TextIO, of_total: str = "") -> Iterator[Callable[[float], None]]:
+    """Silence the nodes' logs, and yield a function that reports progress to `err`."""
     quiet()
     began = told = time.monotonic()
 
@@ -94,16 +138,14 @@ def timed(plan: Plan, err: TextIO) -> Outcome:
         now = time.monotonic()
         if now - told >= PROGRESS_S:
             told = now
-            err.write(f"\rsimulated {virtual_s:.0f} of {plan.duration_s:g} s in {now - began:.0f} s ")
+            err.write(f"\rsimulated {virtual_s:.0f}{of_total} s in {now - began:.0f} s ")
             err.flush()
 
     with uncollected():  # nothing is garbage until the end, and looking through millions of objects takes long
-        outcome = simulate(plan, progress)
+        yield progress
     if told > began:
         err.write("\r" + " " * 60 + "\r")
         err.flush()
-    outcome.wall_s = time.monotonic() - began
-    return outcome
 
 
 def memory_bytes() -> int:
@@ -137,6 +179,10 @@ def table(outcome: Outcome) -> str:
         ("running nodes called failed", str(figures["false_failures"])),
         ("sent by a node", f"{packets} packets and {size} bytes a second"),
     ]
+    return _aligned(rows)
+
+
+def _aligned(rows: list[tuple[str, str]]) -> str:
     width = max(len(name) for name, _ in rows) + 2
     return "".join(f"{name:{width}}{value}\n" for name, value in rows)
 
@@ -155,6 +201,13 @@ def _nodes(text: str) -> int:
     number = int(text)
     if not 1 <= number <= NODES_MAX:
         raise argparse.ArgumentTypeError(f"from 1 to {NODES_MAX}, not {text}")
+    return number
+
+
+def _size(text: str) -> int:
+    number = int(text)
+    if not 1 <= number <= VALUE_SIZE_DEFAULT:
+        raise argparse.ArgumentTypeError(f"from 1 to {VALUE_SIZE_DEFAULT} bytes, not {text}")
     return number
 
 

@@ -119,6 +119,8 @@ class PeopleTests(SynchronousTestCase):
             ("--duration", "0"),
             ("--duration", "inf"),
             ("--latency", "moon"),
+            ("--document", "0"),
+            ("--document", "1000000"),
         ]
         for option, value in wrong:
             status, out, err = run(option, value)
@@ -150,6 +152,23 @@ class PeopleTests(SynchronousTestCase):
     def test_help(self) -> None:
         """Explain the options."""
         assert "--loss" in run("--help")[1]
+
+
+class DocumentTests(SynchronousTestCase):
+    """`--document`."""
+
+    def test_table(self) -> None:
+        """Print both times and their ratio. Reject options of the other scenario."""
+        status, out, _ = run("--nodes", "4", "--document", "2000")
+        assert (status, out.count(" ms\n"), "ratio" in out) == (0, 2, True)
+        assert run("--document", "2000", "--cold")[0] == 2
+
+    @takes_long
+    def test_one_key_of_55_kb_spreads_like_a_tiny_value(self) -> None:
+        """On 200 WAN nodes it takes at most 1.5 times as long. Fetching the document takes 7 times as long."""
+        found = json.loads(run("--nodes", "200", "--latency", "wan", "--document", "55000", "--json")[1])
+        assert 54_500 < found["document_bytes"] <= 55_000
+        assert 0 < found["key_s"] <= 1.5 * found["tiny_s"]
 
 
 class PlanTests(SynchronousTestCase):
