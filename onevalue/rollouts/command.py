@@ -137,7 +137,7 @@ def take_back(nodes: Nodes, message: str | None) -> None:
                 document_of(nodes.write(request, proposed))
             except OutcomeOpenError:
                 with suppress(ClientError, RemoteProtocolError):
-                    if _is_rolled_back(whole.state, nodes.whole().state):  # by whoever
+                    if _is_rolled_back(whole.state, nodes.whole().state):  # no matter by whom
                         return
                 raise
             return

@@ -28,7 +28,8 @@ from onevalue.common.errors import (
 from onevalue.rollouts.plan import ANSWER_TIME_MAX_S
 from onevalue.rollouts.writes import LOOK_PAUSE_S, OUTCOME_TIME_MAX_S, overtaken_by
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.rebasing import is_promoted
+from onevalue.store.rebasing import is_promoted, overlaps, owned_registers
+from onevalue.store.registers import changed_registers
 from onevalue.store.stage import Stage
 
 HISTORY_LIMIT = 1000
@@ -121,10 +122,16 @@ class WritesById:
                     time.sleep(LOOK_PAUSE_S)
                     continue
                 self.needs_rollback = False
-                if error.status == 409 and "current" in error.document:
+                if error.status == 409 and "current" in error.document and self._is_too_late(error.document["current"]):
                     raise overtaken_by(error.document["current"]) from None
                 raise
         self._pending_at = None
+
+    def _is_too_late(self, state: object) -> bool:
+        """Return whether another rollout has started since this one was planned, or one of its keys has changed."""
+        current, stage = reading_of(state), Stage((), self._new, self.rollout_id)
+        changed = changed_registers(self._old, current.value)
+        return current.state.stage is not None or overlaps(owned_registers(stage, self._old), changed)
 
     def _appears_before(self, until: float) -> bool:
         while not self._has_started and time.monotonic() < until:

@@ -20,7 +20,7 @@ from onevalue.client.command.sources import value_from
 from onevalue.client.command.text import indented
 from onevalue.client.command.value import part_in
 from onevalue.client.command.verb import CommandError, Exit, UsageError, Verb, add_path
-from onevalue.client.command.writing import add_message_option, carry_out, present, replacement
+from onevalue.client.command.writing import add_message_option, carry_out, replacement, warn_of_rollout
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.store.json_parts import MergeConflictError, PartError, Path, merged, part_of, path_text, with_part
 from onevalue.store.json_values import Value, is_same
@@ -60,13 +60,15 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if not sys.stdin.isatty():
         raise UsageError("edit asks questions, so it needs a terminal. Scripts write: onevalue set .percent=25")
     nodes = nodes_of(options, writes=True)
-    base = present(nodes, err)
+    base = nodes.whole()
     part_in(base.value, path)
     with _file(err) as file:
         value = _edited(file, base.value, path, err)
         while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
             tell_cautions(value, "nodes take this", err, before=base.value)
+            write = replacement(value, base, options.message, force=options.force)
+            warn_of_rollout(write, base, err)
             answer = ask("Write this? [y]es, [n]o, [e]dit again:", err)
             if answer == "n":
                 raise CommandError("nothing was written")
@@ -74,7 +76,6 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 value = _edited(file, value, path, err)
             if answer == "y":
                 try:
-                    write = replacement(value, base, options.message, force=options.force)
                     carry_out(write, base, nodes, out, err, as_json=options.json)
                 except ConditionFailedError as error:
                     newer = reading_of(error.document.get("current"))

@@ -11,9 +11,10 @@ from onevalue.client.command.changes import brief, credit, diff
 from onevalue.client.command.history import entries_in, past
 from onevalue.client.command.nodes import add_node_options, nodes_of
 from onevalue.client.command.verb import CommandError, Exit, Verb, json_text, tag_or_generation, utc
-from onevalue.client.command.writing import add_message_option, carry_out, replacement
+from onevalue.client.command.writing import add_message_option, carry_out, replacement, warn_of_rollout
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.store.json_values import is_same
 
 UNDO_OF = "undo of "
 """How the message of a write begins that takes another one back, here and on the live page."""
@@ -56,7 +57,13 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     err.write(f"This takes back {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if options.tag is None and undone.state.message.startswith(UNDO_OF):
         err.write("That was an undo itself, so this brings the change back. To go further back: onevalue history\n")
-    err.write(diff(current.value, proposal["value"], err))
+    reason = options.message or f"{UNDO_OF}{what}"
+    write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
+    if current.state.stage is not None and is_same(current.value, write.makes):
+        err.write("That rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
+    else:
+        err.write(diff(current.value, write.makes, err))
+        warn_of_rollout(write, current, err)
     again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
     if not options.yes:
         if not sys.stdin.isatty():
@@ -64,8 +71,6 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         if ask("Write this? [y/N]", err) != "y":
             raise CommandError("nothing was written")
     try:
-        reason = options.message or f"{UNDO_OF}{what}"
-        write = replacement(proposal["value"], current, reason, force=True)  # a way back must work
         carry_out(write, current, nodes, out, err, as_json=options.json)
     except ConditionFailedError as error:
         why = f"somebody else has just written, so nothing was taken back. Look again: {again}"

@@ -30,7 +30,7 @@ from onevalue.client.command.verb import (
     tag_or_generation,
     within,
 )
-from onevalue.client.command.writing import Write, add_message_option, carry_out, present, replacement
+from onevalue.client.command.writing import Write, add_message_option, carry_out, confirm_rollout_end, replacement
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S, STALE_MAX_S, WAIT_MAX_S
@@ -182,17 +182,17 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     assignments: list[Assignment] = []
     if any(map(is_assignment, options.value)):
         assignments = assignments_in(options.value, err)
-        write, before = _change_of_parts(nodes, assignments, err)
+        write, before = _change_of_parts(nodes, assignments)
     elif options.from_history is not None:
-        write, before = _return_to(nodes, options.from_history, err, force=options.force)
+        write, before = _return_to(nodes, options.from_history, force=options.force)
     else:
         value = _value_of(options, err)
         write = Write(value, value)
         if as_written(number := "".join(options.value).strip()):
-            assignments, before = [Assignment((), value, number)], present(nodes, err)
+            assignments, before = [Assignment((), value, number)], nodes.whole()
             refuse_slips(assignments, before.value)
         elif out.isatty() and not options.json:
-            before = present(nodes, err)  # only a terminal shows what was there
+            before = nodes.whole()  # only a terminal shows what was there
         elif plain_flags(value):
             with suppress(ClientError, RemoteProtocolError):  # a caution is not worth a write
                 before = nodes.whole()
@@ -206,6 +206,8 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         ack_s=options.ack_timeout or ACK_TIMEOUT_S,
         force=options.force or options.from_history is not None,  # a way back must work, as with `undo`
     )
+    if before is not None:
+        confirm_rollout_end(write, before, err)
     carry_out(write, before, nodes, out, err, as_json=options.json)
     if before is not None:
         missed = tell_missed(assignments, before.value, err)
@@ -217,17 +219,17 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _change_of_parts(nodes: Nodes, assignments: Sequence[Assignment], err: TextIO) -> tuple[Write, Reading]:
+def _change_of_parts(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write, Reading]:
     """Return the write that carries out assignments such as `.percent=25`, and the present state."""
-    before = present(nodes, err)
+    before = nodes.whole()
     refuse_slips(assignments, before.value)
     patch = patch_of(assignments, before.value)
     return Write(patch, patched(before.value, patch), method="PATCH"), before
 
 
-def _return_to(nodes: Nodes, wanted: str, err: TextIO, *, force: bool) -> tuple[Write, Reading]:
+def _return_to(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
     """Return the write that brings the value of an earlier state back, and the present state."""
-    before = present(nodes, err)
+    before = nodes.whole()
     write = replacement(past(nodes, wanted).value, before)
     return replace(write, if_match=None) if force else write, before
 

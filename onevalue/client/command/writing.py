@@ -24,6 +24,8 @@ from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.store.json_values import Value, canonical, is_same
+from onevalue.store.rebasing import ends_rollout
+from onevalue.store.registers import leaves
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 
 SILENCE_MAX_S = 2.0
@@ -106,21 +108,28 @@ class Write:
         return reading(nodes.write(request, proposed, more_s, confirmed=wants_others(self.ack)))
 
 
-def present(nodes: Nodes, err: TextIO) -> Reading:
-    """Return the state that a write will replace.
+def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
+    """Print a warning if a write would end the rollout in `before`, and return whether it would."""
+    named = [path for path, _ in leaves(write.sent)] if write.method == "PATCH" else []
+    stage = before.state.stage
+    if stage is None or not ends_rollout(stage, before.value, write.makes, named):
+        return False
+    why = f": {before.state.message}" if before.state.message else ""
+    if stage.id:  # the last write may be an unrelated one
+        why = f", started by {stage.start.author}" if stage.start.author else ""
+    err.write(f"A rollout is under way on {len(stage.on)} host{'s' * (len(stage.on) != 1)}{printable(why)}\n")
+    err.write("This write ends it: all hosts go back to the old value, with your change.\n")
+    return True
 
-    At a terminal, ask before a write ends a rollout. Scripts are not asked, because a kill switch must not wait.
+
+def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
+    """At a terminal, ask before a write ends a rollout. Scripts are not asked, because a kill switch must not wait.
 
     Raises:
-        CommandError: the user does not want to write.
+        CommandError: the user declines.
     """
-    whole = nodes.whole()
-    if (stage := whole.state.stage) is not None and sys.stdin.isatty():
-        why = f": {printable(whole.state.message)}" if whole.state.message else ""
-        err.write(f"A rollout is under way on {len(stage.on)} host{'s' * (len(stage.on) != 1)}{why}\n")
-        if ask("This write ends it: all hosts go back to the old value, with your change. Write? [Y/n]", err) == "n":
-            raise CommandError("nothing was written")
-    return whole
+    if sys.stdin.isatty() and warn_of_rollout(write, before, err) and ask("Write? [Y/n]", err) == "n":
+        raise CommandError("nothing was written")
 
 
 def replacement(value: Value, present: Reading, message: str | None = None, *, force: bool = False) -> Write:
