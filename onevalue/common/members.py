@@ -22,6 +22,12 @@ have none.
 CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
 """That tag with its value."""
 
+KEYS_TAG = "ov-keys"
+"""Name of the Serf tag of members that merge by key at any depth."""
+
+MERGES_BY_KEY = (KEYS_TAG, "1")
+"""That tag with its value."""
+
 UNREACHABLE = "-"
 """Value of this tag if other members cannot reach its HTTP service."""
 
@@ -87,6 +93,14 @@ def version_told(tags: Mapping[str, str]) -> str | None:
 def older_members(members: Iterable[Member]) -> list[str]:
     """Return the names of those that are present and run a release before 0.2.0."""
     return [m.name for m in members if m.is_present and HTTP_TAG in m.tags and VERSION_TAG not in m.tags]
+
+
+def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
+    """Return whether no known node, whatever its status, runs a release before 0.3.
+
+    Serf agents do not count. But the tags of a lost member may be unknown, so it counts unless it has KEYS_TAG.
+    """
+    return all(KEYS_TAG in each.tags for each in (*(m for m in members if HTTP_TAG in m.tags), *lost))
 
 
 def count_by_status(members: Iterable[Member]) -> dict[Status, int]:

@@ -15,9 +15,8 @@ from onevalue.common.members import count_by_status
 from onevalue.common.membership import EngineFigures
 from onevalue.lib.metrics import ClientFigures, Histogram, LagFigures
 from onevalue.metrics.arrivals import Arrivals
-from onevalue.store.merging import context_of
 from onevalue.store.reports import fails_on
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from onevalue.web.context import Context
 from onevalue.web.counters import Served, Traffic

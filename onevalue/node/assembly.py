@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from onevalue.common.data_folder import close_to_writers
 from onevalue.common.errors import ConfigError
-from onevalue.common.members import EVENT_NAME, HTTP_TAG
+from onevalue.common.members import EVENT_NAME, HTTP_TAG, all_merge_by_key
 from onevalue.common.membership import IEngine
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.common.secret_files import KeyringFile, choose_keys
@@ -187,6 +187,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         soon=partial(reactor.callLater, 0),
         value_size_max=config.value_size_max,
     )
+    writer.merges_by_key = lambda: all_merge_by_key(engine.members(), engine.lost())
     writer.blocked = FirstJoin(store, engine).not_ready
     applied = Applied(seconds=reactor.seconds, store=store)
     broadcaster = Broadcaster(

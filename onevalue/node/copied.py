@@ -27,9 +27,9 @@ from onevalue.replication.broadcaster import ExchangeStates
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.home import Home
 from onevalue.store.journal import Journal
-from onevalue.store.merging import BEGINNING_S, context_of
+from onevalue.store.merging import BEGINNING_S
 from onevalue.store.records import state_at_start
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
 from onevalue.store.store import Source, Store
 
 MACHINE_ID = Path("/etc/machine-id")
@@ -169,9 +169,12 @@ class CopiedFolder:
 
 
 def _are_related(one: State, other: State) -> bool:
-    """Return whether two states descend from the same first write.
+    """Return whether two states have a write in common.
 
-    A state without a causal context identifies its cluster by its own time, as the writes that follow it do.
+    Two-level contexts name their cluster by the time of its first write, and a state without a context by its own.
     """
-    first, second = (context_of(state).cluster or state.time for state in (one, other))
+    ours, theirs = context_of(one), context_of(other)
+    if ours.is_deep or theirs.is_deep:
+        return not ours.versions.keys().isdisjoint(theirs.versions)
+    first, second = ours.cluster or one.time, theirs.cluster or other.time
     return bool(first and second) and abs(first - second) <= BEGINNING_S

@@ -20,7 +20,7 @@ import twisted
 from onevalue import __version__
 from onevalue.common.addresses import http_at, is_numeric, place
 from onevalue.common.errors import ConfigError, LocalProtocolError
-from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, VERSION_TAG
+from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY, VERSION_TAG
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.serf_messages import encode_tags
@@ -203,7 +203,8 @@ def _with_own(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
     """Return the tags of this node: those that are given, and its own as far as they fit beside them."""
     trouble: Exception | None = None
     # Tags that fitted before must not end the start.
-    for chosen in ((*tags, (VERSION_TAG, __version__), CALLS_AT_GOSSIP), (*tags, CALLS_AT_GOSSIP), tags):
+    own = ((VERSION_TAG, __version__), MERGES_BY_KEY, CALLS_AT_GOSSIP)
+    for chosen in ((*tags, *own[dropped:]) for dropped in range(len(own) + 1)):
         try:
             encode_tags({**dict(chosen), HTTP_TAG: LONGEST_HTTP_TAG})
         except (ConfigError, LocalProtocolError) as error:

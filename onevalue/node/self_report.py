@@ -18,13 +18,14 @@ from onevalue.lib.services import RepeatingService
 from onevalue.lib.types import host_port
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import default_name
-from onevalue.store.causal import Stamp
+from onevalue.store.attribution import Overruled, credits_between, is_credited_to, overruled
 from onevalue.store.json_parts import PartError, Path, changed_paths, command_for, part_of, path_text
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import Overruled, context_of, credits_between, is_doubtful, overruled, tells_of
+from onevalue.store.merging import is_doubtful
 from onevalue.store.reports import EVERYWHERE, step_between
 from onevalue.store.sqlite_file import FILE_NAME
-from onevalue.store.state import State
+from onevalue.store.stamps import Stamp
+from onevalue.store.state import State, context_of
 from onevalue.store.store import Change, Source, Store
 
 TARGETS_SHOWN_MAX = 20
@@ -172,7 +173,7 @@ def _line_of(change: Change) -> tuple[str, dict[str, object]]:
     paths = [] if step == EVERYWHERE else [*changed_paths(old, new)]
     stamps = credits_between(change.old, change.new)
     first = next((stamp for path, stamp in stamps.items() if paths and paths[0][: len(path)] == path), None)
-    why = change.new.message if first is None or not first.host or tells_of(change.new, first) else ""
+    why = change.new.message if first is None or not first.host or is_credited_to(change.new, first) else ""
     fields: dict[str, object] = {
         "who": _named(first) if first is not None and first.host else _writer_of(change.new),
         "step": step,

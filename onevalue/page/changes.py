@@ -2,10 +2,10 @@
 
 from collections.abc import Mapping
 
-from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path, differences, path_text
 from onevalue.store.json_values import Value, canonical
 from onevalue.store.reports import step_between
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import State
 
 DIFFERENCES_TOLD_MAX = 5

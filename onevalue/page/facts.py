@@ -13,8 +13,8 @@ from twisted.internet.task import deferLater
 
 from onevalue.page.changes import change_told, stage_told
 from onevalue.replication.fleet import Fleet
-from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.hosts_told import hosts_told

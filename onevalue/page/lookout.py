@@ -21,7 +21,7 @@ from onevalue.page.facts import HISTORY_TOLD_MAX, Happenings, LiveTopics, Recent
 from onevalue.page.survey import Survey
 from onevalue.replication.fleet import ALL_ASKED_MAX
 from onevalue.replication.undo import own_line
-from onevalue.store.merging import as_news, changes_of_others
+from onevalue.store.attribution import as_news, changes_of_others
 from onevalue.store.records import HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Change

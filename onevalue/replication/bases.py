@@ -1,19 +1,21 @@
-"""Bases: an event has no room for the past of its state, so it names a state that the others know, its base.
+"""Delta-encode the causal context.
 
-Who holds the base, or has got it lately, derives the past from the two values. Everybody else asks the sender.
+It does not fit in a gossip event, so an event names a base state and the intent of the write. A receiver that holds the
+base, or did recently, derives the context. The others fetch it from the sender.
 """
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import replace
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.lib.frozen import frozen
-from onevalue.store.causal import CausalContext, Stamp, Temporary, context_from_json, seconds_from_json
-from onevalue.store.json_parts import Path
+from onevalue.store.causal import stamps_to_json
+from onevalue.store.causal_parser import paths_from_json, seconds_from_json, stamps_from_json, timer_from_json
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import apply_write, leads_to
-from onevalue.store.state import State
+from onevalue.store.local_writes import PERMANENT, Intent, apply_write, intent_of
+from onevalue.store.merging import leads_to
+from onevalue.store.state import State, context_of
 from onevalue.store.store import writer_of
 
 KNOWN_MAX = 8
@@ -22,21 +24,22 @@ KNOWN_MAX = 8
 
 @frozen
 class Basis:
-    """What an event says of the past of its state.
+    """What an event says about the context of its state.
 
     Attributes:
-        on: the digest of the base; "" if the past does not follow from one, so that others must ask.
+        on: the digest of the base; "" if the context does not follow from one, so that receivers must fetch it.
         start: see Store.
-        also: marks of this node that do not follow from the two values.
-        at: the time of its mark, if that is not the time of the state.
-        for_s: seconds after which its changes go back by themselves; 0 if they stay.
+        intent: of the write. Its `at` is None if the stamp has the time of the state.
     """
 
     on: str
     start: str
-    also: Mapping[Path, Stamp] = field(default_factory=dict)
-    at: float | None = None
-    for_s: float = 0.0
+    intent: Intent = PERMANENT
+
+    @property
+    def bare(self) -> "Basis":
+        """The shortest form, which makes receivers fetch the context."""
+        return Basis("", self.start, Intent(deepens=self.intent.deepens))
 
 
 class Bases:
@@ -79,25 +82,17 @@ class Bases:
         return leads_to(write, self._writer, current)
 
     def basis_of(self, state: State) -> Basis | None:
-        """Return what the event of an own write says of its past; None for one that voters have decided."""
+        """Return what the event of an own write says about its context; None in a strict cluster."""
         if state.context is None:
             return None
-        time = next((stamp.time for stamp in state.context.stamps.values() if self._has_made(stamp, state)), state.time)
-        for_s = next((each.for_s for each in state.context.temporary if self._has_made(each, state)), 0.0)
-        basis = Basis(self._shared.digest, self._start, at=None if time == state.time else time, for_s=for_s)
-        follows = apply_write(self._shared, state, self._writer, at=time, for_s=for_s).context
-        if follows == state.context:
+        basis = Basis(self._shared.digest, self._start, intent_of(self._shared, state, self._writer))
+        derived = context_of(_derived(self._shared, state, basis))
+        if derived == state.context:
             return basis
-        known = {} if follows is None else follows.stamps
-        also = {path: stamp for path, stamp in state.context.stamps.items() if known.get(path) != stamp}
-        own = all(stamp.writer == self._writer for stamp in also.values())
-        is_exact = (
-            own and apply_write(self._shared, state, self._writer, also, at=time, for_s=for_s).context == state.context
-        )
-        return replace(basis, also=also) if is_exact else Basis("", self._start)
-
-    def _has_made(self, stamp: Stamp | Temporary, state: State) -> bool:
-        return stamp.generation == state.generation and stamp.writer == self._writer
+        also = {path: stamp for path, stamp in state.context.stamps.items() if derived.stamps.get(path) != stamp}
+        basis = replace(basis, intent=replace(basis.intent, also=also))
+        is_own = all(stamp.writer == self._writer for stamp in also.values())
+        return basis if is_own and _derived(self._shared, state, basis).context == state.context else basis.bare
 
     def derived(self, state: State, basis: Basis) -> State | None:
         """Return the state of an event with its past; None if this node does not know the base."""
@@ -106,32 +101,45 @@ class Bases:
             return None
         self._known.remove(base)
         self.note(base)  # others may have built on it, too
-        time = state.time if basis.at is None else basis.at
-        return apply_write(base, state, writer_of(state.origin, basis.start), basis.also, at=time, for_s=basis.for_s)
+        return _derived(base, state, basis)
+
+
+def _derived(base: State, state: State, basis: Basis) -> State:
+    intent = replace(basis.intent, at=state.time) if basis.intent.at is None else basis.intent
+    return apply_write(base, state, writer_of(state.origin, basis.start), intent)
 
 
 def basis_texts(basis: Basis) -> dict[str, bytes]:
-    """Return a basis as members of the JSON object of an event, each as its canonical text."""
-    texts = {"on": canonical(basis.on), "start": canonical(basis.start)}
-    if basis.also:
-        texts["also"] = canonical(CausalContext(stamps=basis.also).to_json()["parts"])
-    if basis.at is not None:
-        texts["at"] = canonical(basis.at)
-    if basis.for_s:
-        texts["for"] = canonical(basis.for_s)
-    return texts
+    """Return a basis as fields of an event, each as canonical JSON. Release 0.2 only reads `on`, not `base`."""
+    intent = basis.intent
+    optional: dict[str, Value] = {
+        "also": stamps_to_json(intent.also),
+        "at": intent.at,
+        "expires": None if intent.expires is None else [*intent.expires],
+        "for": intent.for_s,
+        "named": [[*path] for path in intent.named],
+    }
+    fields = {"base" if intent.deepens else "on": basis.on, "start": basis.start}
+    return {name: canonical(each) for name, each in (*fields.items(), *optional.items()) if each or name in fields}
 
 
 def basis_from_json(obj: Mapping[str, Value]) -> Basis | None:
-    """Return the basis in an event; None if there is none, as in those of older versions.
+    """Return the basis in an event; None for an event of a release before 0.2.
 
     Raises:
         RemoteProtocolError: it is malformed.
     """
-    if "on" not in obj:
+    if "on" not in obj and "base" not in obj:
         return None
-    on, start, also = obj["on"], obj.get("start", ""), obj.get("also", [])
+    on, start = obj.get("base", obj.get("on")), obj.get("start", "")
     if not (isinstance(on, str) and isinstance(start, str)):
-        raise RemoteProtocolError("on and start of a value event are texts")
-    at = seconds_from_json(obj["at"]) if "at" in obj else None
-    return Basis(on, start, context_from_json({"parts": also}).stamps, at, seconds_from_json(obj.get("for", 0.0)))
+        raise RemoteProtocolError("base, on and start of a value event must be strings")
+    intent = Intent(
+        named=paths_from_json(obj.get("named", ())),
+        for_s=seconds_from_json(obj.get("for", 0.0)),
+        expires=timer_from_json(obj["expires"]) if "expires" in obj else None,
+        deepens="base" in obj,
+        at=seconds_from_json(obj["at"]) if "at" in obj else None,
+        also=stamps_from_json(obj.get("also", ())),
+    )
+    return Basis(on, start, intent)

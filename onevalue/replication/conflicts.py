@@ -5,8 +5,7 @@ from collections.abc import Iterator
 from onevalue.lib.letters import harmless
 from onevalue.replication.health import NAMED_MAX, Trouble
 from onevalue.store.json_parts import path_text
-from onevalue.store.merging import context_of
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
 
 PATH_SHOWN_MAX = 80
 """Characters of a key's path in a health message."""

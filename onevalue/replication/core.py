@@ -33,8 +33,7 @@ from onevalue.replication.patches import IncomingPatches, Outcome, Patched
 from onevalue.replication.peers import Contact, Contacts, Holdings
 from onevalue.replication.rumours import Announced, OutgoingRumour, Rumour, Told, decode_event
 from onevalue.replication.statements import Exchange, PushOutcome, Statement, stating
-from onevalue.store.merging import with_context
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.state import ERA_SIZE, State, context_of, with_context
 from onevalue.store.store import Change, Source, Store
 
 PULLS_AFTER_REFUSAL = 2
@@ -166,7 +165,9 @@ class Spread:
             held: the state that this node held after that.
             durable: True if `held` is on this node's disk and the other node asked for that.
         """
-        differs = statement.tag != held.tag or statement.digest not in {"", held.digest}
+        # An old node can never agree on a deep context, and would be sent the whole state in every exchange.
+        is_comparable = statement.merges_by_key or not context_of(held).is_deep
+        differs = statement.tag != held.tag or (is_comparable and statement.digest not in {"", held.digest})
         lacks = statement.generation <= held.generation and differs
         if self._contacts.knows(statement.name):
             self._holdings.answered(statement.name, held.tag if lacks else statement.tag, held.tag)

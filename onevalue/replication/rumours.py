@@ -223,7 +223,7 @@ def encode_event(
     """
     if len(state.text) <= OWN_EVENT_SIZE_MAX:
         source = {"from": canonical(sender)} if state.is_merged else {}
-        bases = [basis, replace(basis, on="", also={})] if basis is not None and basis.also else [basis]
+        bases = [basis, basis.bare] if basis is not None and (basis.intent.also or basis.intent.named) else [basis]
         for shorter in (state, state.changed(message=""), state.changed(message="", author="")):
             for known in bases:
                 more = source if known is None else source | basis_texts(known)

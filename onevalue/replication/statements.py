@@ -5,9 +5,10 @@ A request, and an answer from a node that also has the value 42:
     {"name": "n1", "learning": false, "state": {"generation": 4, "value": 42, "origin": "n2", "time": 1700000000.0}}
     {"name": "n2", "learning": false, "state": {...}, "changed": false, "refused": null}
 
-- The state has its `"past"` (store/causal.py), unless an older version has sent it.
-- `"tag"` stands in place of `"state"` where that is large, with `"digest"`, which tells pasts apart. A node that has an
-  older state than the other one gets the whole state in the answer: so a node fetches a state by sending its own.
+- The state has its causal context (store/causal.py): `"context"` if that is deep, `"past"` if it is two-level. Releases
+  before 0.2 send none. `"keys": true` says that the node understands deep contexts.
+- `"tag"` stands in place of `"state"` where that is large, with `"context_digest"` or `"digest"`. The node with the
+  older state gets the whole state in the response, so a node fetches a state by sending its own.
 - `"confirm": true` in a request asks the receiver to answer only when the state that it then holds is on its disk. The
   answer says so with `"durable": true`.
 - `"before": "4-6b86b273ff34fce1"` in a request asks which state stood before this write of the receiver. The answer has
@@ -23,19 +24,20 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.replication.peers import Contact
-from onevalue.store.causal import CONTEXT_SIZE_MAX, DIGEST_LENGTH, seconds_from_json
+from onevalue.store.causal import CONTEXT_SIZE_MAX, DIGEST_LENGTH, OVERRIDES_SIZE_MAX
+from onevalue.store.causal_parser import seconds_from_json
 from onevalue.store.countdown import Remainders, remainders_from_json
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, object_text, parse_json
-from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
+from onevalue.store.state import ORIGIN_LENGTH_MAX, State, context_of, generation_of, is_text, state_from_json
 from onevalue.store.store import Source
 
-STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 8 * 1024
+STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_MAX + 8 * 1024
 """Largest statement or answer that a node reads, in bytes of JSON."""
 
 STATE_SENT_SIZE_MAX = 1024
 """Largest value that is part of every statement, in bytes of JSON, and the largest past. The tag stands for more."""
 
-_DEPTH_MAX = VALUE_DEPTH_MAX + 4  # the value stands in a state, the state in a statement
+_DEPTH_MAX = VALUE_DEPTH_MAX + 6  # an override is nested so deep in a statement
 
 
 @frozen
@@ -51,6 +53,8 @@ class Statement:
         confirm: asks the receiver to answer when its state is on its disk.
         durable: the state is on the node's disk. Only an answer to `confirm` says so.
         before: in a request the tag of a write of the receiver; in the answer the state that stood before that write.
+        is_deep: `named_digest` is that of a deep context.
+        merges_by_key: the node understands deep contexts.
         remainders: of the node's pending TTLs.
         clock: the node's wall clock; None from an older version.
     """
@@ -63,6 +67,8 @@ class Statement:
     durable: bool = False
     before: str | State | None = None
     named_digest: str = ""
+    is_deep: bool = False
+    merges_by_key: bool = True
     remainders: Remainders = field(default_factory=dict, compare=False)
     clock: float | None = field(default=None, compare=False)
 
@@ -111,7 +117,7 @@ def stating(state: State, *, whole: bool) -> dict[str, Any]:
     """Return the fields of a Statement for a state: itself if it is small or the `whole` is wanted, else its tag."""
     if whole or max(len(state.text), len(state.context_text)) <= STATE_SENT_SIZE_MAX:
         return {"state": state, "named": "", "named_digest": ""}
-    return {"state": None, "named": state.tag, "named_digest": state.digest}
+    return {"state": None, "named": state.tag, "named_digest": state.digest, "is_deep": context_of(state).is_deep}
 
 
 def encode_statement(statement: Statement) -> bytes:
@@ -134,7 +140,8 @@ def decode_statement(body: bytes) -> Statement:
     if not isinstance(obj, dict):
         raise RemoteProtocolError("a statement is a JSON object")
     clock = seconds_from_json(obj["clock"]) if "clock" in obj else None
-    return replace(_statement(obj), remainders=remainders_from_json(obj.get("remainders", {})), clock=clock)
+    remainders = remainders_from_json(obj.get("remainders", {}))
+    return replace(_statement(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock)
 
 
 def _statement(obj: dict[str, Value]) -> Statement:
@@ -147,11 +154,11 @@ def _statement(obj: dict[str, Value]) -> Statement:
     before = _before(obj["before"]) if "before" in obj else None
     if "state" in obj:
         return Statement(name, learning, state_from_json(obj["state"]), "", confirm, durable, before)
-    tag, digest = obj.get("tag"), obj.get("digest", "")
+    tag, digest = obj.get("tag"), obj.get("context_digest", obj.get("digest", ""))
     generation_of(tag)  # raises if this is no tag
     if not is_text(digest, DIGEST_LENGTH):
         raise RemoteProtocolError(f"digest must be a text of {DIGEST_LENGTH} characters")
-    return Statement(name, learning, None, str(tag), confirm, durable, before, digest)
+    return Statement(name, learning, None, str(tag), confirm, durable, before, digest, "context_digest" in obj)
 
 
 def _before(found: Value) -> str | State:
@@ -183,9 +190,11 @@ def _fields(statement: Statement) -> dict[str, bytes]:
     else:
         fields["tag"] = canonical(statement.named)
         if statement.named_digest:
-            fields["digest"] = canonical(statement.named_digest)
+            fields["context_digest" if statement.is_deep else "digest"] = canonical(statement.named_digest)
     if statement.before is not None:
         fields["before"] = canonical(statement.before) if isinstance(statement.before, str) else statement.before.json
+    if statement.merges_by_key:
+        fields["keys"] = b"true"
     if statement.remainders:
         fields["remainders"] = canonical(dict(statement.remainders))
     if statement.clock is not None:

@@ -13,6 +13,7 @@ from itertools import pairwise
 from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
+from onevalue.store.attribution import credited_to, overruled
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import (
     MergeConflictError,
@@ -26,12 +27,10 @@ from onevalue.store.json_parts import (
     with_json,
 )
 from onevalue.store.json_values import Value, canonical, is_same
-from onevalue.store.merging import changed_parts, context_of, credited_to, overruled, texts_at
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
-from onevalue.store.stage import STAGE_PATH
-from onevalue.store.state import ERA_SIZE, State, generation_of
+from onevalue.store.registers import changed_registers, is_within, register_text, restored
+from onevalue.store.state import ERA_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
-from onevalue.store.temporary import restored
 
 CANDIDATES_MAX = 10
 """States that an error offers instead."""
@@ -150,16 +149,19 @@ class Undo:
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
         """Return what takes back the newest change in a state that was made of two."""
-        stamps = context_of(current).stamps
-        newest = max(stamps.values(), key=lambda stamp: stamp.key)
+        context = context_of(current)
+        if (newest := context.newest) is None:
+            raise CannotUndoError("the newest change is not known", history)
         write = f"{newest.generation}-{ANY_VALUE}"
         before = None if newest.host == self._name else await self._ask(newest.host, write)
         before = before or state_before(history, write)
         if before is None:
             why = f"it is not known what stood before the newest change, which was made at {newest.host}; ask that node"
             raise CannotUndoError(why, history)
-        written = [path for path, stamp in stamps.items() if stamp.key == newest.key and path != STAGE_PATH]
-        value = restored(current.value, texts_at(before, written))
+        changed = changed_registers(before.value, current.value, deep=context.is_deep)
+        written = (path for path in changed if context.stamp(path).key == newest.key)
+        texts = {path: register_text(before.value, path, deep=context.is_deep) for path in written}
+        value = restored(current.value, texts, deep=context.is_deep)
         # What somebody else had made of a part at the same moment was on all other hosts before this change came.
         for each in reversed(overruled(current)):
             if each.by.key == newest.key and each.lost.text is not None:
@@ -216,9 +218,11 @@ def _meeting(tag: str | None, history: Sequence[State], entries: Sequence[Histor
     for state, before in pairwise(history):
         if state.tag == tag:
             entry = next((each for each in entries if each.state == state), None)
-            changed = set(changed_parts(before, state)) - {STAGE_PATH}
+            changed = changed_registers(before.value, state.value)
             # The history keeps no pasts. But of a merged state it names the author of each change.
-            if changed and (state.is_merged or (entry is not None and changed <= entry.changes.keys())):
+            if changed and (
+                state.is_merged or (entry is not None and all(is_within(path, entry.changes) for path in changed))
+            ):
                 return (state if entry is None else entry.state), before
     return None
 

@@ -22,6 +22,7 @@ from onevalue.common.errors import AgentError, AwayError, LocalProtocolError
 from onevalue.common.members import (
     EVENT_NAME,
     HTTP_TAG,
+    KEYS_TAG,
     VERSION_TAG,
     Happening,
     Member,
@@ -124,7 +125,7 @@ class AgentEngine(AgentRequests, Observed, Service):
     async def _stop(self) -> None:
         if self._link.is_connected:
             try:
-                untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG)))
+                untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG, KEYS_TAG)))
                 await untagged.addTimeout(STOP_TIME_MAX_S, self._reactor)
             except Exception as error:  # noqa: BLE001  # whatever it is, the node stops
                 self.log.info("the tag http could not be removed from the agent: {why}", why=str(error))

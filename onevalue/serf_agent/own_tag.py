@@ -7,7 +7,7 @@ from twisted.logger import Logger, LogLevel
 
 from onevalue import __version__
 from onevalue.common.errors import AgentError
-from onevalue.common.members import HTTP_TAG, UNREACHABLE, VERSION_TAG, Member
+from onevalue.common.members import HTTP_TAG, MERGES_BY_KEY, UNREACHABLE, VERSION_TAG, Member
 from onevalue.serf_agent import rpc
 from onevalue.serf_agent.client import AgentConnection
 
@@ -22,7 +22,7 @@ CONTESTED_PAUSE_S: Final = 60.0
 
 
 class OwnTag:
-    """The tag `http` of the agent, which says where this node serves HTTP, and VERSION_TAG. Others are left alone.
+    """The tag `http` of the agent, which says where this node serves HTTP, and those of its version. Others stay.
 
     Args:
         http_tag: returns the text of the tag for a node at this address.
@@ -36,7 +36,7 @@ class OwnTag:
     def __init__(self, http_tag: Callable[[str], str], seconds: Callable[[], float], log: Logger) -> None:
         self.trouble: str | None = None
         self._http_tag = http_tag
-        self._version = {VERSION_TAG: __version__}
+        self._version = dict([(VERSION_TAG, __version__), MERGES_BY_KEY])
         self._seconds = seconds
         self._log = log
         self._set = ""

@@ -13,7 +13,7 @@ from twisted.internet.error import ConnectError
 
 from onevalue.common.addresses import http_at
 from onevalue.common.errors import NotReadyError, RemoteProtocolError, UndecipherableError
-from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG
+from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Incarnation
 from onevalue.gossip.serf.core import VSN
 from onevalue.gossip.serf.members import Roster, SerfMember
@@ -242,7 +242,7 @@ class Cluster:
             bind=(address, GOSSIP_PORT_DEFAULT),
             advertise=(address, GOSSIP_PORT_DEFAULT),
             http=http_at(address, HTTP_PORT_DEFAULT),
-            tags=(CALLS_AT_GOSSIP,),
+            tags=(CALLS_AT_GOSSIP, MERGES_BY_KEY),
             join=tuple(join),
             swim=settings.swim,
             serf=settings.serf,
@@ -316,7 +316,7 @@ def known_to_all(hosts: Sequence[Host]) -> Known:
             host.name,
             to_bytes(host.address),
             GOSSIP_PORT_DEFAULT,
-            encode_tags({**dict([CALLS_AT_GOSSIP]), HTTP_TAG: f"http:{HTTP_PORT_DEFAULT}"}),
+            encode_tags({**dict([CALLS_AT_GOSSIP, MERGES_BY_KEY]), HTTP_TAG: f"http:{HTTP_PORT_DEFAULT}"}),
             VSN,
             Incarnation(1),
             NodeStatus.ALIVE,

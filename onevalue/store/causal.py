@@ -1,49 +1,44 @@
-"""The past of a state: which writes it contains, who changed each part last, and which changes were lost on the way.
+"""The causal context of a state: a version vector, a stamp per register, unresolved conflicts and pending TTLs.
 
-With the pasts of two states, a node tells a later change from one that was made at the same moment (merging.py). It
-needs no history for that, and no state that both sides have known.
+Two contexts are enough to distinguish concurrent writes from sequential ones (merging.py), without a history or a
+common ancestor.
+
+A context is *deep*: it has a register for every key. Only while the cluster has nodes of release 0.2 is it *two-level*,
+the format that those nodes merge. upgrade.py converts it.
 """
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import field, replace
 from itertools import chain
-from typing import NamedTuple
+from typing import Self
 
-from onevalue.common.errors import RemoteProtocolError
 from onevalue.lib.frozen import frozen
 from onevalue.store.json_parts import Path
-from onevalue.store.json_values import Value, canonical, is_integer
+from onevalue.store.json_values import Value, canonical
+from onevalue.store.registers import TWO_LEVELS, Patch, patch_to_json
+from onevalue.store.stamps import Conflict, Override, Stamp, Temporary, Timer
 
 WRITERS_MAX = 512
-"""Writers that a past remembers. Each start of a node that writes is one; the writes of older ones count as seen."""
+"""Entries of a version vector. Each start of a node that writes adds one; the writes of pruned ones count as seen."""
 
 STAMPS_MAX = 512
-"""Parts of which a past remembers who changed them last."""
+"""Registers whose stamp a context keeps."""
 
 CONFLICTS_MAX = 32
-"""Lost changes that a past remembers."""
+"""Conflicts that a context lists."""
 
 CONFLICT_SIZE_MAX = 256
-"""Bytes of a lost value. A longer one is only in the history of the hosts that had it."""
+"""Bytes of an overwritten value. A longer one is only in the history of the hosts that had it."""
 
 POSSIBLE_LOSSES_MAX = 16
 """Possible losses that a context remembers. Dismissed ones are pruned first."""
 
-TAG_LENGTH_MAX = 36
-"""Characters of a state's tag."""
-
-TEMPORARY_MAX = 32
-"""Keys with a TTL above which a write with a TTL is refused. A merge may exceed this."""
-
-TEMPORARY_SIZE_MAX = 24 * 1024
-"""The same limit in bytes of their JSON. Below a quarter of PRUNED_SIZE_MAX they are never pruned."""
-
-BEFORE_SIZE_MAX = 256
-"""Bytes of the value to which such a change goes back."""
-
 CONTEXT_SIZE_MAX = 160 * 1024
-"""Bytes of a causal context's JSON that every release accepts from a peer."""
+"""Bytes of a context's JSON that every release accepts from a peer."""
+
+OVERRIDES_SIZE_MAX = 96 * 1024
+"""Bytes of the JSON of `overrides`. They are never pruned. With `hidden`, they add at most twice this to a state."""
 
 PRUNED_SIZE_MAX = 128 * 1024
 """Bytes to which a context is pruned. Authors do not count: an event may lack them, and all nodes must prune alike."""
@@ -51,112 +46,11 @@ PRUNED_SIZE_MAX = 128 * 1024
 _ENTRY_OVERHEAD = 64
 """Upper bound on the bytes of numbers and punctuation that one stamp or one writer adds to the JSON."""
 
+_NAME_OVERHEAD = 3
+"""Bytes of punctuation around each name in a path."""
+
 DIGEST_LENGTH = 16
 """Hex digits of a digest."""
-
-TICK_S = 0.001
-"""Seconds from the newest change that a write builds on to the write, at least."""
-
-DEPTH_MAX = 2
-"""Names in the path of a part. What lies deeper is never mixed: it belongs to its part."""
-
-GENERATION_MAX = 2**63 - 1
-
-
-class Stamp(NamedTuple):
-    """Who changed a part. Of two changes that did not know of each other, the one with the larger mark stands.
-
-    Attributes:
-        time: of the write, in seconds since 1970: later than all marks that it builds on, whatever the clock says. So
-            it may be ahead of the time that the state has for people.
-        generation: that the write led to.
-        writer: the node, and which of its starts: a node that has lost its disk may use a generation twice.
-        author: who wrote; "" if unknown.
-    """
-
-    time: float
-    generation: int
-    writer: str
-    author: str = ""
-
-    @property
-    def key(self) -> tuple[float, int, str]:
-        """All but the author, whom an event may have had no room for."""
-        return self[:3]
-
-    @property
-    def host(self) -> str:
-        """The name of the node."""
-        return _host_of(self.writer)
-
-
-class Conflict(NamedTuple):
-    """A change that lost against another one, which did not know of it.
-
-    Attributes:
-        path: of the part.
-        text: the canonical JSON of its lost value; b"" if the part was removed, None if the value is too long.
-        stamp: who made the change.
-    """
-
-    path: Path
-    text: bytes | None
-    stamp: Stamp
-
-
-class Timer(NamedTuple):
-    """The TTL of one write. All keys of that write expire together.
-
-    Attributes:
-        generation: of the write.
-        writer: see Stamp.
-        until: the deadline, in seconds since 1970 by the writer's clock.
-        for_s: the TTL.
-    """
-
-    generation: int
-    writer: str
-    until: float
-    for_s: float
-
-    @property
-    def host(self) -> str:
-        """The name of the node that accepted the write."""
-        return _host_of(self.writer)
-
-
-class Temporary(NamedTuple):
-    """A change for a while: a part that goes back by itself, unless somebody changes it before (onevalue/temporary).
-
-    Attributes:
-        path: of the part.
-        before: the canonical JSON of the value to which it goes back; b"" if the part was not there.
-        until: when, in seconds since 1970 by the clock of the node that took the change.
-        for_s: seconds from the change until then.
-        generation: that of the mark of the part, as long as nobody else has changed it.
-        writer: the same.
-    """
-
-    path: Path
-    before: bytes
-    until: float
-    for_s: float
-    generation: int
-    writer: str
-
-    @property
-    def host(self) -> str:
-        """The name of the node that took the change."""
-        return _host_of(self.writer)
-
-    @property
-    def timer(self) -> Timer:
-        """Its TTL."""
-        return Timer(self.generation, self.writer, self.until, self.for_s)
-
-    def is_of(self, stamp: Stamp) -> bool:
-        """Return whether this change has the mark."""
-        return (self.generation, self.writer) == stamp[1:3]
 
 
 @frozen
@@ -164,15 +58,20 @@ class CausalContext:
     """See the module.
 
     Attributes:
-        versions: the generation of the last write of each writer that the state contains.
-        versions_floor: writes up to this generation count as seen, if `seen` does not name their writer.
-        stamps: who changed each part last, also if the part was removed.
-        stamps_floor: a part without a mark was changed at this generation, or before.
-        cluster: when the first write of the cluster was made; 0.0 before that.
-        conflicts: the lost changes that nobody has answered by a later change of the same part.
-        temporary: the parts that go back by themselves.
-        possible_losses: merges that may have overwritten changes which `lost` does not list, by the tag of the smaller
-            state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
+        versions: the version vector: the generation of each writer's last write that the state contains.
+        versions_floor: writes up to this generation count as seen, whatever `versions` says.
+        stamps: the last permanent write of each register, including removals.
+        stamps_floor: a register without a stamp was written at this generation or earlier.
+        cluster: two-level only: the time of the cluster's first write; 0.0 before it.
+        conflicts: overwritten changes that nobody has dismissed or resolved by writing the key.
+        temporary: two-level only: the registers that have a TTL.
+        possible_losses: merges that may have overwritten changes which `conflicts` does not list, by the tag of the
+            smaller state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
+        is_deep: see the module. The remaining attributes are empty in a two-level context.
+        inherited: second-level stamps from before the conversion. They apply to all keys below that have none.
+        overrides: the layer of writes with a TTL.
+        hidden: turns the visible document into the permanent one.
+        latest: the newest write that named a key. One fast clock would dominate a maximum over all stamps.
     """
 
     versions: Mapping[str, int] = field(default_factory=dict)
@@ -183,29 +82,58 @@ class CausalContext:
     conflicts: frozenset[Conflict] = frozenset()
     temporary: frozenset[Temporary] = frozenset()
     possible_losses: Mapping[str, bool] = field(default_factory=dict)
+    is_deep: bool = False
+    inherited: Mapping[Path, Stamp] = field(default_factory=dict)
+    overrides: frozenset[Override] = frozenset()
+    hidden: Patch = field(default_factory=dict)
+    latest: Stamp | None = None
+
+    # Causality --------------------------------------------------------------------------------------------------------
+
+    def has_seen(self, stamp: Stamp) -> bool:
+        """Return whether the state contains the write with this stamp."""
+        return self._has(stamp.writer, stamp.generation)
+
+    def contains(self, other: Self) -> bool:
+        """Return whether the state contains all writes of another one."""
+        return all(self._has(writer, last) for writer, last in other.versions.items())
+
+    def _has(self, writer: str, generation: int) -> bool:
+        return generation <= self.versions_floor or generation <= self.versions.get(writer, 0)
+
+    def recorded(self, path: Path) -> Stamp | None:
+        """Return the stamp of a register; None if it was pruned or the register was never written."""
+        return self.stamps.get(path) or self.inherited.get(path[:TWO_LEVELS])
+
+    def stamp(self, path: Path) -> Stamp:
+        """Return the stamp of a register, or an anonymous one at the pruning floor."""
+        return self.recorded(path) or Stamp(0.0, self.stamps_floor, "")
+
+    @property
+    def newest(self) -> Stamp | None:
+        """The stamp of the newest write that named a key; None if there is none."""
+        return self.latest or max(self.stamps.values(), key=lambda stamp: stamp.key, default=None)
 
     @property
     def timers(self) -> dict[Timer, Stamp]:
         """The pending TTLs, each with the stamp of its write."""
-        return {each.timer: self.stamp(each.path) for each in self.temporary}
+        timers = {each.timer: self.stamp(each.path) for each in self.temporary}
+        return timers | {each.timer: each.stamp for each in self.overrides}
+
+    # Conflicts --------------------------------------------------------------------------------------------------------
 
     @property
     def possibly_lost(self) -> list[str]:
         """The tags in `possible_losses` that nobody has dismissed."""
         return sorted(tag for tag, dismissed in self.possible_losses.items() if not dismissed)
 
-    @property
-    def has_pruned_writers(self) -> bool:
-        """Whether `forgotten` may come from pruning. Otherwise it comes from a state of a release without contexts."""
-        return len(self.versions) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
-
-    def dismissed(self, path: Path) -> "CausalContext":
+    def dismissed(self, path: Path) -> Self:
         """Return the context without the conflicts at or below `path`. The empty path includes possible losses."""
-        lost = frozenset(each for each in self.conflicts if each.path[: len(path)] != path)
+        conflicts = frozenset(each for each in self.conflicts if each.path[: len(path)] != path)
         losses = self.possible_losses if path else dict.fromkeys(self.possible_losses, True)
-        return replace(self, conflicts=lost, possible_losses=losses)
+        return replace(self, conflicts=conflicts, possible_losses=losses)
 
-    def with_possible_losses(self, *others: Mapping[str, bool]) -> "CausalContext":
+    def with_possible_losses(self, *others: Mapping[str, bool]) -> Self:
         """Return the context with the union of its own and these possible losses. A dismissal wins."""
         losses = dict(self.possible_losses)
         for tag, dismissed in (item for other in others for item in other.items()):
@@ -213,34 +141,24 @@ class CausalContext:
         newest = sorted(losses, key=lambda tag: (not losses[tag], len(tag), tag), reverse=True)[:POSSIBLE_LOSSES_MAX]
         return replace(self, possible_losses={tag: losses[tag] for tag in newest})
 
-    def has_seen(self, stamp: Stamp) -> bool:
-        """Return whether the state contains the write with this mark."""
-        return self._has(stamp.writer, stamp.generation)
+    # Pruning ----------------------------------------------------------------------------------------------------------
 
-    def contains(self, other: "CausalContext") -> bool:
-        """Return whether the state contains all writes of another one."""
-        return all(self._has(writer, last) for writer, last in other.versions.items())
+    @property
+    def has_pruned_writers(self) -> bool:
+        """Whether `versions_floor` may come from pruning. Otherwise it comes from a state without a context."""
+        return len(self.versions) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
 
-    def _has(self, writer: str, generation: int) -> bool:
-        return generation <= self.versions_floor or generation <= self.versions.get(writer, 0)
-
-    def stamp(self, path: Path) -> Stamp:
-        """Return who changed a part last."""
-        return self.stamps.get(path) or Stamp(0.0, self.stamps_floor, "")
-
-    def time_after(self, clock: float) -> float:
-        """Return the time of the next mark: that of the clock, or just after the newest mark if that is later."""
-        return max(clock, max([stamp.time for stamp in self.stamps.values()], default=0.0) + TICK_S)
-
-    def bounded(self) -> "CausalContext":
+    def bounded(self) -> Self:
         """Return the context pruned to its limits on entries and bytes, oldest entries first."""
-        seen, parts, lost, temporary = len(self.versions), len(self.stamps), len(self.conflicts), len(self.temporary)
+        seen, parts = len(self.versions), len(self.stamps) + len(self.inherited)
+        lost, temporary = len(self.conflicts), len(self.temporary)
         if seen > WRITERS_MAX or parts > STAMPS_MAX or lost > CONFLICTS_MAX:
             return self._pruned(seen=WRITERS_MAX, parts=STAMPS_MAX, lost=CONFLICTS_MAX, temporary=temporary).bounded()
         if self._is_clearly_small():
             return self
         counts = {"seen": seen, "parts": parts, "lost": lost, "temporary": temporary}
         sizes = {name: len(canonical(each)) for name, each in self.to_json(with_authors=False).items()}
+        sizes["parts"] = sizes.get("parts", 0) + sizes.get("inherited", 0)
         if sum(sizes.get(name, 0) for name in counts) <= PRUNED_SIZE_MAX:
             return self
         largest = max(counts, key=lambda name: sizes.get(name, 0))
@@ -248,36 +166,43 @@ class CausalContext:
 
     def _is_clearly_small(self) -> bool:
         """Return whether a cheap upper bound on the size is within the limit. This runs for every write."""
-        strings = chain(
-            self.versions, chain.from_iterable(self.stamps), [stamp.writer for stamp in self.stamps.values()]
-        )
-        size = len(canonical("".join(strings))) + _ENTRY_OVERHEAD * (len(self.versions) + len(self.stamps))
+        names = [*chain.from_iterable(self.stamps), *chain.from_iterable(self.inherited)]
+        writers = [stamp.writer for stamp in chain(self.stamps.values(), self.inherited.values())]
+        size = len(canonical("".join(chain(self.versions, names, writers))))
+        size += _ENTRY_OVERHEAD * (len(self.versions) + len(writers)) + _NAME_OVERHEAD * len(names)
         if self.conflicts or self.temporary:
             size += len(canonical(CausalContext(conflicts=self.conflicts, temporary=self.temporary).to_json()))
         return size <= PRUNED_SIZE_MAX
 
-    def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> "CausalContext":
+    def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> Self:
         """Return the context with at most so many entries of each kind, named as in its JSON."""
-        writers, versions_floor, stamps, older = self.versions, self.versions_floor, self.stamps, self.stamps_floor
-        if len(writers) > seen:
-            versions_floor = max(versions_floor, sorted(writers.values(), reverse=True)[seen])
-            writers = {writer: last for writer, last in writers.items() if last > versions_floor}
+        versions, versions_floor = self.versions, self.versions_floor
+        if len(versions) > seen:
+            versions_floor = max(versions_floor, sorted(versions.values(), reverse=True)[seen])
+            versions = {writer: last for writer, last in versions.items() if last > versions_floor}
         ttls = sorted(self.temporary, key=lambda each: (sum(map(len, each.path)), each))[:temporary]
-        if len(stamps) > parts:
-            expiring = {each.path for each in ttls}  # without its stamp, an override would become permanent
-            order = sorted(stamps, key=lambda path: (path in expiring, stamps[path].key, path), reverse=True)
-            older = max(older, *(stamps[path].generation for path in order[parts:]))
-            stamps = {path: stamps[path] for path in order[:parts]}
-        conflicts = sorted(self.conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True)[:lost]
+        expiring = {each.path for each in ttls}  # without its stamp, such a TTL would end
+
+        def age(stamp: Stamp, path: Path) -> tuple[object, ...]:
+            return (stamp.generation, stamp.key, -len(path), path) if self.is_deep else (stamp.key, path)
+
+        # An inherited stamp goes before all others, or it would stand in for a newer one that was pruned.
+        entries = [(True, path, stamp) for path, stamp in self.stamps.items()]
+        entries += [(False, path, stamp) for path, stamp in self.inherited.items()]
+        entries.sort(key=lambda each: (each[0], each[1] in expiring, age(each[2], each[1])), reverse=True)
+        conflicts = sorted(self.conflicts, key=lambda each: age(each.stamp, each.path), reverse=True)[:lost]
         return replace(
             self,
-            versions=writers,
+            versions=versions,
             versions_floor=versions_floor,
-            stamps=stamps,
-            stamps_floor=older,
+            stamps={path: stamp for is_own, path, stamp in entries[:parts] if is_own},
+            inherited={path: stamp for is_own, path, stamp in entries[:parts] if not is_own},
+            stamps_floor=max([self.stamps_floor, *(stamp.generation for _, _, stamp in entries[parts:])]),
             conflicts=frozenset(conflicts),
             temporary=frozenset(ttls),
         )
+
+    # Serialization; causal_parser.py is the inverse -------------------------------------------------------------------
 
     def encoded(self) -> bytes:
         """Return the canonical JSON, without the authors if they would make it larger than peers accept."""
@@ -295,104 +220,51 @@ class CausalContext:
         return hashlib.sha256(text).hexdigest()[:DIGEST_LENGTH]
 
     def to_json(self, *, with_authors: bool = True) -> dict[str, Value]:
-        """Return the past as a JSON object. What is empty is left out."""
-
-        def told(stamp: Stamp) -> list[Value]:
-            return [*stamp] if with_authors and stamp.author else [*stamp.key]
-
-        by_mark: dict[Stamp | tuple[float, int, str], list[Path]] = {}
-        for path, stamp in self.stamps.items():
-            by_mark.setdefault(stamp if with_authors else stamp.key, []).append(path)
-        parts: list[Value] = [
-            [*told(Stamp(*stamp)), [[*path] for path in sorted(by_mark[stamp])]] for stamp in sorted(by_mark)
-        ]
-        lost: list[Value] = [
-            [[*each.path], None if each.text is None else each.text.decode(), told(each.stamp)]
+        """Return the context as a JSON object, without empty fields."""
+        conflicts: list[Value] = [
+            [[*each.path], None if each.text is None else each.text.decode(), _stamp_json(each.stamp, with_authors)]
             for each in sorted(self.conflicts, key=lambda each: (each.path, each.stamp.key))
         ]
-        members: dict[str, Value] = {
+        fields: dict[str, Value] = {
             "cluster": self.cluster,
+            "deep": self.is_deep,
             "forgotten": self.versions_floor,
-            "lost": lost,
+            "hidden": patch_to_json(self.hidden),
+            "inherited": stamps_to_json(self.inherited, with_authors=with_authors),
+            "latest": None if self.latest is None else _stamp_json(self.latest, with_authors),
+            "lost": conflicts,
             "older": self.stamps_floor,
-            "parts": parts,
+            "overrides": overrides_to_json(self.overrides, with_authors=with_authors),
+            "parts": stamps_to_json(self.stamps, with_authors=with_authors),
             "possible_losses": dict(self.possible_losses),
             "seen": dict(self.versions),
             "temporary": [[[*each.path], each.before.decode(), *each[2:]] for each in sorted(self.temporary)],
         }
-        return {name: member for name, member in members.items() if member}
+        return {name: each for name, each in fields.items() if each}
 
 
-def context_from_json(obj: object) -> CausalContext:
-    """Read what `Past.to_json` has made, at another node.
-
-    Raises:
-        RemoteProtocolError: it is malformed.
-    """
-    try:
-        match obj:
-            case dict():
-                stamps = {_path(path): _mark(*stamp) for *stamp, paths in obj.get("parts", ()) for path in paths}
-                lost = frozenset(
-                    Conflict(_path(path), None if text is None else _text(text).encode(), _mark(*stamp))
-                    for path, text, stamp in obj.get("lost", ())
-                )
-                temporary = frozenset(_temporary(*each) for each in obj.get("temporary", ()))
-                seen = {_text(writer): _count(last) for writer, last in obj.get("seen", {}).items()}
-                floors = _count(obj.get("forgotten", 0)), _count(obj.get("older", 0))
-                begun = seconds_from_json(obj.get("cluster", 0.0))
-                losses = {_tag(tag): dismissed is True for tag, dismissed in obj.get("possible_losses", {}).items()}
-                context = CausalContext(seen, floors[0], stamps, floors[1], begun, lost, temporary)
-                return context.bounded().with_possible_losses(losses)
-    except (TypeError, ValueError, AttributeError, RemoteProtocolError) as error:
-        raise RemoteProtocolError(f"the past of a state is malformed: {error}") from None
-    raise RemoteProtocolError("the past of a state is a JSON object")
+def stamps_to_json(stamps: Mapping[Path, Stamp], *, with_authors: bool = True) -> list[Value]:
+    """Serialize stamps, with one entry for all paths of a write."""
+    writes: dict[Stamp | tuple[float, int, str], list[Path]] = {}
+    for path, stamp in stamps.items():
+        writes.setdefault(stamp if with_authors else stamp.key, []).append(path)
+    return [
+        [*_stamp_json(Stamp(*stamp), with_authors), [[*path] for path in sorted(writes[stamp])]]
+        for stamp in sorted(writes)
+    ]
 
 
-def _host_of(writer: str) -> str:
-    return writer.rpartition("~")[0] or writer
+def overrides_to_json(overrides: Iterable[Override], *, with_authors: bool = True) -> list[Value]:
+    """Serialize overrides, with one entry for all leaves of a write."""
+    writes: dict[tuple[Stamp, float, float], dict[Path, bytes]] = {}
+    for each in overrides:
+        stamp = each.stamp if with_authors else Stamp(*each.stamp.key)
+        writes.setdefault((stamp, each.until, each.for_s), {})[each.path] = each.text
+    return [
+        [_stamp_json(stamp, with_authors), until, for_s, patch_to_json(patch)]
+        for (stamp, until, for_s), patch in sorted(writes.items())
+    ]
 
 
-def _mark(time: object, generation: object, writer: object, author: object = "") -> Stamp:
-    return Stamp(seconds_from_json(time), _count(generation), _text(writer), _text(author))
-
-
-def _temporary(
-    path: object, before: object, until: object, for_s: object, generation: object, writer: object
-) -> Temporary:
-    old = _text(before).encode()
-    return Temporary(
-        _path(path), old, seconds_from_json(until), seconds_from_json(for_s), _count(generation), _text(writer)
-    )
-
-
-def _path(obj: object) -> Path:
-    if not isinstance(obj, list) or len(obj) > DEPTH_MAX:
-        raise ValueError("a path is a list of names")
-    return tuple(map(_text, obj))
-
-
-def _text(obj: object) -> str:
-    if not isinstance(obj, str):
-        raise TypeError("a name is a text")
-    obj.encode()  # raises for half a surrogate pair
-    return obj
-
-
-def _tag(obj: object) -> str:
-    if len(text := _text(obj)) > TAG_LENGTH_MAX:
-        raise ValueError(f"a tag has at most {TAG_LENGTH_MAX} characters")
-    return text
-
-
-def _count(obj: object) -> int:
-    if not is_integer(obj) or not 0 <= obj <= GENERATION_MAX:
-        raise ValueError("a generation is an integer")
-    return obj
-
-
-def seconds_from_json(obj: object) -> float:
-    """Read a time, or a number of seconds. Raise RemoteProtocolError if it is none."""
-    if isinstance(obj, bool) or not isinstance(obj, int | float) or not 0 <= obj < 2**53:
-        raise RemoteProtocolError("a time is a number of seconds")
-    return float(obj)
+def _stamp_json(stamp: Stamp, with_author: bool) -> list[Value]:
+    return [*stamp] if with_author and stamp.author else [*stamp.key]

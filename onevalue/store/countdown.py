@@ -12,8 +12,9 @@ from contextlib import suppress
 from math import ceil
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.store.causal import Timer, seconds_from_json
-from onevalue.store.merging import context_of
+from onevalue.store.causal_parser import seconds_from_json
+from onevalue.store.stamps import Timer
+from onevalue.store.state import context_of
 from onevalue.store.store import Store
 
 Remainders = Mapping[str, float]

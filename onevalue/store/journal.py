@@ -27,10 +27,10 @@ from onevalue.lib.signals import Signal
 from onevalue.lib.turns import cancel
 from onevalue.lib.types import Reactor
 from onevalue.store import sqlite_file
+from onevalue.store.attribution import as_news, changes_of_others
 from onevalue.store.backlog import Backlog
 from onevalue.store.durable_waiters import DurableWaiters
 from onevalue.store.history_readings import HistoryReadings
-from onevalue.store.merging import as_news, changes_of_others
 from onevalue.store.records import (
     EMPTY,
     HISTORY_MAX_DEFAULT,

@@ -6,18 +6,18 @@ off, is in the history. So a node names the switches of which it has seen the wr
 
 import json
 import sqlite3
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from math import inf
 from typing import NamedTuple
 
-from onevalue.store.causal import DEPTH_MAX, Stamp
 from onevalue.store.json_parts import PartError, Path, part_of
 from onevalue.store.json_values import Value
-from onevalue.store.merging import context_of
+from onevalue.store.registers import is_within, leaves, register_of
 from onevalue.store.sqlite_rows import from_blob, has_table
 from onevalue.store.stage import plain
-from onevalue.store.state import State
+from onevalue.store.stamps import Stamp
+from onevalue.store.state import State, context_of
 
 LEFT_OFF_S = 3 * 86400.0
 """A switch that is off for so long may have been forgotten."""
@@ -44,12 +44,12 @@ def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
     A change for a while ends by itself, and so does not count. Neither does a part that a stage is turning on.
     """
     context, found = context_of(state), dict[Stamp, list[Path]]()
-    for_now = {each.path for each in context.temporary}
-    for path, stamp in context.stamps.items():
-        if LEFT_OFF_S <= now - stamp.time < MEANT_S and path not in for_now:
-            with suppress(PartError):  # it was removed
-                if paths := [*_false_in(part_of(state.newest, path), path)]:
-                    found.setdefault(stamp, []).extend(paths)
+    overridden = {*(each.path for each in context.temporary), *(each.path for each in context.overrides)}
+    for path, value in leaves(state.newest):
+        if value is False and not is_within(path, overridden):
+            stamp = context.stamp(register_of(state.value, path, deep=context.is_deep))
+            if LEFT_OFF_S <= now - stamp.time < MEANT_S:
+                found.setdefault(stamp, []).append(path)
     return found
 
 
@@ -62,7 +62,7 @@ def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection
     result = dict.fromkeys(wanted, TurnedOff())
     for stamp, paths in wanted.items():
         time, number, tag = found.get((stamp.host, stamp.generation), (inf, 0, ""))
-        # The mark of a change that went back by itself is older than the write that took it back (temporary.way_back).
+        # In a two-level context, the stamp of an expiry is older than its state.
         if time <= stamp.time:
             before = _value_before(connection, number)
             off = frozenset(path for path in paths if _is_true(before, path))
@@ -89,15 +89,6 @@ def _messages(connection: sqlite3.Connection) -> Callable[[int, str], str]:
         return "".join(from_blob(message) for (message,) in connection.execute(query, (generation, tag)))
 
     return message_of
-
-
-def _false_in(part: Value, path: Path) -> Iterator[Path]:
-    """Yield where a part is false: itself, or what lies deeper than parts with a mark of their own."""
-    if part is False:
-        yield path
-    elif isinstance(part, dict) and len(path) >= DEPTH_MAX:
-        for name, member in part.items():
-            yield from _false_in(member, (*path, name))
 
 
 def _is_true(value: Value, path: Path) -> bool:

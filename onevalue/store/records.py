@@ -5,8 +5,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 
 from onevalue.lib.frozen import frozen
-from onevalue.store.causal import Stamp
 from onevalue.store.json_parts import Path
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 

@@ -5,10 +5,10 @@ invalid. In a two-level context (causal.py) everything at the second level is at
 """
 
 import json
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
-from onevalue.store.json_parts import Path
+from onevalue.store.json_parts import Path, with_json
 from onevalue.store.json_values import Value, canonical, is_same
 
 TWO_LEVELS = 2
@@ -91,6 +91,18 @@ def changed_registers(old: Any, new: Any, path: Path = (), *, deep: bool = True)
     return found
 
 
+def restored(document: Value, texts: Mapping[Path, bytes], *, deep: bool = True) -> Value:
+    """Return the document with this content of some registers. A map stays while it holds other keys."""
+    removed = sorted((path for path, text in texts.items() if not text), key=len, reverse=True)
+    written = sorted((path for path, text in texts.items() if text), key=len)
+    for path in (*removed, *written):  # keys are removed before their object, and written after it
+        found = value_at(document, path)
+        has_parent = not path or register_text(document, path[:-1], deep=deep) == OBJECT
+        if has_parent and not (is_map(found, path, deep=deep) and found):
+            document = with_json(document, path, EMPTY_OBJECT if texts[path] == OBJECT else texts[path])
+    return document
+
+
 def _candidates(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object]:
     """Return the names whose values may differ."""
     names = old | new
@@ -109,6 +121,16 @@ def leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
             yield from leaves(each, (*path, name))
     else:
         yield path, value
+
+
+def asserted(document: Any, named: Iterable[Path]) -> list[Path]:
+    """Return the named keys that are leaves after a write. An empty object in a merge patch names no existing keys."""
+    return [
+        path
+        for path in named
+        if path and isinstance(value_at(document, path[:-1]), dict)
+        if not (isinstance(found := value_at(document, path), dict) and found)
+    ]
 
 
 def diff(old: Any, new: Any, path: Path = ()) -> dict[Path, bytes]:

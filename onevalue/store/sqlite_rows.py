@@ -7,10 +7,12 @@ from contextlib import suppress
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.causal import CausalContext, Stamp, context_from_json
+from onevalue.store.causal import stamps_to_json
+from onevalue.store.causal_parser import context_from_json, stamps_from_json
 from onevalue.store.json_parts import Path
 from onevalue.store.records import HistoryEntry
-from onevalue.store.state import GENERATION_MAX, State
+from onevalue.store.stamps import Stamp
+from onevalue.store.state import CONTEXT_NAMES, GENERATION_MAX, State
 
 CREDITS = """CREATE TABLE IF NOT EXISTS credits (
     generation INTEGER NOT NULL, tag TEXT NOT NULL, author BLOB NOT NULL, message BLOB NOT NULL,
@@ -26,10 +28,10 @@ CHANGES = """CREATE TABLE IF NOT EXISTS changes (
 ) WITHOUT ROWID"""
 """Who has changed which parts, for the few states where that was not the write itself. It is made as `credits` is."""
 
-PAST = (
-    "CREATE TABLE IF NOT EXISTS past (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL, past TEXT NOT NULL)"
+CONTEXT = (
+    "CREATE TABLE IF NOT EXISTS {0} (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL, {0} TEXT NOT NULL)"
 )
-"""The past of the current state, as JSON. The table is made with the first transaction, as `credits` is."""
+"""The causal context of the current state as JSON, in the table `State.context_name`. It is created as `credits` is."""
 
 
 def row_of(state: State) -> tuple[int, str, bytes, float, str]:
@@ -76,28 +78,29 @@ def credits_in(connection: sqlite3.Connection) -> Callable[[State], State]:
 
 
 def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
-    """Write the past of the current state, if it is one of these."""
+    """Write the causal context of the current state, if it is one of these."""
     row = connection.execute("SELECT tag FROM current").fetchone()
     found = next((state for state in reversed(states) if state.context is not None and row == (state.tag,)), None)
     if found is not None:
-        connection.execute(PAST)
-        connection.execute("INSERT OR REPLACE INTO past VALUES (1, ?, ?)", (found.tag, found.context_text.decode()))
+        connection.execute(CONTEXT.format(found.context_name))
+        insert = f"INSERT OR REPLACE INTO {found.context_name} VALUES (1, ?, ?)"  # noqa: S608  # a constant name
+        connection.execute(insert, (found.tag, found.context_text.decode()))
 
 
 def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
-    """Return a state with its past, if the file has that. Another version may have written since."""
-    if not has_table(connection, "past"):
-        return state
-    row = connection.execute("SELECT past FROM past WHERE tag = ?", (state.tag,)).fetchone()
-    with suppress(ValueError, RemoteProtocolError):  # a damaged past; the node can do without
-        return state if row is None else state.changed(context=context_from_json(json.loads(row[0])))
+    """Return a state with its causal context, if the file has it. Another release may have written since."""
+    for name in CONTEXT_NAMES:
+        query = f"SELECT {name} FROM {name} WHERE tag = ?"  # noqa: S608  # a constant name
+        if has_table(connection, name) and (row := connection.execute(query, (state.tag,)).fetchone()):
+            with suppress(ValueError, RemoteProtocolError):  # damaged; the node can do without
+                return state.changed(context=context_from_json(json.loads(row[0])))
     return state
 
 
 def write_changes(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> None:
     """Write who has changed what in these states, and remove that of states that the history no longer has."""
     rows = [
-        (each.state.generation, each.state.tag, json.dumps(CausalContext(stamps=each.changes).to_json()))
+        (each.state.generation, each.state.tag, json.dumps({"parts": stamps_to_json(each.changes)}))
         for each in entries
         if each.changes
     ]
@@ -117,8 +120,8 @@ def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path
     def changes_of(state: State) -> Mapping[Path, Stamp]:
         wanted = (state.generation, state.tag)
         row = connection.execute("SELECT changes FROM changes WHERE generation = ? AND tag = ?", wanted).fetchone()
-        with suppress(ValueError, RemoteProtocolError):  # damaged: the history says less
-            return {} if row is None else context_from_json(json.loads(row[0])).stamps
+        with suppress(ValueError, TypeError, KeyError, RemoteProtocolError):  # damaged: the history says less
+            return {} if row is None else stamps_from_json(json.loads(row[0])["parts"])
         return {}
 
     return changes_of

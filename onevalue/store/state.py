@@ -11,7 +11,8 @@ from typing import TypedDict, TypeGuard, Unpack
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import derived
-from onevalue.store.causal import CausalContext, context_from_json
+from onevalue.store.causal import CausalContext
+from onevalue.store.causal_parser import context_from_json
 from onevalue.store.json_values import (
     VALUE_DEPTH_MAX,
     VALUE_SIZE_MAX,
@@ -41,6 +42,9 @@ AUTHOR_SIZE_MAX = 64
 
 MESSAGE_SIZE_MAX = 200
 """Bytes of the reason that the author gave."""
+
+CONTEXT_NAMES = ("context", "past")
+"""See `State.context_name`."""
 
 _OF_FACTS = frozenset(("order", "tag", "facts_text", "context_text", "digest"))
 """Cached properties that do not depend on the value alone."""
@@ -144,7 +148,12 @@ class State:
     @property
     def json_with_context(self) -> bytes:
         """The same with the past, for other nodes."""
-        return object_text(self.texts | ({} if self.context is None else {"past": self.context_text}))
+        return object_text(self.texts | ({} if self.context is None else {self.context_name: self.context_text}))
+
+    @property
+    def context_name(self) -> str:
+        """The name of the context's field and table. Release 0.2 only reads `past`, so it ignores a deep context."""
+        return "context" if self.context is not None and self.context.is_deep else "past"
 
     @property
     def texts(self) -> dict[str, bytes]:
@@ -246,6 +255,19 @@ class State:
         return facts
 
 
+def with_context(state: State) -> State:
+    """Return a state that has a context. One without counts as containing all writes up to its generation."""
+    if state.context is not None or state.is_strict:
+        return state
+    return state.changed(context=CausalContext(versions_floor=state.generation, stamps_floor=state.generation))
+
+
+def context_of(state: State) -> CausalContext:
+    """Return the context that `with_context` gives a state; an empty one in a strict cluster."""
+    context = with_context(state).context
+    return CausalContext() if context is None else context
+
+
 def state_from_json(obj: object) -> State:
     """Read the JSON object of a state that another node sent.
 
@@ -272,7 +294,7 @@ def state_from_json(obj: object) -> State:
         )
     if isinstance(time, bool) or not isinstance(time, int | float) or not 0 <= time < 2**53:
         raise RemoteProtocolError("time must be a number of seconds since 1970")
-    context = context_from_json(obj["past"]) if "past" in obj else None
+    context = next((context_from_json(obj[name]) for name in CONTEXT_NAMES if name in obj), None)
     state = State(Generation(generation), value, origin, float(time), author, message, context)
     demand_length(state.text, VALUE_SIZE_MAX)
     if is_deeper(state.text, VALUE_DEPTH_MAX):

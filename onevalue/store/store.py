@@ -11,8 +11,8 @@ from typing import Self
 
 from onevalue.lib.frozen import frozen
 from onevalue.lib.signals import OnError, Signal, reraise
-from onevalue.store.merging import merge, with_context
-from onevalue.store.state import State
+from onevalue.store.merging import merge
+from onevalue.store.state import State, with_context
 
 
 class Source(Enum):

@@ -1,14 +1,14 @@
 """The row of writes that wait for the disk, with its bounds."""
 
 from collections import deque
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import NotDurableError
-from onevalue.store.causal import Temporary
 from onevalue.store.json_parts import Path
+from onevalue.store.local_writes import PERMANENT, Intent
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 
@@ -30,8 +30,7 @@ class WaitingWrite:
         message: why.
         force: write also what the schema refuses.
         size: bytes that count for WAITING_SIZE_MAX.
-        for_s: seconds after which the change goes back; 0 if it stays.
-        takes_back: the changes for a while that it takes back, all of one write.
+        intent: its named keys and TTL.
         attempts: how often it may still be made anew if a write of another node supersedes it.
         dismisses: the path at or below which it dismisses conflicts; None for an ordinary write.
         made: the state of an earlier attempt.
@@ -44,8 +43,7 @@ class WaitingWrite:
     message: str
     force: bool
     size: int
-    for_s: float = 0.0
-    takes_back: Collection[Temporary] = ()
+    intent: Intent = PERMANENT
     attempts: int = 0
     dismisses: Path | None = None
     made: State | None = None

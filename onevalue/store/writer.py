@@ -14,6 +14,7 @@ A state from another node does not disturb a commit: what the clients wrote is m
 """
 
 from collections.abc import Awaitable, Callable, Collection
+from dataclasses import replace
 from typing import Protocol
 
 from twisted.internet.defer import Deferred, succeed
@@ -32,17 +33,19 @@ from onevalue.common.errors import (
 )
 from onevalue.common.types import Generation
 from onevalue.common.voters import NO_WRITES
-from onevalue.store.causal import Temporary, Timer
 from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.merging import apply_write, changed_parts, context_of, leads_to
+from onevalue.store.local_writes import PERMANENT, Intent, after_expiry, apply_write
+from onevalue.store.merging import leads_to
+from onevalue.store.overrides import check_flags, check_limits, ttl_note
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
-from onevalue.store.state import GENERATION_MAX, MESSAGE_SIZE_MAX, State, shortened
+from onevalue.store.stamps import Timer
+from onevalue.store.state import GENERATION_MAX, MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.store import Condition, Source, Store
-from onevalue.store.temporary import demand_room, note, way_back, without
+from onevalue.store.temporary import check_two_level_limits
 from onevalue.store.waiting_writes import WaitingWrite, WaitingWrites
 
 ACKNOWLEDGED = "acknowledged"
@@ -113,6 +116,7 @@ class Writer:
     Attributes:
         voters: decide the writes of a strict cluster; None in an open one.
         blocked: returns a further reason to refuse all writes, or None.
+        merges_by_key: returns whether all known members can merge a deep context.
         results: number of writes since the start, by result: ACKNOWLEDGED or one of RESULTS.
         drafts: judges the size of values. Who reads a text of a client gives the draft of it to `write`.
         schema: what the values of clients must fit; None if all may be written. States of other nodes are not checked:
@@ -146,6 +150,7 @@ class Writer:
         self.schema: Schema | None = None
         self.voters: Voters | None = None
         self.blocked: Callable[[], str | None] = lambda: None
+        self.merges_by_key: Callable[[], bool] = lambda: True
         self.results = dict.fromkeys([ACKNOWLEDGED, *RESULTS.values()], 0)
         journal.observe_trouble(self._refuse_during_stall)
 
@@ -186,7 +191,8 @@ class Writer:
             return Deferred.fromCoroutine(
                 self._decided(lambda: voters.write(self._credited(draft, author, message, force=force), condition))
             )
-        return self._wait(WaitingWrite(lambda _: draft, condition, author, message, force, len(draft.text), for_s))
+        intent = Intent(for_s=for_s) if for_s else PERMANENT
+        return self._wait(WaitingWrite(lambda _: draft, condition, author, message, force, len(draft.text), intent))
 
     async def change(
         self,
@@ -197,10 +203,12 @@ class Writer:
         message: str = "",
         force: bool = False,
         for_s: float = 0.0,
+        named: Collection[Path] = (),
     ) -> State:
         """Write what `compute` makes of the newest value, and return the state when it is durable and visible.
 
-        A stage ends: `compute` gets the value without it.
+        The leaves in `named` count as written even if they do not change. A stage ends: `compute` gets the value
+        without it.
 
         Each write of this node starts from the one before, so no change among them is lost. If a larger state of
         another node comes during the commit, compute the value anew, up to CHANGE_ATTEMPTS_MAX times.
@@ -215,29 +223,21 @@ class Writer:
             refuse_reserved(draft.whole)
             return draft.without_stage
 
-        return await self.derive(make, condition, author, message, force=force, for_s=for_s)
+        return await self.derive(make, condition, author, message, force=force, intent=Intent(named, for_s))
 
-    async def take_back(self, changes: Collection[Temporary], *, author: str = "", message: str = "") -> State:
-        """Write the newest value without these changes for a while, all of one write, as `change` does.
-
-        It loses against all that others change at the same moment.
+    async def expire(self, timer: Timer, *, author: str = "", message: str = "") -> State:
+        """Remove the override that has this timer, as `change` does. It loses against all concurrent writes.
 
         Raises:
-            WriteRefusedError: as for `change`; ConflictError if others have changed all these parts since.
+            WriteRefusedError: as for `change`; ConflictError if the override has ended already.
         """
 
         def make(base: State) -> State:
-            context = context_of(base)
-            if base.stage is not None or not (due := context.temporary.intersection(changes)):
-                raise ConflictError("nothing of it is there any more")
-            return State(Generation(0), without(base.value, due, context.conflicts))
+            if base.stage is not None or timer not in context_of(base).timers:
+                raise ConflictError("the override has ended already")
+            return State(Generation(0), after_expiry(base, timer))
 
-        return await self.derive(make, None, author, message, force=True, takes_back=changes)
-
-    async def expire(self, timer: Timer, *, author: str = "", message: str = "") -> State:
-        """Remove the override that has this timer. Raise as `take_back`."""
-        due = [each for each in context_of(self._store.current).temporary if each.timer == timer]
-        return await self.take_back(due, author=author, message=message)
+        return await self.derive(make, None, author, message, force=True, intent=Intent(expires=timer))
 
     async def dismiss(self, path: Path, *, author: str, message: str) -> State:
         """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.
@@ -264,8 +264,7 @@ class Writer:
         message: str,
         *,
         force: bool,
-        for_s: float = 0.0,
-        takes_back: Collection[Temporary] = (),
+        intent: Intent = PERMANENT,
     ) -> State:
         """Write the draft that `make` derives from the newest state, as `change` does, but keep a stage in it.
 
@@ -277,9 +276,7 @@ class Writer:
             )
         attempts = CHANGE_ATTEMPTS_MAX - 1 if condition is None else 0
         size = len(self._store.current.text)
-        return await self._wait(
-            WaitingWrite(make, condition, author, message, force, size, for_s, takes_back, attempts)
-        )
+        return await self._wait(WaitingWrite(make, condition, author, message, force, size, intent, attempts))
 
     async def _decided(self, decide: Callable[[], Awaitable[State]]) -> State:
         """Have the voters of a strict cluster judge a write in place of this node."""
@@ -411,17 +408,20 @@ class Writer:
         if base.generation >= GENERATION_MAX:
             raise ExhaustedError(f"the generation is {GENERATION_MAX}, the largest there is")
         draft = self._credited(write.make(base), write.author, write.message, base.generation + 1, force=write.force)
-        writer = self._store.writer
         if write.dismisses is not None:
             base = base.changed(context=context_of(base).dismissed(write.dismisses))
-        if write.takes_back and (due := context_of(base).temporary.intersection(write.takes_back)):
-            stamp = way_back(context_of(base), due, draft.generation, writer, draft.author)
-            return apply_write(base, draft, writer, {each.path: stamp for each in due}, at=stamp.time)
-        if not write.for_s:
-            return apply_write(base, draft, writer)
-        noted = draft.changed(message=_with_note(draft.message, note(write.for_s)))
-        made = apply_write(base, noted, writer, for_s=write.for_s)
-        demand_room(context_of(made).temporary, changed_parts(base, made))
+        intent = write.intent
+        if intent.for_s:
+            draft = draft.changed(message=_with_note(draft.message, ttl_note(intent.for_s)))
+        if not context_of(base).is_deep and intent.expires is None and self.merges_by_key():
+            intent = replace(intent, deepens=True)
+        made = apply_write(base, draft, self._store.writer, intent)
+        if context_of(made).is_deep:
+            check_limits(made, adds_timer=intent.for_s > 0)
+            if not write.force:
+                check_flags(base, made)
+        elif intent.for_s:
+            check_two_level_limits(base, made)
         return made
 
     def _end(self, write: WaitingWrite, outcome: State | Exception, trouble: JournalError | None) -> None:

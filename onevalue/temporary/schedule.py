@@ -7,7 +7,7 @@ then the next one. In a partition each side expires the timer, and the results m
 from collections.abc import Mapping, Sequence
 from math import inf
 
-from onevalue.store.causal import Timer
+from onevalue.store.stamps import Timer
 
 GRACE_S = 10.0
 """Time that each host has before the next one takes over, and before it retries."""

@@ -13,7 +13,7 @@ from onevalue.lib.services import RepeatingService
 from onevalue.lib.turns import cancel
 from onevalue.store.countdown import Countdown
 from onevalue.store.journal import Journal
-from onevalue.store.merging import context_of
+from onevalue.store.state import context_of
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 from onevalue.temporary.schedule import Schedule

@@ -5,8 +5,7 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError
 from onevalue.store.json_parts import Path, path_text
-from onevalue.store.merging import context_of
-from onevalue.store.state import MESSAGE_SIZE_MAX, State, shortened
+from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.web.context import Context
 from onevalue.web.merged_told import lost_told
 from onevalue.web.requests import Body

@@ -2,7 +2,7 @@
 
 from twisted.internet.task import deferLater
 
-from onevalue.common.members import CALLS_TAG, HAS_LEFT, HTTP_TAG, VERSION_TAG, Member, version_told
+from onevalue.common.members import CALLS_TAG, HAS_LEFT, HTTP_TAG, KEYS_TAG, VERSION_TAG, Member, version_told
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.lib.types import host_port
 from onevalue.replication.health import Health
@@ -80,7 +80,9 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
         "name": member.name,
         "address": member.address if member.port == GOSSIP_PORT_DEFAULT else host_port(*member.gossip_address),
         "http": http_url(member),
-        "tags": {name: text for name, text in member.tags.items() if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG}},
+        "tags": {
+            name: text for name, text in member.tags.items() if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, KEYS_TAG}
+        },
         "condition": condition,
         "since": None if away_s is None else round(context.wall_clock() - away_s),
         "rtt_s": None if rtt_s is None else float(f"{rtt_s:.0e}"),  # one digit, so that it seldom changes

@@ -7,10 +7,10 @@ from twisted.internet.defer import TimeoutError as LateError
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import JournalError
-from onevalue.store.causal import Stamp
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import path_text
 from onevalue.store.left_off import TurnedOff, long_false, turned_off
+from onevalue.store.stamps import Stamp
 from onevalue.store.store import Store
 from onevalue.web.merged_told import stamp_told
 

@@ -3,9 +3,9 @@
 import json
 from collections.abc import Mapping
 
-from onevalue.store.causal import Stamp
+from onevalue.store.attribution import overruled
 from onevalue.store.json_parts import Path, path_text
-from onevalue.store.merging import overruled
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import State
 
 

@@ -6,8 +6,7 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.members import count_by_status
-from onevalue.store.merging import context_of
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
 from onevalue.web.answer_cache import ShownContact
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic

@@ -19,6 +19,7 @@ from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.store.json_parts import PartError, part_of, patched, path_of_pointer
 from onevalue.store.json_values import Value
 from onevalue.store.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
+from onevalue.store.registers import leaves
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.answer_cache import ShownContact, mark_cacheable
 from onevalue.web.connection import RESPONSE_TIME_MAX_S
@@ -167,7 +168,8 @@ class ValueRoutes:
             self._demand_object(value, "the value")
             return patched(value, patch)
 
-        write = partial(writer.change, compute, condition, force=force, for_s=self._lasting_s(request))
+        named = [path for path, _ in leaves(patch)]
+        write = partial(writer.change, compute, condition, force=force, for_s=self._lasting_s(request), named=named)
         try:
             return await self._writes.carry_out(request, write)
         except ConflictError as error:

@@ -37,8 +37,7 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.store import store
 from onevalue.store.holding import Holding
 from onevalue.store.journal import Journal
-from onevalue.store.merging import with_context
-from onevalue.store.state import State
+from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
 from tests.simulation import rollouts

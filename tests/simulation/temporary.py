@@ -13,7 +13,7 @@ from random import Random
 from twisted.internet.defer import Deferred
 
 from onevalue.simulation.cluster import Cluster
-from onevalue.store.merging import context_of
+from onevalue.store.state import context_of
 from onevalue.temporary.schedule import GRACE_S
 from tests.simulation.faults import Faults
 from tests.simulation.referee import Complaint

@@ -14,7 +14,7 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication import Rumour, Spread
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.json_values import Value
-from onevalue.store.merging import apply_write
+from onevalue.store.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 

@@ -6,11 +6,11 @@ from dataclasses import dataclass, field, replace
 from onevalue.common.types import Generation
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
-from onevalue.store.causal import Temporary
 from onevalue.store.json_values import Value
-from onevalue.store.state import State
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.stamps import Temporary
+from onevalue.store.state import State, context_of, with_context
 from onevalue.store.store import writer_of
-from onevalue.store.temporary import way_back
 
 
 @dataclass(frozen=True)
@@ -32,11 +32,11 @@ class Event:
 def followed(one: Held, other: Held) -> Held:
     """Return the state that follows from two, and what has led to it."""
     if other.state.context is None:  # of an older version
-        return one if other.state <= one.state else replace(other, state=merging.with_context(other.state))
+        return one if other.state <= one.state else replace(other, state=with_context(other.state))
     state = merging.merge(one.state, other.state)
-    small, big = sorted((one, other), key=lambda each: (each.state.order, merging.context_of(each.state).cluster))
-    ours, theirs = merging.context_of(small.state), merging.context_of(big.state)
-    is_big = merging._are_strangers(ours, theirs) or (small.state != big.state and theirs.contains(ours))
+    small, big = sorted((one, other), key=lambda each: (each.state.order, context_of(each.state).cluster))
+    ours, theirs = context_of(small.state), context_of(big.state)
+    is_big = merging._is_opaque(small.state, big.state) or (small.state != big.state and theirs.contains(ours))
     return Held(state, big.truth if is_big else one.truth | other.truth)
 
 
@@ -92,7 +92,7 @@ class Node:
             return
         self.current = after = followed(before, held)
         is_whole = held.state.context is None and after is not before
-        is_reported = merging.context_of(after.state).possibly_lost
+        is_reported = context_of(after.state).possibly_lost
         if (
             is_whole
             or is_reported
@@ -102,7 +102,7 @@ class Node:
         if dropped := (before.truth | held.truth) - after.truth:
             self.dropped.append((dropped, after.state))
         self.merged += after.state.tag not in {before.state.tag, held.state.tag}
-        self.bases.note(merging.with_context(held.state), after.state)
+        self.bases.note(with_context(held.state), after.state)
         if self.unsent is None:
             self.bases.share(after.state)
 
@@ -131,12 +131,9 @@ class Node:
         base = self.current.state
         made = State(Generation(base.generation + 1), value, self.name, clock + self.skew, author)
         if not self.old:
-            if takes_back:
-                stamp = way_back(merging.context_of(base), takes_back, made.generation, self.writer, author)
-                also = {each.path: stamp for each in takes_back}
-                made = merging.apply_write(base, made, self.writer, also, at=stamp.time)
-            else:
-                made = merging.apply_write(base, made, self.writer, for_s=for_s)
+            made = apply_write(
+                base, made, self.writer, Intent(for_s=for_s, expires=takes_back[0].timer if takes_back else None)
+            )
         self.under_way = Held(made, truth)
 
     def end(self) -> None:
@@ -165,5 +162,5 @@ class Node:
     def start(self) -> None:
         """Start with what the disk holds."""
         self.up, self.starts = True, self.starts + 1
-        self.current = self.disk if self.old else replace(self.disk, state=merging.with_context(self.disk.state))
+        self.current = self.disk if self.old else replace(self.disk, state=with_context(self.disk.state))
         self.bases = Bases(self.name, str(self.starts), self.current.state)

@@ -7,8 +7,9 @@ from unittest.mock import patch
 
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
-from onevalue.store.causal import CausalContext, Stamp
-from onevalue.store.state import State
+from onevalue.store.causal import CausalContext
+from onevalue.store.stamps import Stamp
+from onevalue.store.state import State, context_of
 from tests.simulation.merging import nodes
 from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.referee import BrokenError
@@ -36,8 +37,8 @@ def _newer_by_number(small: State, big: State, path: Any) -> State:
     """Compare who wrote more often."""
 
     def timeless(side: State) -> State:
-        stamps = {each: stamp._replace(time=0.0) for each, stamp in merging.context_of(side).stamps.items()}
-        return side.changed(context=replace(merging.context_of(side), stamps=stamps))
+        stamps = {each: stamp._replace(time=0.0) for each, stamp in context_of(side).stamps.items()}
+        return side.changed(context=replace(context_of(side), stamps=stamps))
 
     return small if _newer(timeless(small), timeless(big), path).text == small.text else big
 

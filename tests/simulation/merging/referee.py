@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from onevalue.store.attribution import credits_between
 from onevalue.store.json_parts import Path
-from onevalue.store.merging import credits_between
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.nodes import Held, Node

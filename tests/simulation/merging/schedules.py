@@ -7,10 +7,10 @@ from typing import Any
 from unittest.mock import patch
 
 from onevalue.common.types import Generation
-from onevalue.store import causal, merging
-from onevalue.store.causal import Temporary
+from onevalue.store import causal, overrides
 from onevalue.store.stage import ROLLOUT
-from onevalue.store.state import State
+from onevalue.store.stamps import Temporary
+from onevalue.store.state import State, context_of
 from onevalue.store.temporary import without
 from tests.simulation.merging.nodes import Event, Held, Node
 from tests.simulation.merging.referee import BrokenError, Referee, plain, rollout_in
@@ -86,7 +86,7 @@ class Cluster:
     def take_back(self, node: Node) -> None:
         """Begin the write that takes a temporary write back, as onevalue/temporary does."""
         state = node.current.state
-        context = merging.context_of(state)
+        context = context_of(state)
         stamp = context.stamp(min(context.temporary).path)
         together = [each for each in context.temporary if each.is_of(stamp)]
         self.write(node, without(state.value, together, context.conflicts), takes_back=together)
@@ -133,7 +133,7 @@ class Cluster:
 
     def _write_something(self, node: Node) -> None:
         state = node.current.state
-        if merging.context_of(state).temporary and not state.stage and self.rng.random() < 0.3:
+        if context_of(state).temporary and not state.stage and self.rng.random() < 0.3:
             self.take_back(node)
         else:
             self.write(node, self._new_value(node), for_s=self._for_s if self.rng.random() < 0.3 else 0.0)
@@ -162,7 +162,7 @@ class Cluster:
             self.referee.end(self.nodes)
         elif not rollout_in(self.nodes[0].current.state.whole):
             node = self.nodes[0]
-            while merging.context_of(node.current.state).temporary:
+            while context_of(node.current.state).temporary:
                 self.take_back(node)
                 self.do(node, node.end)
                 self.settle()
@@ -248,11 +248,11 @@ def agreed(nodes: list[Node]) -> bool:
 @contextmanager
 def bounds(kind: str) -> Iterator[None]:
     """Have the bounds that a kind of schedules needs."""
-    tiny, size = kind == "tiny", 80 if kind == "large" else merging.VALUE_SIZE_MAX
+    tiny, size = kind == "tiny", 80 if kind == "large" else overrides.VALUE_SIZE_MAX
     with (
         patch.object(causal, "STAMPS_MAX", 4 if tiny else causal.STAMPS_MAX),
         patch.object(causal, "WRITERS_MAX", 2 if tiny else causal.WRITERS_MAX),
-        patch.object(merging, "VALUE_SIZE_MAX", size),
+        patch.object(overrides, "VALUE_SIZE_MAX", size),
     ):
         yield
 

@@ -4,9 +4,10 @@ import json
 
 from onevalue.common.types import Generation
 from onevalue.store.causal import CONFLICTS_MAX
-from onevalue.store.merging import apply_write, context_of, merge, with_context
+from onevalue.store.local_writes import apply_write
+from onevalue.store.merging import merge
 from onevalue.store.stage import Stage, staged
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of, with_context
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.web_node import WebNode
 

@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value
-from onevalue.store.merging import apply_write
+from onevalue.store.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.node.self_report import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLines
 from onevalue.store.json_values import Value
-from onevalue.store.merging import apply_write
+from onevalue.store.local_writes import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store

@@ -38,7 +38,7 @@ def parse(*arguments: str, **environ: str) -> NodeConfig:
 
 CHANGED = replace(LAN, probe_interval_s=3.0, compression=False)
 
-OWN = ((VERSION_TAG, __version__), (CALLS_TAG, "gossip"))
+OWN = ((VERSION_TAG, __version__), ("ov-keys", "1"), (CALLS_TAG, "gossip"))
 """The tag that each node adds to its own."""
 
 OPTIONS: list[tuple[str, str, str, object, object]] = [

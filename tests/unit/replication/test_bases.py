@@ -11,10 +11,10 @@ from onevalue.replication.bases import KNOWN_MAX, Bases, Basis
 from onevalue.replication.fetching import PATIENCE_S
 from onevalue.replication.rumours import Told, decode_event, encode_event
 from onevalue.replication.statements import Statement
-from onevalue.store.causal import Stamp
 from onevalue.store.json_values import Value
-from onevalue.store.merging import apply_write, with_context
-from onevalue.store.state import State
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.stamps import Stamp
+from onevalue.store.state import State, with_context
 from onevalue.store.store import writer_of
 from tests.support.replication_node import Node, member, state
 
@@ -209,7 +209,7 @@ class BasesTests(SynchronousTestCase):
     def test_marks_that_do_not_fit_are_left_out(self) -> None:
         """Then the past follows from no base, and the others ask."""
         also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
-        payload = encode_event(state(21, "x" * 50), "a", Basis(FIRST.digest, "x7k2", also))
+        payload = encode_event(state(21, "x" * 50), "a", Basis(FIRST.digest, "x7k2", Intent(also=also)))
         told = decode_event(payload)
         assert isinstance(told, Told)
         assert told.basis == replace(Basis("", "x7k2"))

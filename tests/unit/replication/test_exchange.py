@@ -19,7 +19,12 @@ from onevalue.replication.statements import (
 from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State
 from tests.support.strategies import LAW, states, texts, values
 
-GOOD = {"name": "b", "learning": False, "state": {"generation": 3, "value": 30, "origin": "b", "time": 5.0}}
+GOOD = {
+    "name": "b",
+    "keys": True,
+    "learning": False,
+    "state": {"generation": 3, "value": 30, "origin": "b", "time": 5.0},
+}
 
 
 class StatementTests(SynchronousTestCase):

@@ -15,7 +15,7 @@ from onevalue.replication.rumours import Announced, decode_event, slices
 from onevalue.replication.statements import Statement
 from onevalue.store.json_parts import with_part
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
-from onevalue.store.merging import apply_write
+from onevalue.store.local_writes import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import ERA_SIZE, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source

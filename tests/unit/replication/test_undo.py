@@ -15,8 +15,9 @@ from onevalue.replication.undo import (
     state_before,
 )
 from onevalue.store.json_values import Value
-from onevalue.store.merging import apply_write, merge, with_context
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.local_writes import apply_write
+from onevalue.store.merging import merge
+from onevalue.store.state import ERA_SIZE, State, with_context
 from onevalue.store.store import Source, Store
 from tests.support.journals import MemoryJournal
 

@@ -17,7 +17,7 @@ from onevalue.serf_agent.engine import POLL_S, RENEW_S
 from onevalue.serf_agent.own_tag import CONTESTED_MAX, TAG_PATIENCE_S
 from tests.support.fake_serf_agent import EngineTestCase, agent_member
 
-OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__}
+OWN = {HTTP_TAG: "http:8080", VERSION_TAG: __version__, "ov-keys": "1"}
 """The tags that the node gives its agent."""
 
 

@@ -11,7 +11,7 @@ from onevalue.simulation.cluster import Cluster, Host
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.home import Home
 from onevalue.store.json_values import Value
-from onevalue.store.merging import apply_write
+from onevalue.store.local_writes import apply_write
 from onevalue.store.records import EMPTY
 from onevalue.store.state import State
 from tests.unit.simulation.test_cluster import SETTINGS

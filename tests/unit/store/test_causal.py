@@ -9,16 +9,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.store.causal import (
-    CONFLICTS_MAX,
-    STAMPS_MAX,
-    WRITERS_MAX,
-    CausalContext,
-    Conflict,
-    Stamp,
-    context_from_json,
-)
+from onevalue.store.causal import CONFLICTS_MAX, STAMPS_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.causal_parser import context_from_json
 from onevalue.store.json_values import canonical, parse_json
+from onevalue.store.stamps import Conflict, Stamp
 from tests.support.strategies import LAW, texts
 
 ANN = Stamp(1795448839.5, 44, "web-1~x7k2", "ann")
@@ -62,7 +56,7 @@ class JsonTests(SynchronousTestCase):
             *(parts % '["x", 2, "w", [["a"]]]', parts % '[1, 2, "\\ud800", [["a"]]]'),
         ]
         for text in odd:
-            with pytest.raises(RemoteProtocolError, match="the past of a state"):
+            with pytest.raises(RemoteProtocolError, match="causal context"):
                 context_from_json(json.loads(text))
 
     def test_its_digest_leaves_out_the_authors(self) -> None:
@@ -86,8 +80,3 @@ class BoundTests(SynchronousTestCase):
         assert context.has_seen(Stamp(0.0, 3, "n3"))
         assert (len(context.stamps), context.stamps_floor, context.stamp(("p1",)).generation) == (STAMPS_MAX, 2, 2)
         assert (len(context.conflicts), min(each.stamp.generation for each in context.conflicts)) == (CONFLICTS_MAX, 3)
-
-    def test_a_write_is_later_than_all_that_it_builds_on(self) -> None:
-        """Whatever the clock says."""
-        assert CONTEXT.time_after(ANN.time + 60) == ANN.time + 60
-        assert CONTEXT.time_after(5.0) > ANN.time

@@ -8,19 +8,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.replication.statements import Statement, decode_statement, encode_answer
-from onevalue.store.causal import (
-    STAMPS_MAX,
-    TEMPORARY_MAX,
-    WRITERS_MAX,
-    CausalContext,
-    Conflict,
-    Stamp,
-    Temporary,
-    context_from_json,
-)
+from onevalue.store.causal import STAMPS_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.causal_parser import context_from_json
 from onevalue.store.json_values import VALUE_SIZE_MAX
-from onevalue.store.merging import apply_write, context_of, merge, with_context
-from onevalue.store.state import State
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.merging import merge
+from onevalue.store.stamps import Conflict, Stamp, Temporary
+from onevalue.store.state import State, context_of, with_context
+from onevalue.store.temporary import TEMPORARY_MAX
 from tests.support.web_node import WebNode
 
 EMPTY = with_context(State(Generation(0), {}))
@@ -28,7 +23,9 @@ EMPTY = with_context(State(Generation(0), {}))
 
 def write(base, value, host="n1", for_s=0.0):
     """Return the state after a write at `host`."""
-    return apply_write(base, State(Generation(base.generation + 1), value, host, 1000.0, "ann"), host, for_s=for_s)
+    return apply_write(
+        base, State(Generation(base.generation + 1), value, host, 1000.0, "ann"), host, Intent(for_s=for_s)
+    )
 
 
 def received(state):
@@ -100,6 +97,7 @@ class ContextSizeTests(SynchronousTestCase):
 
     def test_a_ttl_that_would_be_pruned_is_refused(self):
         node = WebNode(state=replace(EMPTY, context=None), serves=False)
+        node.context.writer.merges_by_key = lambda: False
         self.successResultOf(node.context.writer.write({"a" * 700: 1}, for_s=60.0))
         for size in (40_000, 100_000):
             refused = node.context.writer.write({"b" * size: 1}, for_s=60.0, force=True)

@@ -7,13 +7,13 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.replication.statements import Statement, decode_statement, encode_statement
 from onevalue.store.countdown import Countdown
-from onevalue.store.merging import apply_write, context_of
-from onevalue.store.state import State
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.state import State, context_of
 from onevalue.store.store import Source, Store
 
 WRITTEN_AT = 1e6
 BASE = State(Generation(0), {"debug": False})
-STATE = apply_write(BASE, State(Generation(1), {"debug": True}, "w", WRITTEN_AT), "w~1", for_s=600.0)
+STATE = apply_write(BASE, State(Generation(1), {"debug": True}, "w", WRITTEN_AT), "w~1", Intent(for_s=600.0))
 (TIMER,) = context_of(STATE).timers
 
 

@@ -27,10 +27,11 @@ from onevalue.store.journal import (
     memory_journal,
     open_journal,
 )
-from onevalue.store.merging import apply_write, merge, with_context
+from onevalue.store.local_writes import apply_write
+from onevalue.store.merging import merge
 from onevalue.store.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.sqlite_file import FILE_NAME, open_file
-from onevalue.store.state import State
+from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
 from tests.support.skips import takes_long
 

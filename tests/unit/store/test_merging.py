@@ -7,18 +7,11 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
+from onevalue.store.attribution import changes_of_others, credits_between, overruled
 from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import (
-    apply_write,
-    changes_of_others,
-    context_of,
-    credits_between,
-    merge,
-    overruled,
-    stands,
-    with_context,
-)
-from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.local_writes import apply_write
+from onevalue.store.merging import merge, stands
+from onevalue.store.state import ERA_SIZE, State, context_of, with_context
 from tests.support.strategies import LAW
 
 FIRST = with_context(State(Generation(0), {"a": 0, "b": {"x": 0}}))
@@ -109,7 +102,7 @@ class JoinedTests(SynchronousTestCase):
         """Come to one state in whatever order they exchange theirs, and stay there."""
         heads = [FIRST] * 3
         for at, value, time in writes:
-            heads[at] = write(heads[at], f"n{at}", value, context_of(heads[at]).time_after(time))
+            heads[at] = write(heads[at], f"n{at}", value, time)
         for _ in range(12):
             one, other = rng.sample(range(3), 2)
             heads[one] = heads[other] = merge(heads[one], heads[other])

@@ -7,10 +7,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
-from onevalue.store.causal import BEFORE_SIZE_MAX, TEMPORARY_MAX, context_from_json
-from onevalue.store.merging import apply_write, context_of, merge, with_context
-from onevalue.store.state import State
-from onevalue.store.temporary import demand_room, without
+from onevalue.store.causal_parser import context_from_json
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.merging import merge
+from onevalue.store.state import State, context_of, with_context
+from onevalue.store.temporary import BEFORE_SIZE_MAX, TEMPORARY_MAX, check_two_level_limits, without
 
 FIRST = with_context(State(Generation(0), {"debug": False, "flags": {"new": "a"}}))
 
@@ -18,7 +19,7 @@ FIRST = with_context(State(Generation(0), {"debug": False, "flags": {"new": "a"}
 def write(base: State, value: Any, for_s: float = 0.0, at: str = "n1", time: float = 1000.0) -> State:
     """Return the state that a write makes."""
     made = State(Generation(base.generation + 1), value, at, time, f"{at}'s")
-    return apply_write(base, made, at, for_s=for_s)
+    return apply_write(base, made, at, Intent(for_s=for_s))
 
 
 def taken_back(state: State) -> Any:
@@ -80,12 +81,12 @@ class TemporaryTests(SynchronousTestCase):
 
     def test_a_past_has_bounds(self) -> None:
         """Refuse what would not go back, and keep the marks of what does."""
-        demand_room(context_of(write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)).temporary)
+        check_two_level_limits(FIRST, write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0))
         many = write(FIRST, {f"p{number}": 1 for number in range(TEMPORARY_MAX)}, 60.0)
         long = write(write(FIRST, {"a": "x" * BEFORE_SIZE_MAX}), {"a": 1}, 60.0)
         for state in (many, long):
             with pytest.raises(TooLargeError):
-                demand_room(context_of(state).temporary)
+                check_two_level_limits(FIRST, state)
         state = write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)
         for number in range(700):
             state = write(state, {**state.value, f"p{number}": 1})

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.causal import Timer
+from onevalue.store.stamps import Timer
 from onevalue.temporary.schedule import GRACE_S, Schedule
 
 TIMER = Timer(7, "web-2~x1", 1060.0, 60.0)

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.store.left_off import LEFT_OFF_S, MEANT_S
-from onevalue.store.merging import context_of
+from onevalue.store.state import context_of
 from onevalue.web.left_off_told import READ_TIME_MAX_S, WRITES_READ_MAX
 from tests.support.journals import MemoryJournal
 from tests.support.web_node import WALL_TIME_S, WebNode
@@ -102,7 +102,7 @@ class LeftOffTests(SynchronousTestCase):
         self.write({"debug": True}, "?for=3600")
         self.later(3600)
         context = self.node.context
-        self.successResultOf(ensureDeferred(context.writer.take_back(context_of(context.store.current).temporary)))
+        self.successResultOf(ensureDeferred(context.writer.expire(*context_of(context.store.current).timers)))
         assert context.store.current.value == {"debug": False}
         self.later(LEFT_OFF_S)
         assert self.told() == []

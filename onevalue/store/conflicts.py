@@ -1,0 +1,124 @@
+"""Find the changes that a merge overwrites, so that no acknowledged write is lost silently.
+
+The functions compare permanent documents. Callers pass states whose overrides are removed from the value.
+"""
+
+from collections.abc import Iterable, Iterator
+
+from onevalue.store.causal import CONFLICT_SIZE_MAX, CausalContext
+from onevalue.store.json_parts import Path
+from onevalue.store.registers import OBJECT, changed_registers, json_at, register_text
+from onevalue.store.stamps import NO_STAMP, Conflict, Override, Stamp
+from onevalue.store.state import State, context_of
+
+
+def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[Conflict]:
+    """Yield the changes of `side` that the other side had not seen and the merged document lacks."""
+    context = context_of(side)
+    deep, found = context.is_deep, dict[Path, Stamp]()
+    for path in changed_registers(side.value, merged.value, deep=deep):
+        stamp = context.recorded(path)
+        if stamp is not None and not rest.has_seen(stamp) and register_text(side.value, path, deep=deep) != OBJECT:
+            found[path] = stamp
+    if not deep:
+        return (_conflict(path, json_at(side.value, path), stamp) for path, stamp in found.items())
+    # An object that was replaced as a whole is one conflict, however many keys it has.
+    roots = {(_replaced_object(side, merged, path), stamp) for path, stamp in found.items()}
+    return (_conflict(path, json_at(side.value, path), stamp) for path, stamp in roots)
+
+
+def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Conflict]:
+    """Yield a conflict for each of these overwritten overrides, unless the permanent value is the same."""
+    return (_conflict(*each[:3]) for each in overrides if json_at(merged.value, each.path) != each.text)
+
+
+def remaining_conflicts(one: CausalContext, other: CausalContext, merged: State) -> frozenset[Conflict]:
+    """Return the conflicts of both sides, except those that the other side has resolved or whose value is back."""
+    found: dict[tuple[Path, object], Conflict] = {}
+    for side, rest in ((one, other), (other, one)):
+        listed = {(each.path, each.stamp.key) for each in rest.conflicts}
+        for each in side.conflicts:
+            key = each.path, each.stamp.key
+            is_open = key in listed or not rest.has_seen(each.stamp) or _still_holds(rest, each)
+            if is_open and json_at(merged.value, each.path) != each.text:
+                found[key] = max(each, found.get(key, each), key=lambda conflict: conflict.stamp.author)
+    return frozenset(found.values())
+
+
+def may_have_lost_unlisted(small: State, big: State, merged: State, *, trust_older_releases: bool) -> bool:
+    """Return whether a merge may have overwritten a change that its result does not list as a conflict.
+
+    That happens beyond the limits on conflicts, stamps and writers, and when a state wins as a whole.
+    """
+    one, other = context_of(small), context_of(big)
+    if not remaining_conflicts(one, other, merged) <= context_of(merged).conflicts:
+        return True
+    heads = [writer for writer, last in one.versions.items() if last == small.generation]
+    if heads and all(other.versions.get(writer, 0) >= small.generation for writer in heads) and other.contains(one):
+        return False  # the usual case: `small` is an ancestor, and no pruning floor is needed to show it
+    return any(
+        _is_unaccounted(side, rest, merged, trust_floor=trust_older_releases and not rest.has_pruned_writers)
+        for side, rest in ((small, other), (big, one))
+    )
+
+
+def _conflict(path: Path, text: bytes, stamp: Stamp) -> Conflict:
+    return Conflict(path, text if len(text) <= CONFLICT_SIZE_MAX else None, stamp)
+
+
+def _replaced_object(side: State, merged: State, path: Path) -> Path:
+    """Return the outermost key above `path` that is not a map in both documents; else `path`."""
+    above = (path[:end] for end in range(len(path)))
+    maps = OBJECT, OBJECT
+    return next(
+        (each for each in above if (register_text(side.value, each), register_text(merged.value, each)) != maps), path
+    )
+
+
+def _still_holds(context: CausalContext, conflict: Conflict) -> bool:
+    """Return whether a side still has the overwritten change, so that it cannot have resolved the conflict."""
+    path, key = conflict.path, conflict.stamp.key
+    if context.stamp(path).key == key or not context.is_deep:
+        return context.stamp(path).key == key
+    held = [
+        *context.stamps.items(),
+        *context.inherited.items(),
+        *((each.path, each.stamp) for each in context.overrides),
+    ]
+    return any(stamp.key == key and each[: len(path)] == path for each, stamp in held)
+
+
+def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_floor: bool) -> bool:
+    """Return whether a value of `side` is gone, unlisted, although the other side may not have known of it."""
+    context, result = context_of(side), context_of(merged)
+    listed = {(each.path, each.stamp.key) for each in result.conflicts}
+    # A pruning floor proves nothing, except for writes so old that both sides have pruned them.
+    floor = rest.versions_floor if trust_floor else min(rest.versions_floor, context.versions_floor)
+
+    def is_unknown(writer: str, generation: int) -> bool:
+        return generation > max(floor, rest.versions.get(writer, 0))
+
+    def is_unlisted(path: Path, stamp: Stamp) -> bool:
+        return all((path[:end], stamp.key) not in listed for end in range(len(path) + 1))
+
+    for each in context.overrides:
+        is_gone = each.timer not in result.timers and json_at(merged.value, each.path) != each.text
+        if is_unknown(each.stamp.writer, each.stamp.generation) and is_gone and is_unlisted(each.path, each.stamp):
+            return True
+    pruned = ((writer, min(last, context.stamps_floor)) for writer, last in context.versions.items())
+    has_pruned_news = any(is_unknown(*each) for each in pruned)
+    order = (lambda stamp: (stamp.generation, stamp.key)) if context.is_deep else (lambda stamp: stamp.key)
+    oldest = min(context.stamps.values(), key=order, default=NO_STAMP)
+    for path in changed_registers(side.value, merged.value, deep=context.is_deep):
+        if register_text(side.value, path, deep=context.is_deep) == OBJECT:
+            continue  # its keys are registers of their own
+        if (stamp := context.recorded(path)) is not None:
+            # Below both floors, a difference is only explained by a newer write of the other side.
+            has_diverged = not trust_floor and max(stamp.generation, (rest.recorded(path) or stamp).generation) <= floor
+            if (has_diverged or is_unknown(stamp.writer, stamp.generation)) and is_unlisted(path, stamp):
+                return True
+        # Its stamp was pruned. Trust the result only if the other side knew even the oldest remaining stamp, and has
+        # a stamp that explains the difference.
+        elif has_pruned_news and (is_unknown(oldest.writer, oldest.generation) or rest.recorded(path) is None):
+            return True
+    return False

@@ -1,0 +1,184 @@
+"""Derive the causal context of a write. The writing node does this, and so does each receiver of its event."""
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import field, replace
+from typing import Final
+
+from onevalue.lib.frozen import frozen
+from onevalue.store import temporary
+from onevalue.store.causal import CausalContext
+from onevalue.store.json_parts import Path
+from onevalue.store.json_values import Value, is_same
+from onevalue.store.overrides import Layers
+from onevalue.store.registers import (
+    Patch,
+    asserted,
+    changed_registers,
+    diff,
+    is_within,
+    json_at,
+    leaves,
+    overlay,
+    register_of,
+    register_text,
+    value_at,
+)
+from onevalue.store.stage import STAGE_PATH, stage_member_of
+from onevalue.store.stamps import TICK_S, Conflict, Override, Stamp, Timer
+from onevalue.store.state import State, context_of
+from onevalue.store.upgrade import deepened
+
+
+@frozen
+class Intent:
+    """What a write means beyond its new value.
+
+    Attributes:
+        named: leaves that it sets even if they do not change. A two-level context ignores them.
+        for_s: its TTL; 0 for a permanent write.
+        expires: it is the expiry of this TTL, and its value is that of `after_expiry`.
+        deepens: convert a two-level context first.
+        at: for a receiver: the time of its stamp.
+        also: for a receiver: stamps that do not follow from the rest, such as those of writes that had no event.
+    """
+
+    named: Collection[Path] = ()
+    for_s: float = 0.0
+    expires: Timer | None = None
+    deepens: bool = False
+    at: float | None = None
+    also: Mapping[Path, Stamp] = field(default_factory=dict)
+
+
+PERMANENT: Final = Intent()
+
+
+def apply_write(base: State, state: State, writer: str, intent: Intent = PERMANENT) -> State:
+    """Return `state`, which has its generation and time, with the context that it has as a write on top of `base`."""
+    if intent.deepens:
+        base = deepened(base)
+    stamp = Stamp(state.time if intent.at is None else intent.at, state.generation, writer, state.author)
+    context = (_deep if context_of(base).is_deep else _two_level)(base, state, stamp, intent)
+    return state.changed(context=replace(context, versions={**context.versions, writer: state.generation}).bounded())
+
+
+def intent_of(base: State, state: State, writer: str) -> Intent:
+    """Infer the intent that leads from `base` to the context of a write. With writes in between, it may be wrong."""
+    context, dot = context_of(state), (state.generation, writer)
+    stamps = {path: stamp for path, stamp in context.stamps.items() if stamp[1:3] == dot}
+    timers = {timer: stamp for timer, stamp in context.timers.items() if timer[:2] == dot}
+    time = next((stamp.time for stamp in (*stamps.values(), *timers.values())), state.time)
+    intent = Intent(for_s=next((timer.for_s for timer in timers), 0.0), at=None if time == state.time else time)
+    if not context.is_deep:
+        return intent
+    ended = context_of(deepened(base)).overrides - context.overrides
+    if ended and not stamps and not timers:
+        return Intent(expires=min(ended).timer, deepens=True)
+    changed = diff(base.value, state.value)
+    overridden = {each.path for each in (*ended, *context.overrides) if each in ended or each.timer in timers}
+    registers = {
+        path
+        for path in stamps
+        if path != STAGE_PATH and not any(leaf[: len(path)] == path for leaf in (*changed, *overridden))
+    }
+    # A flag is no leaf, so any of its own leaves stands for it.
+    named = overridden | {next(leaves(value_at(state.value, path), path))[0] for path in registers}
+    return replace(intent, named=sorted(path for path in named if not is_within(path, changed)), deepens=True)
+
+
+def after_expiry(state: State, timer: Timer) -> Value:
+    """Return the document without the override that has this timer."""
+    context = context_of(state)
+    if context.is_deep:
+        return Layers.of(state).without(timer).visible
+    due = [each for each in context.temporary if each.timer == timer]
+    return temporary.without(state.value, due, context.conflicts)
+
+
+def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalContext:
+    context, layers = context_of(base), Layers.of(base)
+    stamped: set[Path] = set()
+    overridden: Patch = {}
+    if intent.expires is not None:
+        layers = layers.without(intent.expires)
+    elif not (context.overrides or intent.for_s):  # most writes
+        layers = Layers(state.value)
+        stamped.update(changed_registers(base.value, state.value))
+        stamped.update(register_of(state.value, path) for path in asserted(state.value, intent.named))
+    else:
+        before = layers
+        layers, patch = layers.edit(state.value, intent.named)
+        if intent.for_s:
+            overridden = patch
+        else:
+            layers = layers._replace(permanent=overlay(layers.permanent, patch))
+            ended = [each.path for each in before.overrides - layers.overrides]
+            stamped.update(changed_registers(before.permanent, layers.permanent))
+            stamped.update(register_of(layers.permanent, path) for path in (*patch, *ended))
+    written = stamped | {register_of(state.value, path) for path in overridden}
+    stamped.update(_stage_change(base, state))
+    if intent.at is None:
+        older = [context.stamp(path) for path in stamped | written]
+        older += [each.stamp for each in context.overrides - layers.overrides]
+        stamp = stamp._replace(time=_after(stamp.time, older))
+    until = state.time + intent.for_s
+    added = {Override(path, text, stamp, until, intent.for_s) for path, text in overridden.items()}
+    stamps = {**dict.fromkeys(stamped, stamp), **intent.also}
+    return replace(
+        context,
+        stamps={**context.stamps, **stamps},
+        overrides=layers.overrides | added,
+        hidden=diff(state.value, layers.permanent),
+        conflicts=frozenset(
+            each
+            for each in _unresolved(context.conflicts, written | intent.also.keys())
+            if json_at(layers.permanent, each.path) != each.text
+        ),
+        latest=stamp if added else max(stamps.values(), key=lambda each: each.generation, default=context.latest),
+    )
+
+
+def _two_level(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalContext:
+    """Derive the context exactly as release 0.2 does: its nodes compare digests."""
+    context, also = context_of(base), intent.also
+    if due := [each.path for each in context.temporary if each.timer == intent.expires]:
+        # Only just after the override, so that any concurrent write wins.
+        stamp = stamp._replace(time=max(context.stamp(path).time for path in due) + TICK_S / 2)
+        also = dict.fromkeys(due, stamp)
+    elif intent.at is None:
+        stamp = stamp._replace(time=_after(stamp.time, context.stamps.values()))
+    changed = {*changed_registers(base.value, state.value, deep=False), *_stage_change(base, state)}
+    stamps = {**context.stamps, **dict.fromkeys(changed, stamp), **also}
+    ttls = temporary.still_there(context.temporary, stamps)
+    if intent.for_s:
+        before = {path: register_text(base.value, path, deep=False) for path in changed}
+        ttls |= temporary.begun(before, context.temporary, stamp, state.time, intent.for_s)
+    return replace(
+        context,
+        stamps=stamps,
+        temporary=ttls,
+        cluster=context.cluster or base.time or min([state.time, *(each.time for each in also.values())]),
+        conflicts=frozenset(
+            each
+            for each in _unresolved(context.conflicts, changed)
+            if register_text(state.value, each.path, deep=False) != each.text
+        ),
+    )
+
+
+def _stage_change(base: State, state: State) -> list[Path]:
+    return [] if is_same(stage_member_of(base.whole), stage_member_of(state.whole)) else [STAGE_PATH]
+
+
+def _after(clock: float, stamps: Iterable[Stamp]) -> float:
+    """Return the clock, or a time just after these stamps if that is later."""
+    return max(clock, max([stamp.time for stamp in stamps], default=0.0) + TICK_S)
+
+
+def _unresolved(conflicts: Iterable[Conflict], written: Collection[Path]) -> Iterable[Conflict]:
+    """Return the conflicts that are neither inside nor around a written register."""
+    return (
+        each
+        for each in conflicts
+        if not is_within(each.path, written) and not any(path[: len(each.path)] == each.path for path in written)
+    )
