@@ -32,8 +32,7 @@ def stage_told(state: State, *, whole: bool) -> dict[str, object]:
     if state.stage is None:
         return {}
     told = {"on": list(state.stage.on), **_differences_told([*differences(state.value, state.newest)])}
-    if state.stage.id:
-        told |= {"id": state.stage.id, "started": state.stage.start.view()}
+    told |= state.stage.identity()
     return {"rollout": {**told, "text": canonical(state.newest).decode()} if whole else told}
 
 

@@ -29,6 +29,7 @@ from onevalue.store.json_parts import (
 from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.registers import changed_registers, is_within, register_text, restored
+from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import ERA_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
 
@@ -112,8 +113,7 @@ class Undo:
     async def propose(self, tag: str | None = None) -> Reversal:
         """Return what takes back the write with this tag; without a tag, the last write that changed the value.
 
-        If only some hosts have the new value, that is the last change, and all its stages are taken back together. An
-        undo never brings a stage back.
+        Undoing any stage of the running rollout rolls back all of it. An undo never brings a stage back.
 
         Raises:
             UnknownStateError: the history has no such state.
@@ -124,7 +124,7 @@ class Undo:
         current = self._store.current
         # A state that has just been learnt may not be in the journal yet.
         history = [current, *(state for state in own_line(entries) if state != current)]
-        if tag in {None, current.tag} and current.stage is not None:
+        if _means_rollout(tag, history):
             return Reversal(current, current, current.without_stage, current.value)
         if (meeting := _meeting(tag, history, entries)) is not None:
             write, before = meeting
@@ -211,6 +211,23 @@ def state_before(history: Sequence[State], write: str) -> State | None:
     ):
         return None
     return _largest(history).get(generation % ERA_SIZE - 1)
+
+
+def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
+    """Return whether the write with this tag, or the last change, is a stage of the running rollout."""
+    current = history[0]
+    if (stage := current.stage) is None or not stage.id:
+        return stage is not None and tag in {None, current.tag}
+    context = context_of(current)
+    if tag is None and current.is_merged and context.newest == context.stamps.get(STAGE_PATH):
+        return True
+    for state, before in pairwise(history):
+        if tag in {None, state.tag}:
+            if state.stage is None or state.stage.id != stage.id or _text(state) != _text(before):
+                return False
+            if not is_same_stage(state.stage, before.stage):
+                return True
+    return tag in {None, history[-1].tag} and stage.start.generation == history[-1].generation
 
 
 def _meeting(tag: str | None, history: Sequence[State], entries: Sequence[HistoryEntry]) -> tuple[State, State] | None:

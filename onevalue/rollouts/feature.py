@@ -35,6 +35,4 @@ def hosts_of(store: Store) -> list[str] | None:
 def status(store: Store) -> dict[str, object]:
     """Return the rollout that is under way, for /v1/status; nothing without one."""
     stage = store.current.stage
-    if stage is None:
-        return {}
-    return {"rollout": {"on": [*stage.on]} | ({"id": stage.id, "started": stage.start.view()} if stage.id else {})}
+    return {} if stage is None else {"rollout": {"on": [*stage.on], **stage.identity()}}

@@ -27,6 +27,7 @@ from onevalue.common.errors import (
     UnreachableError,
 )
 from onevalue.common.limits import WAIT_MAX_S
+from onevalue.common.members import KEYS_TAG
 from onevalue.rollouts.hosts import ask, ask_often, failed_hosts, members_of
 from onevalue.rollouts.plan import (
     ANSWER_TIME_MAX_S,
@@ -51,8 +52,6 @@ from onevalue.store.holding import Holding
 from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
-
-KEYS_TAG = "ov-keys"
 
 STAGES_DEFAULT = "10%,50%,100%"
 

@@ -13,7 +13,8 @@ from onevalue.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end
 from onevalue.store.holding import decode_holding
 from onevalue.store.json_values import Value
 from onevalue.store.reports import REASON_SIZE_MAX, Report
-from onevalue.store.stage import Stage, Start, UnfitRolloutError
+from onevalue.store.stage import Stage, UnfitRolloutError
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import shortened
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
@@ -54,7 +55,7 @@ class RolloutRoutes:
             raise ProblemError(400, "a stage has the names of hosts in `on`, and the new value, an object, in `next`")
         rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
         old: Value = body.optional("old", (dict,), None)
-        start = Start(self._wall_clock(), writer=context.store.writer)
+        start = Stamp(self._wall_clock(), 0, context.store.writer)
         stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start)
         context.writer.drafts.of(dict(stage.next))  # if it is too large, do not ask other hosts first
         if not await self._can_read(stage.on):

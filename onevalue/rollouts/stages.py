@@ -5,11 +5,13 @@ Each is derived from the newest state when the writer commits it, so none revert
 
 from dataclasses import replace
 
-from onevalue.common.errors import OneValueError
+from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.types import Generation
 from onevalue.store.json_values import Value, is_same
+from onevalue.store.local_writes import SETS_STAGE, apply_write
+from onevalue.store.overrides import check_flags
 from onevalue.store.rebasing import ends_rollout, rebased
-from onevalue.store.stage import Stage, Start, UnfitRolloutError, staged
+from onevalue.store.stage import Stage, UnfitRolloutError, staged
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.store.writer import Writer
@@ -37,7 +39,7 @@ async def begin_stage(
     Raises:
         WriteRefusedError: as `Writer.change`.
         UnfitRolloutError: as `staged`; or the stage has an id and a rollout is in progress; or a key that the rollout
-            changes differs from `old`.
+            changes differs from `old`; or an expiry would make one of its flags invalid.
         TooLargeError: as `staged`, and as `Drafts.of` for the value of the stage.
     """
     writer.drafts.of(dict(stage.next))
@@ -47,14 +49,16 @@ async def begin_stage(
             return State(Generation(0), staged(base.value, stage))
         if base.stage is not None:
             raise UnfitRolloutError("a rollout is in progress; wait until it ends, or roll it back")
-        first = replace(stage, start=Start(stage.start.time, base.generation + 1, stage.start.writer, author))
+        first = replace(stage, start=stage.start._replace(generation=base.generation + 1, author=author))
         if old is not None and not is_same(old, base.value):
             if ends_rollout(stage, old, base.value):
                 raise UnfitRolloutError("another write has just changed a key of this rollout; check it and retry")
             first = rebased(first, old, base.value)
+        if not force:
+            _check_promotion(base, first)
         return State(Generation(0), staged(base.value, first))
 
-    return await writer.derive(make, condition, author, message, force=force)
+    return await writer.derive(make, condition, author, message, force=force, intent=SETS_STAGE)
 
 
 async def add_hosts(
@@ -78,7 +82,7 @@ async def add_hosts(
         stage = _running(base, rollout_id)
         return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
 
-    return await writer.derive(make, condition, author, message, force=True)
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
 
 
 async def promote(
@@ -94,7 +98,7 @@ async def promote(
     def make(base: State) -> State:
         return State(Generation(0), dict(_running(base, rollout_id).next))
 
-    return await writer.derive(make, condition, author, message, force=True)
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
 
 
 async def end_rollout(
@@ -116,7 +120,15 @@ async def end_rollout(
         _running(base, key)
         return base.without_stage
 
-    return await writer.derive(make, condition, author, message, force=True)
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+
+
+def _check_promotion(base: State, stage: Stage) -> None:
+    """Refuse a rollout whose new value has a flag that is valid only until an override expires."""
+    try:
+        check_flags(base, apply_write(base, State(Generation(base.generation + 1), dict(stage.next)), ""))
+    except ConflictError as error:
+        raise UnfitRolloutError(str(error)) from None
 
 
 def _running(state: State, key: str | None) -> Stage:

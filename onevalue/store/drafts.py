@@ -24,7 +24,7 @@ class Drafts:
     """
 
     def __init__(self, size_max: int = VALUE_SIZE_DEFAULT) -> None:
-        self._size_max = size_max
+        self.size_max = size_max
 
     def read(self, text: bytes, *, force: bool = False) -> State:
         """Read the JSON text of a value.
@@ -33,13 +33,13 @@ class Drafts:
             TooLargeError: the value is too large. If it is so by far, the text is not parsed.
             RemoteProtocolError: as `parse_json`.
         """
-        refuse_far_too_large(text, VALUE_SIZE_MAX if force else self._size_max)
+        refuse_far_too_large(text, VALUE_SIZE_MAX if force else self.size_max)
         return self.of(parse_json(text), force=force)
 
     def of(self, value: "Value | State", *, force: bool = False) -> State:
         """Return the draft of a value; a draft stays as it is. Raise TooLargeError if the value is too large."""
         draft = value if isinstance(value, State) else State(Generation(0), value)
-        demand_length(draft.text, VALUE_SIZE_MAX if force else self._size_max)
+        demand_length(draft.text, VALUE_SIZE_MAX if force else self.size_max)
         return draft
 
     def of_change(self, value: Value, base: State, *, force: bool = False) -> State:
@@ -47,4 +47,4 @@ class Drafts:
 
         That may be above the limit already, as another node may have a larger one. A switch in it must work here, too.
         """
-        return self.of(value, force=force or len(base.without_stage.text) > self._size_max)
+        return self.of(value, force=force or len(base.without_stage.text) > self.size_max)

@@ -23,7 +23,7 @@ from onevalue.store.registers import (
     register_text,
     value_at,
 )
-from onevalue.store.stage import STAGE_PATH, stage_member_of
+from onevalue.store.stage import STAGE_PATH, is_same_stage, stage_member_of
 from onevalue.store.stamps import TICK_S, Conflict, Override, Stamp, Timer
 from onevalue.store.state import State, context_of
 from onevalue.store.upgrade import deepened
@@ -40,6 +40,7 @@ class Intent:
         deepens: convert a two-level context first.
         at: for a receiver: the time of its stamp.
         also: for a receiver: stamps that do not follow from the rest, such as those of writes that had no event.
+        sets_stage: its value has the stage that it should have. Otherwise the writer rebases a running rollout onto it.
     """
 
     named: Collection[Path] = ()
@@ -48,9 +49,11 @@ class Intent:
     deepens: bool = False
     at: float | None = None
     also: Mapping[Path, Stamp] = field(default_factory=dict)
+    sets_stage: bool = False
 
 
 PERMANENT: Final = Intent()
+SETS_STAGE: Final = Intent(sets_stage=True)
 
 
 def apply_write(base: State, state: State, writer: str, intent: Intent = PERMANENT) -> State:
@@ -116,8 +119,12 @@ def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalCont
             stamped.update(changed_registers(before.permanent, layers.permanent))
             stamped.update(register_of(layers.permanent, path) for path in (*patch, *ended))
     written = stamped | {register_of(state.value, path) for path in overridden}
-    stamped.update(_stage_change(base, state))
+    if not is_same_stage(base.stage, state.stage):
+        stamped.update(_stage_change(base, state))
     if intent.at is None:
+        if intent.sets_stage and written and base.stage is not None and base.stage.id:
+            # A promotion must lose to concurrent writes of its keys: they would have ended the rollout.
+            stamp = stamp._replace(time=min(stamp.time, base.stage.start.time))
         older = [context.stamp(path) for path in stamped | written]
         older += [each.stamp for each in context.overrides - layers.overrides]
         stamp = stamp._replace(time=_after(stamp.time, older))

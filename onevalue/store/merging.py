@@ -22,6 +22,7 @@ from onevalue.store.conflicts import conflicts_of, may_have_lost_unlisted, new_c
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import Value
 from onevalue.store.overrides import Layers, merge_overrides
+from onevalue.store.rebasing import has_ended, with_surviving_rollout
 from onevalue.store.registers import (
     ABSENT,
     OBJECT,
@@ -119,7 +120,13 @@ def _alike(one: State, other: State) -> tuple[State, State]:
 def _combined(small: State, big: State, *, is_converted: bool) -> State:
     """Merge two states. If `big` was converted, it lacks the deep stamps even of the writes that it contains."""
     one, other = context_of(small), context_of(big)
-    if small != big and other.contains(one) and not is_converted:
+    # An earlier merge can end a rollout without adding a write, so `big` may contain `small` and not know of that.
+    if (
+        small != big
+        and other.contains(one)
+        and not is_converted
+        and not (other.is_deep and has_ended(small, big.stage))
+    ):
         context = replace(
             other,
             versions_floor=max(one.versions_floor, other.versions_floor),  # else old messages would come back to life
@@ -129,7 +136,12 @@ def _combined(small: State, big: State, *, is_converted: bool) -> State:
         return _with_context(big, context)
     merged = _merged(small, big)
     context = context_of(merged)
-    lacks_nothing = merged.text == big.without_stage.text and not _has_ended_stage(small, big)
+    if context.is_deep:
+        merged = with_surviving_rollout(small, big, merged)
+    if context.is_deep and any(each.stage is not None and each.stage.id for each in (merged, big)):
+        lacks_nothing = merged.text == big.text
+    else:  # any other stage survives only as part of `big`
+        lacks_nothing = merged.text == big.without_stage.text and not _has_ended_stage(small, big)
     # A merged state that absorbed a write of its own generation would pass for that write.
     is_ambiguous = big.generation in context.versions.values() and any(
         side == big and side.is_merged for side in (small, big)

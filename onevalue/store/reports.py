@@ -3,6 +3,7 @@
 from onevalue.lib.frozen import frozen
 from onevalue.store.json_values import Value
 from onevalue.store.rebasing import is_promoted
+from onevalue.store.stage import is_same_stage
 from onevalue.store.state import State, shortened
 
 REASON_SIZE_MAX = 120
@@ -50,9 +51,7 @@ def step_between(old: State | None, new: State) -> str:
     """Return what a write did to a stage: "on 2 hosts", "on all hosts" or "taken back"; "" if it did nothing."""
     before, stage = None if old is None else old.stage, new.stage
     if stage is not None:
-        if stage.id and before is not None and (before.id, before.on) == (stage.id, stage.on):
-            return ""
-        return f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"
+        return "" if is_same_stage(before, stage) else f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"
     if old is None or before is None:
         return ""
     return EVERYWHERE if is_promoted(before, old.value, new.value) else "taken back"

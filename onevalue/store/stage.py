@@ -14,12 +14,12 @@ invalidates `from`, which ends the rollout.
 """
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.lib.frozen import frozen
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
+from onevalue.store.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"
 """Name of the member that describes a rollout. Programs never read it."""
@@ -32,20 +32,6 @@ class UnfitRolloutError(OneValueError):
     """The value cannot be rolled out in stages."""
 
 
-class Start(NamedTuple):
-    """The stamp (causal.py) of the write that started a rollout. It is part of the stage, so it is never pruned."""
-
-    time: float = 0.0
-    generation: int = 0
-    writer: str = ""
-    author: str = ""
-
-    def view(self) -> dict[str, Value]:
-        """Serialize it for `/v1/status` and the page, with the field names of a state."""
-        host = self.writer.rpartition("~")[0] or self.writer
-        return {"time": self.time, "generation": self.generation, "origin": host, "author": self.author}
-
-
 @frozen
 class Stage:
     """One stage of a rollout.
@@ -54,13 +40,13 @@ class Stage:
         on: names of the hosts whose programs read `next`.
         next: the new value, an object.
         id: identifies the rollout across its stages; "" for a stage that ends with any write.
-        start: the first write of a rollout with an id.
+        start: the stamp of the first write of a rollout with an id. As part of the stage, it is never pruned.
     """
 
     on: tuple[str, ...]
     next: Mapping[str, Value]
     id: str = ""
-    start: Start = Start()
+    start: Stamp = NO_STAMP
 
     @property
     def next_tag(self) -> str:
@@ -71,6 +57,17 @@ class Stage:
     def key(self) -> str:
         """What all stages of one rollout have in common: the id, or else the tag of `next`."""
         return self.id or self.next_tag
+
+    def identity(self) -> dict[str, Value]:
+        """Serialize the id and the start for `/v1/status` and the page; nothing for a stage without an id."""
+        start = self.start
+        started: Value = {
+            "time": start.time,
+            "generation": start.generation,
+            "origin": start.host,
+            "author": start.author,
+        }
+        return {"id": self.id, "started": started} if self.id else {}
 
 
 def stage_of(value: Value) -> Stage | None:
@@ -84,8 +81,13 @@ def stage_of(value: Value) -> Stage | None:
             return None
     match value[ROLLOUT]:
         case {"id": str(rollout_id), "start": [int(time) | float(time), int(generation), str(writer), str(author)]}:
-            return Stage(hosts, next_value, rollout_id, Start(time, generation, writer, author))
+            return Stage(hosts, next_value, rollout_id, Stamp(time, generation, writer, author))
     return Stage(hosts, next_value)
+
+
+def is_same_stage(one: Stage | None, other: Stage | None) -> bool:
+    """Return whether both are one stage of a rollout with an id, perhaps rebased onto different values."""
+    return one is not None and other is not None and bool(one.id) and (one.id, one.on) == (other.id, other.on)
 
 
 def stage_member_of(value: Value) -> Value:

@@ -14,6 +14,7 @@ A state from another node does not disturb a commit: what the clients wrote is m
 """
 
 from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
 
@@ -37,9 +38,10 @@ from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.local_writes import PERMANENT, Intent, after_expiry, apply_write
+from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry, apply_write
 from onevalue.store.merging import leads_to
 from onevalue.store.overrides import check_flags, check_limits, ttl_note
+from onevalue.store.rebasing import carry_over
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
 from onevalue.store.stamps import Timer
@@ -168,7 +170,7 @@ class Writer:
     ) -> Deferred[State]:
         """Write a value, or the draft of one; the result fires with its state when that is durable and visible.
 
-        A stage in the value is left out, so each write ends it.
+        A stage in the value is ignored. A running rollout is rebased onto the value, or ends (rebasing.py).
 
         The result fails with a WriteRefusedError if the write was refused. Then no node will ever see the write. One
         exception is InDoubtError: the disk failed during the commit, and a crash may bring the write back.
@@ -189,7 +191,9 @@ class Writer:
         draft = draft.without_stage
         if (voters := self.voters) is not None:
             return Deferred.fromCoroutine(
-                self._decided(lambda: voters.write(self._credited(draft, author, message, force=force), condition))
+                self._decided(
+                    lambda: self._vote(voters, self._credited(draft, author, message, force=force), condition)
+                )
             )
         intent = Intent(for_s=for_s) if for_s else PERMANENT
         return self._wait(WaitingWrite(lambda _: draft, condition, author, message, force, len(draft.text), intent))
@@ -207,8 +211,8 @@ class Writer:
     ) -> State:
         """Write what `compute` makes of the newest value, and return the state when it is durable and visible.
 
-        The leaves in `named` count as written even if they do not change. A stage ends: `compute` gets the value
-        without it.
+        The leaves in `named` count as written even if they do not change. `compute` gets the value without a
+        stage.
 
         Each write of this node starts from the one before, so no change among them is lost. If a larger state of
         another node comes during the commit, compute the value anew, up to CHANGE_ATTEMPTS_MAX times.
@@ -233,7 +237,7 @@ class Writer:
         """
 
         def make(base: State) -> State:
-            if base.stage is not None or timer not in context_of(base).timers:
+            if (base.stage is not None and not base.stage.id) or timer not in context_of(base).timers:
                 raise ConflictError("the override has ended already")
             return State(Generation(0), after_expiry(base, timer))
 
@@ -243,17 +247,19 @@ class Writer:
         """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.
 
         Raises:
-            WriteRefusedError: as for `write`; ConflictError during a rollout, which any write would abort.
+            WriteRefusedError: as for `write`; ConflictError during a rollout without an id, which any write ends.
         """
         bases = []
 
         def make(base: State) -> State:
-            if base.stage is not None:
+            if base.stage is not None and not base.stage.id:
                 raise ConflictError("a rollout is in progress, and a dismissal would abort it; retry when it has ended")
             bases.append(base)
             return base
 
-        await self._wait(WaitingWrite(make, None, author, message, force=True, size=0, dismisses=path))
+        await self._wait(
+            WaitingWrite(make, None, author, message, force=True, size=0, intent=SETS_STAGE, dismisses=path)
+        )
         return bases[0]
 
     async def derive(
@@ -266,14 +272,16 @@ class Writer:
         force: bool,
         intent: Intent = PERMANENT,
     ) -> State:
-        """Write the draft that `make` derives from the newest state, as `change` does, but keep a stage in it.
+        """Write the draft that `make` derives from the newest state, as `change` does.
 
         `make` must judge the size of the value.
         """
         if (voters := self.voters) is not None:
-            return await self._decided(
-                lambda: voters.change(lambda base: self._credited(make(base), author, message, force=force), condition)
-            )
+
+            def rebased(base: State) -> State:
+                return self._with_rollout(base, self._credited(make(base), author, message, force=force), intent)
+
+            return await self._decided(lambda: voters.change(rebased, condition))
         attempts = CHANGE_ATTEMPTS_MAX - 1 if condition is None else 0
         size = len(self._store.current.text)
         return await self._wait(WaitingWrite(make, condition, author, message, force, size, intent, attempts))
@@ -288,6 +296,20 @@ class Writer:
             raise
         self.results[ACKNOWLEDGED] += 1
         return state
+
+    async def _vote(self, voters: Voters, draft: State, condition: Condition | None) -> State:
+        """Have the voters decide a whole value. If rebasing a rollout loses every race, the write ends it."""
+        if (stage := self._store.current.stage) is not None and stage.id:
+            with suppress(ConflictError):
+                return await voters.change(lambda base: self._with_rollout(base, draft, PERMANENT), condition)
+        return await voters.write(draft, condition)
+
+    def _with_rollout(self, base: State, draft: State, intent: Intent) -> State:
+        def fits_schema(value: Value) -> bool:
+            return self.schema is None or self.schema.refusal(value) is None
+
+        draft, note = carry_over(base, draft, intent, self.drafts.size_max, fits_schema)
+        return draft.changed(message=_with_note(draft.message, note)) if note else draft
 
     def _credited(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
         """Return a draft as a write of this node. Raise SchemaError if the schema refuses it; with `force`, say so."""
@@ -411,6 +433,7 @@ class Writer:
         if write.dismisses is not None:
             base = base.changed(context=context_of(base).dismissed(write.dismisses))
         intent = write.intent
+        draft = self._with_rollout(base, draft, intent)
         if intent.for_s:
             draft = draft.changed(message=_with_note(draft.message, ttl_note(intent.for_s)))
         if not context_of(base).is_deep and intent.expires is None and self.merges_by_key():

@@ -69,7 +69,7 @@ class Expirer(Service):
 
     def _tick(self) -> None:
         state, due, now = self._store.current, self._countdown.due, self._reactor.seconds()
-        if state.stage is not None:  # the stage's value would bring the override back, so wait for its end
+        if state.stage is not None and not state.stage.id:  # its `next` is never rebased, so wait for its end
             return
         members = self._membership.members()
         hosts = [member.name for member in members if member.is_present and HTTP_TAG in member.tags]

@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.command_process import Command
+from tests.support.command_process import Command, run
 from tests.support.harness import House, Node
 from tests.support.namespaces import HostNode, Network
 from tests.support.waiting import ensure_deferred, eventually
@@ -132,6 +132,42 @@ async def test_a_release_that_works_reaches_all_hosts_in_stages(house: House) ->
         assert "$rollout" not in (await n1.value())["value"]
 
 
+@ensure_deferred
+async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(house: House) -> None:
+    """Canaries see the other keys at once. Neither the promotion nor a rollback reverts one, or ends its TTL."""
+    async with fleet(house, await house.cluster(3)) as found:
+        n1, n2, n3 = found.nodes
+        written: dict[str, int] = {}
+
+        async def write_until_ended(command: Command) -> bool:
+            key = f"k{len(written)}"
+            assert (await n3.call("PATCH", "/v1/value", json={"team": {key: 1}})).status == 200
+            written[key] = 1
+            return not command.running
+
+        async def read(expected: object, *nodes: Node) -> bool:
+            return all([json.loads(await node.get()) == expected for node in nodes])
+
+        stages = ("--stages", "n1,100%", "--every")
+        command = found.begin(n2, "rollout", '.release="v2"', *stages, "1h")
+        await found.reads("v2", n1)
+        assert (await n3.call("PATCH", "/v1/value?for=2", json={"off": True})).status == 200
+        await eventually(partial(read, {"release": "v2", "off": True}, n1), 2, "the canary reads the override")
+        await eventually(partial(read, {"release": "v2"}, n1), 10, "the override expires on the canary")
+        assert (await run(n3, house, "set", '.release="v1"'))[0] == 0
+        assert await command.ended(20) == 3, command.errors
+
+        assert (await n3.call("PATCH", "/v1/value?for=3600", json={"off": True})).status == 200
+        for release, status in (("v2", 0), ("bad", 1)):
+            command = found.begin(n2, "rollout", f'.release="{release}"', *stages, "0.5s")
+            await eventually(partial(write_until_ended, command), 60, "the rollout ends")
+            assert await command.ended() == status, command.errors
+            expected = {"release": "v2", "off": True, "team": written}
+            await eventually(partial(read, expected, *found.nodes), 10, "no host has lost a key")
+        report = (await n1.call("GET", "/v1/status")).json()
+        assert ([each["path"] for each in report["temporary"]], report["lost"]) == ([".off"], [])
+
+
 @pytest.mark.long
 @ensure_deferred
 async def test_a_kill_switch_on_the_other_side_of_a_cut_is_not_overwritten(house: House, network: Network) -> None:
@@ -146,26 +182,25 @@ async def test_a_kill_switch_on_the_other_side_of_a_cut_is_not_overwritten(house
     for node in nodes:
         await node.sees(dict.fromkeys(("n1", "n2", "n3"), "alive"))
 
-    async def run(node: Node, *arguments: str) -> None:
+    async def succeeds(node: Node, *arguments: str) -> None:
         command = Command(node.url, house.folder, *arguments, prefix=node.prefix)
         assert await command.ended(20) == 0, command.errors
 
     async def read(value: str, *where: Node) -> bool:
         return [await node.get() for node in where] == [value] * len(where)
 
-    old, kill = '{"checkout":true,"release":"v1"}', '{"checkout":false,"release":"v1"}'
-    await run(n1, "set", old)
+    old, both = '{"checkout":true,"release":"v1"}', '{"checkout":false,"release":"v2"}'
+    await succeeds(n1, "set", old)
     await eventually(partial(read, old, *nodes), 10, "all have the value")
     words = ("rollout", '.release="v2"', "--stages", "n1,100%", "--every", "2s", "--check", "true")
     rollout = Command(n1.url, house.folder, *words, prefix=n1.prefix)
     await eventually(partial(read, '{"checkout":true,"release":"v2"}', n1), 10, "the first stage has begun")
     for host in hosts[:2]:
         await network.drop(host, hosts[2])
-    await run(n3, "set", ".checkout=false")
+    await succeeds(n3, "set", ".checkout=false")
     await eventually(partial(_says, rollout, "Waiting, and writing nothing, until these hosts"), 30, "it waits")
     assert await read('{"checkout":true,"release":"v2"}', n1)
     for host in hosts[:2]:
         await network.heal(host, hosts[2])
-    await eventually(partial(read, kill, *nodes), 40, "the kill switch holds on all hosts")
-    assert await rollout.ended(40) == 3
-    assert "somebody else has written" in rollout.errors
+    assert await rollout.ended(60) == 0, rollout.errors
+    await eventually(partial(read, both, *nodes), 10, "all hosts have the kill switch and the release")

@@ -2,7 +2,10 @@
 
 import json
 
+from twisted.internet.defer import Deferred
+
 from onevalue.common.types import Generation
+from onevalue.rollouts.stages import begin_stage
 from onevalue.store.causal import CONFLICTS_MAX
 from onevalue.store.local_writes import apply_write
 from onevalue.store.merging import merge
@@ -68,7 +71,7 @@ class DismissTests(CommandTestCase):
         assert self.run_("dismiss")[0] == 0
         assert self.node.store.current.tag == tag
 
-    def test_a_rollout_is_not_aborted(self):
+    def test_a_rollout_without_an_id_is_not_aborted(self):
         current = self.node.store.current
         whole = staged(current.value, Stage(("n1",), {**current.value, "release": 2}))
         self.node = WebNode(
@@ -78,6 +81,12 @@ class DismissTests(CommandTestCase):
         assert before.stage is not None
         status, _, err = self.run_("dismiss")
         assert (status, "rollout" in err, self.node.store.current) == (1, True, before)
+
+    def test_a_rollout_with_an_id_keeps_running(self):
+        stage = Stage(("n1",), {**self.node.store.current.value, "release": 2}, "r1")
+        Deferred.fromCoroutine(begin_stage(self.node.context.writer, stage))
+        assert self.run_("dismiss")[0] == 0
+        assert (self.node.get("/v1/status").json["lost"], self.node.store.here.value["release"]) == ([], 2)
 
     def test_an_older_node_is_named_as_the_cause(self):
         self.script = {"POST /v1/dismiss": [answer(404, {"detail": "no such route"})]}

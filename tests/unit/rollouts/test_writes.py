@@ -25,7 +25,7 @@ STAGE, VALUE = "PUT /v1/rollout", "PUT /v1/value"
 BACK = "Taking the change back\nThe old value is back on all hosts: stopped by hand\n"
 
 
-class DisturbedTests(CommandTestCase):
+class DisturbedCase(CommandTestCase):
     """A rollout that is disturbed.
 
     Attributes:
@@ -77,11 +77,6 @@ class DisturbedTests(CommandTestCase):
         status, _, err = self.run_("rollout", '.release="v2"', "--stages", "100%", "--every", every, "--check", "true")
         return status, err
 
-    def test_every_check_must_pass(self) -> None:
-        for first, second, expected in (("false", "true", 1), ("true", "false", 1), ("true", "true", 0)):
-            status = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", first, "--check", second)[0]
-            assert (status, self.node.store.current.value == OLD) == (expected, expected == 1)
-
     def interrupt(self) -> None:
         """Press Ctrl-C while the disk goes on with a commit for a while."""
         self.held = 3
@@ -90,6 +85,15 @@ class DisturbedTests(CommandTestCase):
     def overtake(self) -> None:
         """Let somebody else write on another host."""
         self.node.store.merge(State(Generation(9), {"release": "v0"}, "n2", 12.5, "ann@n2"), Source.EVENT)
+
+
+class ByTagTests(DisturbedCase):
+    """A cluster with a node of an earlier release."""
+
+    def test_every_check_must_pass(self) -> None:
+        for first, second, expected in (("false", "true", 1), ("true", "false", 1), ("true", "true", 0)):
+            status = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", first, "--check", second)[0]
+            assert (status, self.node.store.current.value == OLD) == (expected, expected == 1)
 
     def test_ctrl_c_while_a_stage_is_written_takes_the_stage_back(self) -> None:
         self.disturb[STAGE] = self.interrupt

@@ -5,7 +5,9 @@ from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred
 
+from onevalue.rollouts.stages import begin_stage, promote
 from onevalue.store.json_values import Value
+from onevalue.store.stage import Stage
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from onevalue.strict.rounds import OPERATIONS_MAX
@@ -94,3 +96,18 @@ class StrictWriteTests(StrictCluster):
         assert self.successResultOf(written).value == 7
         for each in refused:
             self.successResultOf(each)
+
+    def test_writes_to_other_keys_leave_a_rollout_running(self) -> None:
+        self.write(3, {"release": 1})
+        self.run_for(1)
+        writer = self.cluster.nodes[3].parts.writer
+        Deferred.fromCoroutine(begin_stage(writer, Stage((self.cluster.nodes[3].name,), {"release": 2}, "r1")))
+        self.run_for(1)
+        self.write(0, {"release": 1, "put": 1})
+        self.run_for(1)
+        self.change("patch")
+        self.run_for(1)
+        assert self.cluster.nodes[3].parts.store.here.value == {"release": 2, "put": 1, "patch": 1}
+        Deferred.fromCoroutine(promote(writer, "r1"))
+        self.run_for(1)
+        assert self.current(0).whole == {"release": 2, "put": 1, "patch": 1}
