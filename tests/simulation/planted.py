@@ -34,7 +34,7 @@ from onevalue.rollouts import plan, service
 from onevalue.rollouts.service import RolloutReturn
 from onevalue.rollouts.stages import end_rollout
 from onevalue.simulation.clock import NodeClock
-from onevalue.store import store
+from onevalue.store import merging, rebasing, store
 from onevalue.store.holding import Holding
 from onevalue.store.journal import Journal
 from onevalue.store.state import State, with_context
@@ -114,14 +114,6 @@ def _end_any_rollout(writer: Writer, _next_tag: str | None = None, **options: An
     return end_rollout(writer, None, **options)
 
 
-def _change_all(
-    self: Writer, compute: Any, condition: Any = None, *, author: str = "", message: str = "", force: bool = False
-) -> Any:
-    return self.derive(
-        lambda base: State(base.generation, compute(base.whole)), condition, author, message, force=force
-    )
-
-
 def _keep_here(self: Store, state: State) -> None:
     here, rolls = self.here, self.here is not self.current
     _set_current(self, state)
@@ -134,7 +126,8 @@ OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
     "silence means yes": [(plan, "_trouble", _only_a_no_counts)],
     "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
     "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
-    "a change of a part keeps the rollout": [(Writer, "change", _change_all)],
+    "canaries miss other writes": [(rebasing, "rebased", lambda stage, _old, _new: stage)],
+    "an ended rollout returns": [(module, "has_ended", lambda _state, _stage: False) for module in (rebasing, merging)],
     "programs never hear of the end": [(Store, "_set_current", _keep_here)],
 }
 """Bugs that are looked for in scenarios with rollouts."""

@@ -27,17 +27,18 @@ from onevalue.rollouts.plan import (
     stages_of,
 )
 from onevalue.rollouts.plan import Cluster as Answers
-from onevalue.rollouts.stages import NoRolloutError, begin_stage, end_rollout
+from onevalue.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.holding import decode_holding
 from onevalue.store.journal import RETRY_MAX_S
 from onevalue.store.json_values import Value, canonical, tag_of
 from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from tests.simulation.referee import Complaint, Referee
-from tests.simulation.rollout_referee import FAILS_ON, RolloutReferee, fails_on
+from tests.simulation.rollout_referee import FAILS_ON, RELEASE, RolloutReferee, fails_on
 from tests.simulation.scenario import Scenario
 
 PAUSE_S = 8.0
@@ -45,6 +46,9 @@ PAUSE_S = 8.0
 
 WITHOUT_PROGRAM = 0.2
 """Share of the hosts without a program that reports."""
+
+WITHOUT_ID = 0.2
+"""Share of the rollouts that an earlier release's command runs."""
 
 REPORT_S = (0.3, 1.0, 8.0)
 """A program says within one of these times whether it works with a new value."""
@@ -56,6 +60,9 @@ EVERY_S = (0.5, 2.0, 6.0)
 
 FINISH_S = 60
 """Seconds in which a good value reaches all hosts of a whole cluster."""
+
+START_S = 4
+"""Seconds in which the first stage of a rollout reaches all hosts."""
 
 HOLD_S = 10
 """Seconds after which all hosts read what was written last, in a whole cluster."""
@@ -88,7 +95,7 @@ class Program:
 
     def _report(self, read: State) -> None:
         ok = self._node.name not in fails_on(read.value)
-        self._referee.reported(self._node, read.value_tag, ok=ok)
+        self._referee.reported(self._node, read.value, ok=ok)
         self._node.parts.applied.take(Report(read.value_tag, ok, "" if ok else "it fails here"))
 
 
@@ -100,6 +107,7 @@ class Commander:
         write: carries a write out, and has the referee check it.
         referee: of rollouts.
         complain: called with each complaint.
+        rollout_id: "" to follow tags, so that any write ends the rollout.
 
     Attributes:
         end: KILLED ends the command without a word, INTERRUPTED has it take the change back first.
@@ -112,13 +120,16 @@ class Commander:
         write: Callable[[SimNode, Awaitable[State]], Awaitable[State]],
         referee: RolloutReferee,
         complain: Callable[[str], None],
+        rollout_id: str,
     ) -> None:
+        self.id = rollout_id
         self.end = ""
         self.outcome = ""
         self._node = node
         self._write = write
         self._referee = referee
         self._complain = complain
+        self._old: Value = None
         self._new: dict[str, Value] = {}
         self._tag = ""
         self._on: Sequence[str] = ()
@@ -126,8 +137,8 @@ class Commander:
         self._reporting: Collection[str] = ()
 
     @property
-    def _new_tag(self) -> str:
-        return tag_of(canonical(self._new))
+    def _key(self) -> str:
+        return self.id or tag_of(canonical(self._new))
 
     async def roll_out(self, changes: Mapping[str, Value], wanted: Sequence[str], every_s: float) -> None:
         """Change members of the value in stages."""
@@ -136,12 +147,12 @@ class Commander:
             self.outcome = f"{REFUSED}the value is no object, or a rollout is under way"
             return
         self._new = {**before.value, **changes}
-        self._tag = before.tag
+        self._old, self._tag = before.value, before.tag
         try:
             self.outcome = await self._follow(await self._prepare(wanted), every_s)
         except EmptyStageError as error:
             self.outcome = f"{REFUSED}{error}"
-        except ConflictError:
+        except (ConflictError, NoRolloutError):
             self.outcome = self._overtaken()
         except OneValueError as error:
             self.outcome = await self._take_back(str(error))
@@ -154,7 +165,7 @@ class Commander:
         stages = stages_of(wanted, {name: {} for name in answers}, canonical(self._new))
         if not any(name in self._reporting for name in stages[0]):
             raise EmptyStageError("nobody would notice if the new value fails")
-        return plan(stages, self._hosts, self._new, self._reporting)
+        return plan(stages, self._hosts, self._new, self._reporting, self.id)
 
     async def _follow(self, steps: Generator[Step, Any, None], every_s: float) -> str:
         """Take one step after the other. Return how the rollout has ended."""
@@ -170,6 +181,8 @@ class Commander:
                     self._look()
                 case Ask():
                     outcome = await self._ask()
+                    if self.id:
+                        self._look()
                 case TakeBack(why):
                     return await self._take_back(why)
                 case Finish():
@@ -179,22 +192,31 @@ class Commander:
         return KILLED if self.end == KILLED else await self._take_back("stopped by hand")
 
     def _look(self) -> None:
-        """Raise ConflictError if somebody else has written."""
-        if self._node.current.tag != self._tag:
+        """Raise ConflictError if the rollout has ended."""
+        current = self._node.current
+        if (current.stage is None or current.stage.id != self.id) if self.id else current.tag != self._tag:
             raise ConflictError("somebody else has written")
 
     def _overtaken(self) -> str:
         return f"overtaken: {self._node.current.message or 'another write'}"
 
     async def _begin(self, on: tuple[str, ...]) -> str:
-        self._referee.goes_on(self._on, self._reporting, self._new_tag)
-        begin = begin_stage(self._node.parts.writer, Stage(on, self._new), Condition.of(self._tag))
+        self._referee.goes_on(self._on, self._reporting, self._new)
+        writer = self._node.parts.writer
+        if not self.id:
+            begin = begin_stage(writer, Stage(on, self._new), Condition.of(self._tag))
+        elif self._on:
+            begin = add_hosts(writer, self.id, on)
+        else:
+            start = Stamp(self._node.clock.wall_clock(), 0, self._node.parts.store.writer)
+            begin = begin_stage(writer, Stage(on, self._new, self.id, start), old=self._old)
         self._on, self._tag = on, (await self._write(self._node, begin)).tag
         return self._tag
 
     async def _finish(self) -> str:
-        self._referee.goes_on(self._on, self._reporting, self._new_tag)
-        write = self._node.parts.writer.write(dict(self._new), Condition.of(self._tag))
+        self._referee.goes_on(self._on, self._reporting, self._new)
+        writer = self._node.parts.writer
+        write = promote(writer, self.id) if self.id else writer.write(dict(self._new), Condition.of(self._tag))
         await self._write(self._node, write)
         return FINISHED
 
@@ -213,14 +235,14 @@ class Commander:
     async def _take_back(self, why: str) -> str:
         """Take back this rollout, and no other."""
         present = self._node.parts.store.current.stage
-        back = end_rollout(self._node.parts.writer, self._new_tag, message=f"{TAKEN_BACK}{why}")
+        back = end_rollout(self._node.parts.writer, self._key, message=f"{TAKEN_BACK}{why}")
         try:
             await self._write(self._node, back)
         except NoRolloutError:
             return f"taken back by others: {why}"
         except WriteRefusedError as error:
             return f"left as it is: {error}"
-        if present is None or present.next_tag != self._new_tag:
+        if present is None or present.key != self._key:
             self._complain(f"{self._node.name} takes back a rollout of somebody else")
         return f"taken back: {why}"
 
@@ -279,6 +301,8 @@ class Rollouts:
         """
         if self._scenario.rollouts:
             yield from self._kill_switch()
+            yield from self._rollback_race()
+            yield from self._settle()
             yield from self._good_value()
 
     def _kill_switch(self) -> Iterator[None]:
@@ -287,7 +311,7 @@ class Rollouts:
             self._change(self._any_node())
             for _ in range(HOLD_S):
                 yield
-        self._roll_out(self._any_node())
+        commander = self._roll_out(self._any_node())
         for _ in range(self._rng.randrange(12)):
             yield
         written: list[State] = []
@@ -295,6 +319,27 @@ class Rollouts:
         switch = self._patch(node, number) if self._rng.random() < 0.5 else node.parts.writer.write({"off": number})
         self._tell(f"{node.name} writes the kill switch {number}")
         self._play(self._write(node, switch), written.append)
+        for _ in range(HOLD_S):
+            yield
+        if (why := next(filter(None, map(self._of_rollouts.holds, written)), None)) is not None:
+            raise Complaint(f"after a kill switch: {why}")
+        if commander is not None:  # its rollout may have survived
+            commander.end = INTERRUPTED
+        self._back(node)
+
+    def _rollback_race(self) -> Iterator[None]:
+        """Roll back concurrently with a write that still carries the rollout."""
+        yield
+        number = self._number()
+        commander = self._commander(self._any_node(), f"r{number}")
+        self._play(commander.roll_out({RELEASE: number, FAILS_ON: []}, ("100%",), HOLD_S))
+        for _ in range(START_S):
+            yield
+        commander.end = INTERRUPTED
+        self._back(self._any_node())
+
+    def _settle(self) -> Iterator[None]:
+        """Expect all nodes to agree soon after the kill switch."""
         for _ in range(HOLD_S):
             yield
         why = self._referee.unsettled()
@@ -305,18 +350,22 @@ class Rollouts:
             why = self._referee.unsettled()
         if why is not None:
             raise Complaint(f"{HOLD_S} s after a kill switch: {why}")
-        for state in written:
-            if (why := self._of_rollouts.holds(state)) is not None:
-                raise Complaint(f"after a kill switch: {why}")
 
     def _good_value(self) -> Iterator[None]:
-        """Roll out a value that works everywhere, and expect it on all hosts."""
-        commander = self._commander(self._any_node())
-        self._play(commander.roll_out({"release": self._number(), FAILS_ON: []}, self._rng.choice(STAGES), 1.0))
+        """Roll out a value that works everywhere while another key changes every second, and expect both everywhere."""
+        number, other = self._number(), self._any_node()
+        commander = self._commander(self._any_node(), f"r{number}")
+        self._play(commander.roll_out({RELEASE: number, FAILS_ON: []}, self._rng.choice(STAGES), 1.0))
+        written: list[State] = []
         for _ in range(FINISH_S):
             if commander.outcome:
                 break
+            self._play(self._write(other, self._patch(other, self._number())), written.append)
             yield
+        for _ in range(HOLD_S):
+            yield
+        if written and (why := self._of_rollouts.holds(written[-1])) is not None:
+            raise Complaint(f"after a rollout under a steady writer: {why}")
         if commander.outcome != FINISHED and not commander.outcome.startswith(REFUSED):
             raise Complaint(f"a good value does not reach all hosts: {commander.outcome or 'the rollout takes long'}")
 
@@ -344,31 +393,34 @@ class Rollouts:
 
     # What people and programs do
 
-    def _commander(self, node: SimNode) -> Commander:
-        return Commander(node, self._write, self._of_rollouts, self._referee.complain)
+    def _commander(self, node: SimNode, rollout_id: str) -> Commander:
+        return Commander(node, self._write, self._of_rollouts, self._referee.complain, rollout_id)
 
-    def _roll_out(self, node: SimNode, end_s: float | None = None) -> None:
+    def _roll_out(self, node: SimNode, end_s: float | None = None) -> Commander | None:
         """Roll a value out from a node. After `end_s` the command may be killed or interrupted."""
         if not isinstance(node.current.value, dict):
             self._change(node)
-            return
+            return None
         hosts = [host.name for host in self._cluster.hosts]
         failing = self._rng.choice(([], [], hosts, self._rng.sample(hosts, self._rng.randrange(1, len(hosts)))))
-        commander, number = self._commander(node), self._number()
+        number = self._number()
+        commander = self._commander(node, "" if self._rng.random() < WITHOUT_ID else f"r{number}")
         how = self._rng.choice(STAGES), self._rng.choice(EVERY_S)
         self._tell(f"{node.name} rolls out {number} by {how}; it fails on {' '.join(failing) or 'no host'}")
-        changes: dict[str, Value] = {"release": number, FAILS_ON: list(failing)}
+        changes: dict[str, Value] = {RELEASE: number, FAILS_ON: list(failing)}
         self._play(
             commander.roll_out(changes, *how), lambda _: self._tell(f"the rollout of {number}: {commander.outcome}")
         )
         if end_s is not None:
             end = self._rng.choice((KILLED, INTERRUPTED, ""))
             self._later(end_s, lambda: setattr(commander, "end", end))
+        return commander
 
     def _back(self, node: SimNode) -> None:
-        """Run `onevalue rollout --back`."""
+        """Run `onevalue rollout --back`, while another node changes a key."""
         self._tell(f"{node.name} takes any rollout back")
         self._play(self._write(node, end_rollout(node.parts.writer, message=f"{TAKEN_BACK}by hand")))
+        self._change(self._any_node())
 
     def _change(self, node: SimNode) -> None:
         """Change a part of the value."""
