@@ -227,6 +227,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         journal=journal,
         health=health,
     )
+    countdown = Countdown(store, reactor.seconds, world.wall_clock, journal.contents.countdown)
     features: list[Feature] = []
 
     def exposed() -> list[str]:
@@ -242,8 +243,8 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         writer=writer,
         broadcaster=broadcaster,
         applied=applied,
-        countdown=Countdown(store, reactor.seconds, world.wall_clock, journal.contents.countdown),
-        undo=Undo(config.name, config.initial, store, journal, broadcaster.ask_before),
+        countdown=countdown,
+        undo=Undo(config.name, config.initial, store, journal, broadcaster.ask_before, countdown),
         keeper=Keeper(reactor=reactor, store=store, membership=engine, journal=journal),
         copied=copied,
         fleet=fleet,

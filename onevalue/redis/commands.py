@@ -193,7 +193,8 @@ class Session(Listener):
                 raise ConflictError("the value is another one")
             return value
 
-        return await self._database.writer.change(replaced, author=self._author or self._name)
+        named = () if isinstance(value, dict) else [()]  # as `Writer.write` does
+        return await self._database.writer.change(replaced, author=self._author or self._name, named=named)
 
     def _is(self, value: Value, text: bytes) -> bool:
         """Return whether a client means `value` by this text, whatever the form of its JSON."""

@@ -44,7 +44,7 @@ from onevalue.replication.statements import (
     encode_statement,
     stating,
 )
-from onevalue.replication.undo import own_line, state_before
+from onevalue.replication.undo import layered_line, state_before
 from onevalue.store.journal import Journal
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
@@ -251,7 +251,7 @@ def answer_statement(
 
 
 def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | None:
-    return None if isinstance(history, Failure) else state_before(own_line(history), write)
+    return None if isinstance(history, Failure) else state_before(layered_line(history), write)
 
 
 def understand_answer(

@@ -12,7 +12,7 @@ A request, and an answer from a node that also has the value 42:
 - `"confirm": true` in a request asks the receiver to answer only when the state that it then holds is on its disk. The
   answer says so with `"durable": true`.
 - `"before": "4-6b86b273ff34fce1"` in a request asks which state stood before this write of the receiver. The answer has
-  that state as `"before"`, if the receiver's history still has both.
+  that state as `"before"`, if the receiver's history still has both. Its context has only the overrides.
 - `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
 """
@@ -192,7 +192,8 @@ def _fields(statement: Statement) -> dict[str, bytes]:
         if statement.named_digest:
             fields["context_digest" if statement.is_deep else "digest"] = canonical(statement.named_digest)
     if statement.before is not None:
-        fields["before"] = canonical(statement.before) if isinstance(statement.before, str) else statement.before.json
+        before = statement.before
+        fields["before"] = canonical(before) if isinstance(before, str) else before.json_with_context
     if statement.merges_by_key:
         fields["keys"] = b"true"
     if statement.remainders:

@@ -14,6 +14,7 @@ from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.store.attribution import credited_to, overruled
+from onevalue.store.countdown import EXPIRY_MESSAGES, Countdown
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import (
     MergeConflictError,
@@ -26,12 +27,14 @@ from onevalue.store.json_parts import (
     text_at,
     with_json,
 )
-from onevalue.store.json_values import Value, canonical, is_same
+from onevalue.store.json_values import Value, is_same
+from onevalue.store.overrides import Layers
 from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.registers import changed_registers, is_within, register_text, restored
 from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import ERA_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
+from onevalue.store.undo_layers import before_newest, changes_overrides, undone
 
 CANDIDATES_MAX = 10
 """States that an error offers instead."""
@@ -52,12 +55,14 @@ class Reversal:
         undoes: the write that is taken back.
         before: the state that stood before that write.
         value: the present value without what that write changed. Later changes of other members stay.
+        layers: what to write instead if overrides start or end, which `value` cannot express.
     """
 
     current: State
     undoes: State
     before: State
     value: Value
+    layers: Layers | None = None
 
 
 class UnknownStateError(OneValueError):
@@ -94,6 +99,7 @@ class Undo:
         store: has the present state.
         journal: has the history.
         ask: asks the member of this name what stood before its write with this tag; None if that is not known.
+        countdown: knows the remaining time of overrides.
     """
 
     def __init__(
@@ -103,7 +109,9 @@ class Undo:
         store: Store,
         journal: Journal,
         ask: Callable[[str, str], Awaitable[State | None]],
+        countdown: Countdown,
     ) -> None:
+        self._remaining_s = countdown.remaining_s
         self._name = name
         self._initial = initial
         self._store = store
@@ -111,7 +119,7 @@ class Undo:
         self._ask = ask
 
     async def propose(self, tag: str | None = None) -> Reversal:
-        """Return what takes back the write with this tag; without a tag, the last write that changed the value.
+        """Return the undo of the write with this tag; without a tag, of the last one that changed the value or a TTL.
 
         Undoing any stage of the running rollout rolls back all of it. An undo never brings a stage back.
 
@@ -123,7 +131,7 @@ class Undo:
         entries = await self._journal.history(HISTORY_MAX_LIMIT)
         current = self._store.current
         # A state that has just been learnt may not be in the journal yet.
-        history = [current, *(state for state in own_line(entries) if state != current)]
+        history = [current, *(state for state in layered_line(entries) if state != current)]
         if _means_rollout(tag, history):
             return Reversal(current, current, current.without_stage, current.value)
         if (meeting := _meeting(tag, history, entries)) is not None:
@@ -137,15 +145,26 @@ class Undo:
             if found is None:
                 raise UnknownStateError(f"the history of this node has no state {tag}; ask the node that wrote it")
             write, before = found, await self._before(found, history)
+        return self._reversal(current, write, before, history)
+
+    def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
+        is_layered = changes_overrides(before, write, current)
+        if write.message in EXPIRY_MESSAGES and not is_layered:
+            why = (
+                f"{write.tag} is an expiry whose TTL cannot be recreated; repeat the override with `onevalue set --for`"
+            )
+            raise CannotUndoError(why, history)
+        old, new, now = (Layers.of(each) if is_layered else Layers(each.value) for each in (before, write, current))
         try:
-            value = merged(write.value, current.value, _with_shared_objects(before.value, write.value, current.value))
+            target = _with_shared_objects(old.permanent, new.permanent, now.permanent)
+            layers = undone(old, new, now, merged(new.permanent, now.permanent, target), self._remaining_s)
         except MergeConflictError as error:
             what = "the value" if not error.path else path_text(error.path)
-            why = f"{what} was changed again after {write.tag}"
-            raise CannotUndoError(why, history, _untouched(before.value, write.value, current.value)) from None
-        if canonical(value) == _text(current):
+            parts = {} if is_layered else _untouched(before.value, write.value, current.value)
+            raise CannotUndoError(f"{what} was changed again after {write.tag}", history, parts) from None
+        if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
             raise CannotUndoError(f"nothing is left of change {write.tag}: it was taken back or overwritten", history)
-        return Reversal(current, write, before, value)
+        return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
         """Return what takes back the newest change in a state that was made of two."""
@@ -153,20 +172,24 @@ class Undo:
         if (newest := context.newest) is None:
             raise CannotUndoError("the newest change is not known", history)
         write = f"{newest.generation}-{ANY_VALUE}"
-        before = None if newest.host == self._name else await self._ask(newest.host, write)
-        before = before or state_before(history, write)
+        before = await self._find_before(newest.host, write, history)
         if before is None:
             why = f"it is not known what stood before the newest change, which was made at {newest.host}; ask that node"
             raise CannotUndoError(why, history)
-        changed = changed_registers(before.value, current.value, deep=context.is_deep)
+        now = Layers.of(current)
+        earlier = Layers.of(before).permanent if context.is_deep else before.value
+        changed = changed_registers(earlier, now.permanent, deep=context.is_deep)
         written = (path for path in changed if context.stamp(path).key == newest.key)
-        texts = {path: register_text(before.value, path, deep=context.is_deep) for path in written}
-        value = restored(current.value, texts, deep=context.is_deep)
+        texts = {path: register_text(earlier, path, deep=context.is_deep) for path in written}
+        value = restored(now.permanent, texts, deep=context.is_deep)
         # What somebody else had made of a part at the same moment was on all other hosts before this change came.
         for each in reversed(overruled(current)):
             if each.by.key == newest.key and each.lost.text is not None:
                 value = with_json(value, each.lost.path, each.lost.text)
-        return Reversal(current, credited_to(current, newest), before, value)
+        old = before_newest(before, current, newest, value) if context.is_deep else Layers(value)
+        layers = undone(old, now, now, value, self._remaining_s)
+        is_layered = bool(old.overrides or now.overrides)
+        return Reversal(current, credited_to(current, newest), before, layers.visible, layers if is_layered else None)
 
     async def _last_change(self, current: State, history: Sequence[State]) -> tuple[State, State]:
         """Return the last write that changed the value, and what stood before it."""
@@ -174,10 +197,10 @@ class Undo:
         write = current
         for _ in range(QUESTIONS_MAX):
             # Some programs write the same value every minute. To skip such writes, this node need not ask anybody.
-            while (older := largest.get(write.count - 1)) is not None and _text(older) == _text(write):
+            while (older := largest.get(write.count - 1)) is not None and _is_no_change(older, write, current):
                 write = older
             before = await self._before(write, history)
-            if _text(before) != _text(write):
+            if not _is_no_change(before, write, current):
                 return write, before
             write = before
         raise CannotUndoError("it is not known which write changed the value last", history)
@@ -187,16 +210,28 @@ class Undo:
             raise CannotUndoError("nobody has written yet, so there is nothing to undo", history)
         if write.count == 1:  # nodes may have begun with different values, of which the largest won
             return _largest(history).get(0) or State(Generation(0), self._initial)
-        before = None if write.origin == self._name else await self._ask(write.origin, write.tag)
-        before = before or state_before(history, write.tag)
+        before = await self._find_before(write.origin, write.tag, history)
         if before is None:
             raise CannotUndoError(f"it is not known what stood before {write.tag}", history)
         return before
+
+    async def _find_before(self, origin: str, tag: str, history: Sequence[State]) -> State | None:
+        before = None if origin == self._name else await self._ask(origin, tag)
+        if before is None:
+            return state_before(history, tag)
+        own = next((state for state in history if state == before), before)
+        return before if before.context is not None else before.changed(context=own.context)  # 0.2 sends no overrides
 
 
 def own_line(history: Sequence[HistoryEntry]) -> list[State]:
     """Return the states that the cluster of this node has had, and none from a copied data folder."""
     return [entry.state for entry in history if entry.source is not Source.COPY]
+
+
+def layered_line(history: Sequence[HistoryEntry]) -> list[State]:
+    """Return the same states, each with the overrides that it had."""
+    entries = (entry for entry in history if entry.source is not Source.COPY)
+    return [entry.state if entry.layers is None else entry.state.changed(context=entry.layers) for entry in entries]
 
 
 def state_before(history: Sequence[State], write: str) -> State | None:
@@ -223,7 +258,7 @@ def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
         return True
     for state, before in pairwise(history):
         if tag in {None, state.tag}:
-            if state.stage is None or state.stage.id != stage.id or _text(state) != _text(before):
+            if state.stage is None or state.stage.id != stage.id or not _is_no_change(before, state, current):
                 return False
             if not is_same_stage(state.stage, before.stage):
                 return True
@@ -240,8 +275,12 @@ def _meeting(tag: str | None, history: Sequence[State], entries: Sequence[Histor
             if changed and (
                 state.is_merged or (entry is not None and all(is_within(path, entry.changes) for path in changed))
             ):
-                return (state if entry is None else entry.state), before
+                return (state if entry is None else entry.state.changed(context=state.context)), before
     return None
+
+
+def _is_no_change(before: State, write: State, current: State) -> bool:
+    return _text(before) == _text(write) and not changes_overrides(before, write, current)
 
 
 def _with_shared_objects(before: Value, written: Value, current: Value) -> Value:

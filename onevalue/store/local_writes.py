@@ -40,6 +40,7 @@ class Intent:
         deepens: convert a two-level context first.
         at: for a receiver: the time of its stamp.
         also: for a receiver: stamps that do not follow from the rest, such as those of writes that had no event.
+        restores: it is an undo that leads to these layers (undo_layers.py). Events cannot express this.
         sets_stage: its value has the stage that it should have. Otherwise the writer rebases a running rollout onto it.
     """
 
@@ -50,6 +51,7 @@ class Intent:
     at: float | None = None
     also: Mapping[Path, Stamp] = field(default_factory=dict)
     sets_stage: bool = False
+    restores: Layers | None = None
 
 
 PERMANENT: Final = Intent()
@@ -102,8 +104,14 @@ def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalCont
     context, layers = context_of(base), Layers.of(base)
     stamped: set[Path] = set()
     overridden: Patch = {}
+    recreated: frozenset[Override] = frozenset()
     if intent.expires is not None:
         layers = layers.without(intent.expires)
+    elif intent.restores is not None:
+        stamped.update(changed_registers(layers.permanent, intent.restores.permanent))
+        recreated = intent.restores.overrides - layers.overrides
+        overridden = {each.path: each.text for each in recreated}
+        layers = Layers(intent.restores.permanent, intent.restores.overrides - recreated)
     elif not (context.overrides or intent.for_s):  # most writes
         layers = Layers(state.value)
         stamped.update(changed_registers(base.value, state.value))
@@ -128,8 +136,9 @@ def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalCont
         older = [context.stamp(path) for path in stamped | written]
         older += [each.stamp for each in context.overrides - layers.overrides]
         stamp = stamp._replace(time=_after(stamp.time, older))
-    until = state.time + intent.for_s
-    added = {Override(path, text, stamp, until, intent.for_s) for path, text in overridden.items()}
+    ttls = [(each.path, each.text, each.for_s) for each in recreated]
+    ttls = ttls or [(path, text, intent.for_s) for path, text in overridden.items()]
+    added = {Override(path, text, stamp, state.time + for_s, for_s) for path, text, for_s in ttls}
     stamps = {**dict.fromkeys(stamped, stamp), **intent.also}
     return replace(
         context,

@@ -5,6 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 
 from onevalue.lib.frozen import frozen
+from onevalue.store.causal import CausalContext
 from onevalue.store.json_parts import Path
 from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, state_from_json
@@ -93,11 +94,13 @@ class HistoryEntry:
         state: the state.
         source: how it came.
         changes: who has changed which part since the state before, if it was not the write of this state.
+        layers: its overrides (`undo_layers.layers_only`), when it is read from the history.
     """
 
     state: State
     source: Source
     changes: Mapping[Path, Stamp] = field(default_factory=dict)
+    layers: CausalContext | None = None
 
 
 @frozen

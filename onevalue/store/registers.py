@@ -128,7 +128,7 @@ def asserted(document: Any, named: Iterable[Path]) -> list[Path]:
     return [
         path
         for path in named
-        if path and isinstance(value_at(document, path[:-1]), dict)
+        if isinstance(value_at(document, path[:-1]), dict) == bool(path)  # the root counts only if it is not an object
         if not (isinstance(found := value_at(document, path), dict) and found)
     ]
 

@@ -33,11 +33,12 @@ from onevalue.store.sqlite_rows import (
     damaged_text,
     from_blob,
     has_table,
+    layers_in,
     row_of,
     state_in,
     to_blob,
     with_stored_context,
-    write_changes,
+    write_annotations,
     write_context,
     write_credits,
 )
@@ -153,7 +154,7 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
         _make_room(connection, transaction.entries[-1].state)
     write_credits(connection, _write_entries(connection, transaction.entries))
     write_context(connection, [entry.state for entry in transaction.entries])
-    write_changes(connection, transaction.entries)
+    write_annotations(connection, transaction.entries)
     # Also without new entries: `history_max` may be smaller than at the last start.
     connection.execute("DELETE FROM history WHERE id <= (SELECT max(id) FROM history) - ?", (history_max,))
     if not history_max and has_table(connection, "copied"):
@@ -197,7 +198,7 @@ def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntr
 
     Damaged entries are left out.
     """
-    credit_of, changes_of = credits_in(connection), changes_in(connection)
+    credit_of, changes_of, layers_of = credits_in(connection), changes_in(connection), layers_in(connection)
     entries: list[HistoryEntry] = []
     size = 0
     is_copy = has_table(connection, "copied")
@@ -208,7 +209,7 @@ def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntr
             with suppress(sqlite3.DatabaseError, ValueError):
                 came_by = Source.COPY if number <= copied else Source(source)
                 state = state_in(row)
-                entries.append(HistoryEntry(credit_of(state), came_by, changes_of(state)))
+                entries.append(HistoryEntry(credit_of(state), came_by, changes_of(state) or {}, layers_of(state)))
             size += len(str(row[1]).encode())
             if size >= HISTORY_READ_SIZE_MAX:
                 break

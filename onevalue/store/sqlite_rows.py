@@ -4,15 +4,19 @@ import json
 import sqlite3
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from typing import Any, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.causal import stamps_to_json
+from onevalue.store.causal import CausalContext, stamps_to_json
 from onevalue.store.causal_parser import context_from_json, stamps_from_json
 from onevalue.store.json_parts import Path
 from onevalue.store.records import HistoryEntry
 from onevalue.store.stamps import Stamp
 from onevalue.store.state import CONTEXT_NAMES, GENERATION_MAX, State
+from onevalue.store.undo_layers import layers_only
+
+T = TypeVar("T")
 
 CREDITS = """CREATE TABLE IF NOT EXISTS credits (
     generation INTEGER NOT NULL, tag TEXT NOT NULL, author BLOB NOT NULL, message BLOB NOT NULL,
@@ -23,10 +27,12 @@ versions before can open the file.
 """
 
 
-CHANGES = """CREATE TABLE IF NOT EXISTS changes (
-    generation INTEGER NOT NULL, tag TEXT NOT NULL, changes TEXT NOT NULL, PRIMARY KEY (generation, tag)
+ANNOTATION = """CREATE TABLE IF NOT EXISTS {0} (
+    generation INTEGER NOT NULL, tag TEXT NOT NULL, {0} TEXT NOT NULL, PRIMARY KEY (generation, tag)
 ) WITHOUT ROWID"""
-"""Who has changed which parts, for the few states where that was not the write itself. It is made as `credits` is."""
+"""JSON about a few states of the history, created as `credits` is. `changes` says who changed which keys if that was
+not the state's own write, and `layers` has the overrides that were pending.
+"""
 
 CONTEXT = (
     "CREATE TABLE IF NOT EXISTS {0} (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL, {0} TEXT NOT NULL)"
@@ -97,34 +103,40 @@ def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
     return state
 
 
-def write_changes(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> None:
-    """Write who has changed what in these states, and remove that of states that the history no longer has."""
-    rows = [
-        (each.state.generation, each.state.tag, json.dumps({"parts": stamps_to_json(each.changes)}))
-        for each in entries
-        if each.changes
-    ]
-    if rows:
-        connection.execute(CHANGES)
-        connection.executemany("INSERT OR REPLACE INTO changes VALUES (?, ?, ?)", rows)
-        connection.execute(
-            "DELETE FROM changes WHERE generation < (SELECT generation FROM history ORDER BY id LIMIT 1)"
-        )
+def write_annotations(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> None:
+    """Write the changes and layers of these entries, and remove those of states that the history no longer has."""
+    changes = [(each.state, {"parts": stamps_to_json(each.changes)}) for each in entries if each.changes]
+    layers = [(each.state, kept.to_json()) for each in entries if (kept := layers_only(each.state)) is not None]
+    for table, annotations in (("changes", changes), ("layers", layers)):
+        if rows := [(state.generation, state.tag, json.dumps(obj)) for state, obj in annotations]:
+            oldest = "SELECT coalesce((SELECT generation FROM history ORDER BY id LIMIT 1), ?)"
+            connection.execute(ANNOTATION.format(table))
+            connection.executemany(f"INSERT OR REPLACE INTO {table} VALUES (?, ?, ?)", rows)  # noqa: S608  # a constant
+            connection.execute(f"DELETE FROM {table} WHERE generation < ({oldest})", (GENERATION_MAX,))  # noqa: S608  # the same
 
 
-def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Stamp]]:
+def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Stamp] | None]:
     """Return a function that says who has changed what in a state of the history."""
-    if not has_table(connection, "changes"):
-        return lambda _: {}
+    return _annotations(connection, "changes", lambda obj: stamps_from_json(obj["parts"]))
 
-    def changes_of(state: State) -> Mapping[Path, Stamp]:
-        wanted = (state.generation, state.tag)
-        row = connection.execute("SELECT changes FROM changes WHERE generation = ? AND tag = ?", wanted).fetchone()
+
+def layers_in(connection: sqlite3.Connection) -> Callable[[State], CausalContext | None]:
+    """Return a function that finds the overrides of a state of the history."""
+    return _annotations(connection, "layers", context_from_json)
+
+
+def _annotations(connection: sqlite3.Connection, table: str, parse: Callable[[Any], T]) -> Callable[[State], T | None]:
+    if not has_table(connection, table):
+        return lambda _: None
+    query = f"SELECT {table} FROM {table} WHERE generation = ? AND tag = ?"  # noqa: S608  # a constant name
+
+    def annotation_of(state: State) -> T | None:
+        row = connection.execute(query, (state.generation, state.tag)).fetchone()
         with suppress(ValueError, TypeError, KeyError, RemoteProtocolError):  # damaged: the history says less
-            return {} if row is None else stamps_from_json(json.loads(row[0])["parts"])
-        return {}
+            return None if row is None else parse(json.loads(row[0]))
+        return None
 
-    return changes_of
+    return annotation_of
 
 
 def has_table(connection: sqlite3.Connection, name: str) -> bool:

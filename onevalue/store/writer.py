@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
+from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
@@ -40,7 +41,7 @@ from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry, apply_write
 from onevalue.store.merging import leads_to
-from onevalue.store.overrides import check_flags, check_limits, ttl_note
+from onevalue.store.overrides import Layers, check_flags, check_limits, ttl_note
 from onevalue.store.rebasing import carry_over
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
@@ -48,6 +49,7 @@ from onevalue.store.stamps import Timer
 from onevalue.store.state import GENERATION_MAX, MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.store import Condition, Source, Store
 from onevalue.store.temporary import check_two_level_limits
+from onevalue.store.timer_changes import TimerChange, timer_changes
 from onevalue.store.waiting_writes import WaitingWrite, WaitingWrites
 
 ACKNOWLEDGED = "acknowledged"
@@ -120,6 +122,7 @@ class Writer:
         blocked: returns a further reason to refuse all writes, or None.
         merges_by_key: returns whether all known members can merge a deep context.
         results: number of writes since the start, by result: ACKNOWLEDGED or one of RESULTS.
+        timer_changes: what each own write did to TTLs, if anything, for as long as someone holds its state.
         drafts: judges the size of values. Who reads a text of a client gives the draft of it to `write`.
         schema: what the values of clients must fit; None if all may be written. States of other nodes are not checked:
             otherwise nodes would never agree.
@@ -148,6 +151,7 @@ class Writer:
         self._busy = False  # a commit runs, or begins in the next turn
         self._closed = False
         self._idle_waiters: list[Deferred[None]] = []
+        self.timer_changes: WeakKeyDictionary[State, list[TimerChange]] = WeakKeyDictionary()
         self.drafts = Drafts(value_size_max)
         self.schema: Schema | None = None
         self.voters: Voters | None = None
@@ -195,7 +199,8 @@ class Writer:
                     lambda: self._vote(voters, self._credited(draft, author, message, force=force), condition)
                 )
             )
-        intent = Intent(for_s=for_s) if for_s else PERMANENT
+        # A document that is not an object is one key, and a client cannot name it in any other way.
+        intent = Intent(() if force or isinstance(draft.whole, dict) else [()], for_s)
         return self._wait(WaitingWrite(lambda _: draft, condition, author, message, force, len(draft.text), intent))
 
     async def change(
@@ -242,6 +247,17 @@ class Writer:
             return State(Generation(0), after_expiry(base, timer))
 
         return await self.derive(make, None, author, message, force=True, intent=Intent(expires=timer))
+
+    async def restore(self, layers: Layers, tag: str, *, author: str, message: str) -> State:
+        """Replace the state with this tag by the layers of an undo, whatever the schema says. Raise as `change`."""
+
+        def make(base: State) -> State:
+            return self.drafts.of_change(layers.visible, base, force=True)
+
+        # These keys decide whether a rollout ends, also if no visible value changes.
+        named = [each.path for each in layers.overrides ^ context_of(self._store.current).overrides]
+        intent = Intent(named, restores=layers)
+        return await self.derive(make, Condition.of(tag), author, message, force=True, intent=intent)
 
     async def dismiss(self, path: Path, *, author: str, message: str) -> State:
         """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.
@@ -415,7 +431,10 @@ class Writer:
             write = self._waiting.take_first()
             outcome: State | Exception
             try:
-                outcome = newest = self._judged(write, newest)
+                outcome = self._judged(write, newest)
+                if (changes := timer_changes(newest, outcome)) or write.intent.for_s:
+                    self.timer_changes[outcome] = changes
+                newest = outcome
             except Exception as error:  # noqa: BLE001  # also what the change of a client raises, which hears of it
                 outcome = error
             judged.append((write, outcome))

@@ -11,15 +11,12 @@ from onevalue.common.members import HTTP_TAG
 from onevalue.common.membership import IMembership
 from onevalue.lib.services import RepeatingService
 from onevalue.lib.turns import cancel
-from onevalue.store.countdown import Countdown
+from onevalue.store.countdown import EXPIRY_MESSAGES, Countdown
 from onevalue.store.journal import Journal
 from onevalue.store.state import context_of
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 from onevalue.temporary.schedule import Schedule
-
-MESSAGE = "override expired"
-"""The message of the write that expires an override."""
 
 SAVE_INTERVAL_S = 60.0
 """Time between two saves of the remainders. A crash of the whole fleet prolongs a TTL by this and the downtime."""
@@ -77,7 +74,8 @@ class Expirer(Service):
         if (turn := self._schedule.next_turn(due, hosts)) is not None:
             self._next_tick = self._reactor.callLater(max(0.0, turn - now), self._tick)
         for timer in expired:
-            expiring = self._writer.expire(timer, author=context_of(state).timers[timer].author, message=MESSAGE)
+            author = context_of(state).timers[timer].author
+            expiring = self._writer.expire(timer, author=author, message=EXPIRY_MESSAGES[0])
             Deferred.fromCoroutine(expiring).addErrback(self._log_fault)
 
     def _log_fault(self, failure: Failure) -> None:

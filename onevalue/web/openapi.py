@@ -210,10 +210,19 @@ def _operations() -> list[Operation]:
         operation(
             "GET /v1/undo",
             "proposeUndo",
-            "Say what takes back a write. To do it, PUT `value` with the tag of `current` in If-Match",
+            "Preview the undo of a write",
             answer("the value to write, and where it comes from", ref("Undo")),
             (404, 409, 503),
             parameters=("tag",),
+        ),
+        operation(
+            "POST /v1/undo",
+            "undo",
+            "Undo a write, and recreate the TTLs that it ended. Send the tag of the preview's `current` in If-Match",
+            answer("the state that was written", ref("WrittenState")),
+            (404, 409, 412, 503, 504),
+            parameters=("If-Match", "ack", "timeout", *CREDIT),
+            body="UndoRequest",
         ),
         operation(
             "POST /v1/dismiss",

@@ -212,6 +212,7 @@ def _value(value_size_max: int) -> Part:
             {
                 "acks": ref("Acks"),
                 "superseded_by": ref("State"),
+                "timers": ref("TimerChanges"),
                 "warnings": listed(TEXT, description="what keeps programs from using the value"),
             },
         ),
@@ -221,7 +222,19 @@ def _value(value_size_max: int) -> Part:
                 "undoes": {"$ref": "#/components/schemas/State", "description": "the write that is taken back"},
                 "before": {"$ref": "#/components/schemas/State", "description": "what stood before that write"},
                 "value": {"$ref": "#/components/schemas/Value", "description": "what to write now"},
-            }
+            },
+            {"timers": ref("TimerChanges")},
+        ),
+        "TimerChanges": listed(
+            record(
+                {
+                    "path": {**TEXT, "description": "the key, such as .debug"},
+                    "names": listed(TEXT, description="the same as a list"),
+                    "change": words(("started", "extended", "shortened", "made_permanent", "ended")),
+                },
+                {"until": {**SECONDS, "description": "the new deadline, in seconds since 1970"}, "for_s": SECONDS},
+            ),
+            description="the keys whose TTL the write changes",
         ),
         "Dismissed": record(_conflicts()),
         "History": record(
@@ -359,6 +372,7 @@ def _bodies() -> Part:
         "Patch": {**OBJECT, "description": "as RFC 7396: members to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
         "Dismissal": fields({}, {"names": listed(TEXT, description="the path of a key; all keys if empty")}),
+        "UndoRequest": fields({}, {"tag": {**TEXT, "description": "the write to undo; the last change by default"}}),
         "ForceLeave": fields({"name": NAME}, {"prune": FLAG}),
         "Key": fields({"key": KEY}, {**relays, "force": FLAG}),
     }
@@ -386,7 +400,9 @@ def _between_nodes() -> Part:
         "StrictCall": record({"name": NAME, "do": words(("look", "prepare", "accept", "enter", "hand"))}),
         "Statement": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
         "StatementAnswer": record(
-            {**speaker, **outcome}, {"durable": FLAG, "before": ref("BareState"), **timing}, **held
+            {**speaker, **outcome},
+            {"durable": FLAG, "before": both(ref("BareState"), {}, {"context": OBJECT}), **timing},
+            **held,
         ),
         "Pushed": both(ref("BareState"), outcome),
     }

@@ -142,7 +142,7 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
         GuestRoutes(context),
         ValueRoutes(context, contact, watchers, writes),
         HistoryRoutes(context),
-        UndoRoutes(context),
+        UndoRoutes(context, writes),
         ConflictRoutes(context),
         watchers,
         ClusterRoutes(context),

@@ -1,19 +1,24 @@
-"""Tell clients which parts of the value go back by themselves, and when."""
+"""Serialize pending overrides, and what a write did to their TTLs."""
 
 import json
+from collections.abc import Sequence
 from math import inf
 
 from onevalue.store.countdown import Countdown
 from onevalue.store.json_parts import path_text
 from onevalue.store.overrides import Layers, reverts
 from onevalue.store.state import State, context_of
+from onevalue.store.timer_changes import TimerChange
 from onevalue.store.upgrade import deepened
+
+TIMER_CHANGES_MAX = 64
+"""Keys that a response lists in `timers`."""
 
 
 def temporary_told(state: State, countdown: Countdown, *, as_texts: bool = False) -> list[dict[str, object]]:
-    """Return what goes back by itself, the next one first.
+    """Return the pending overrides, the next to expire first.
 
-    `back` is missing if the part goes then. With `as_texts` it is a JSON text: a browser would round large integers.
+    `back` is missing if the key will be removed. With `as_texts` it is a string: a browser rounds large integers.
     """
     if not context_of(state).timers:
         return []
@@ -29,3 +34,24 @@ def temporary_told(state: State, countdown: Countdown, *, as_texts: bool = False
         }
         for path, text, override in reverts(Layers.of(deepened(state)), lambda timer: countdown.due.get(timer, inf))
     ]
+
+
+def serialize_timer_changes(changes: Sequence[TimerChange], countdown: Countdown) -> list[dict[str, object]]:
+    """Return the field `timers` of a response."""
+    return [
+        {
+            "path": path_text(each.path),
+            "names": list(each.path),
+            "change": _kind(each, countdown),
+            **({} if each.new is None else {"until": round(countdown.until(each.new), 1), "for_s": each.new.for_s}),
+        }
+        for each in changes[:TIMER_CHANGES_MAX]
+    ]
+
+
+def _kind(change: TimerChange, countdown: Countdown) -> str:
+    if change.new is None:
+        return "made_permanent" if change.keeps_value else "ended"
+    if change.old is None:
+        return "started"
+    return "extended" if countdown.remaining_s(change.new) >= countdown.remaining_s(change.old) else "shortened"

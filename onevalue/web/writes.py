@@ -13,6 +13,7 @@ from onevalue.store.merging import stands
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.responses import ProblemError, answer_json_bytes, state_text
+from onevalue.web.temporary_told import serialize_timer_changes
 from onevalue.web.write_request import Quorum, credit_of, quorum_of
 
 Write = Callable[..., Deferred[State] | Coroutine[Any, Any, State]]
@@ -81,6 +82,8 @@ class Writes:
         facts = {"node": self._context.name, "last_contact_s": self._context.membership.last_contact_s()}
         if warnings := [each for judge in self.judges for each in judge(state.newest)]:
             more = {**more, "warnings": warnings}
+        if (changes := self._context.writer.timer_changes.get(state)) is not None:
+            more = {**more, "timers": serialize_timer_changes(changes, self._context.countdown)}
         return answer_json_bytes(request, state_text(state, {**facts, **more}))
 
 

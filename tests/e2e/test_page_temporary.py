@@ -1,6 +1,6 @@
 """The live page says which part goes back by itself, when, and to what."""
 
-from tests.e2e.test_page import pytestmark, violations
+from tests.e2e.test_page import pytestmark, violations, write
 from tests.support.browser import Browser
 from tests.support.harness import House
 from tests.support.waiting import ensure_deferred
@@ -10,7 +10,7 @@ __all__ = ["pytestmark"]
 
 @ensure_deferred
 async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> None:
-    """Until it has gone back."""
+    """Until it expires. Undo on the page recreates it."""
     node = await house.node("n1").start()
     await node.call("PUT", "/v1/value", json={"debug": False, "log": {"level": 1}})
     browser.open(node.url)
@@ -22,6 +22,13 @@ async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> N
     assert "in 60 min, as ann wanted." in told, told
     assert "log.level goes back to 1 at" in told, told
     assert violations(browser) == []
+    await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
+    await browser.says("by", "n1")
+    browser.press("u")
+    await browser.says("diff", "The override of debug will expire in 60 min.")
+    await write(browser)
+    await browser.says("by", "undo of")
+    await browser.says("temporary", "debug goes back to false at")
     await node.call("PATCH", "/v1/value?for=2", json={"debug": None, "log": {"level": 3}})
     await browser.says("value", '"level": 1')
     assert '"debug": false' in browser.text("value")

@@ -1,13 +1,15 @@
 """`onevalue set --for` with real nodes: expiry, extension, undo, wrong clocks and upgrades."""
 
+import json
 import sys
 import time
 
 import pytest
+from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.drills.scenes.clock import faked_clock, why_no_clock
 from tests.support.harness import House, Node
-from tests.support.namespaces import run
+from tests.support.namespaces import ENVIRON, run
 from tests.support.releases import code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -18,25 +20,55 @@ async def command(node: Node, *words: str) -> str:
 
 
 @ensure_deferred
-async def test_a_change_for_a_while_goes_back(house: House) -> None:
-    """On all hosts. Who changes the part before, keeps what he wants; status and history say what happens."""
+async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
+    """Every scenario uses its own keys of one document, and writes at several hosts."""
     one, two, three = nodes = await house.cluster(3)
-    await command(one, "set", '{"debug": false, "level": 1, "old": 7}')
-    await command(one, "set", ".debug=true", ".level=2", ".new.x=1", "--for", "20s", "-m", "INC-7")
-    await at_once(*(node.holds('{"debug":true,"level":2,"new":{"x":1},"old":7}') for node in nodes))
-    status = (await three.call("GET", "/v1/status")).json()["temporary"]
-    assert [(each["path"], each.get("back"), each["for_s"]) for each in status] == [
-        (".debug", False, 20),
-        (".level", 1, 20),
-        (".new", None, 20),
-    ]
-    shown = await command(two, "status")
-    assert ".debug goes back to false at 20" in shown, shown
-    await command(two, "set", ".level=5")
-    await at_once(*(node.holds('{"debug":false,"level":5,"old":7}', 60.0) for node in nodes))
-    assert (await three.call("GET", "/v1/status")).json()["temporary"] == []
-    messages = [each.get("message") for each in (await one.call("GET", "/v1/history")).json()["history"]]
-    assert messages[:3] == ["override expired", None, "INC-7 (for 20 s)"]
+    variants = {f"variant-{number}": number for number in range(100)}
+    flag = {"state": "ENABLED", "defaultVariant": "variant-0", "variants": variants, "description": "old"}
+    start = {"checkout": True, "search": True, "log": {"level": {"app": "info", "db": "info"}}, "flags": {"sale": flag}}
+    await one.call("PUT", "/v1/value?ack=all", json=start)
+
+    async def write(node: Node, *words: str) -> str:
+        """Run a command, wait until all nodes have its result, and return its standard error."""
+        arguments = ["-m", "onevalue", *words, "--url", node.url]
+        out, err, status = await getProcessOutputAndValue(sys.executable, arguments, env=ENVIRON)
+        assert status == 0, err
+        await at_once(
+            *(each.call("GET", f"/v1/value?min_generation={int(out.split(b'-')[0])}&wait=4") for each in nodes)
+        )
+        return str(err.decode())
+
+    async def is_pending(*paths: str) -> None:
+        for node in nodes:
+            assert sorted(await remaining_s(node)) == sorted(paths)
+
+    await write(one, "set", ".checkout=false", ".search=false", "--for", "10m")
+    assert "TTL extended for .checkout: expires at" in await write(two, "set", ".checkout=false", "--for", "1h")
+    assert (await remaining_s(three))[".checkout"] > 3500
+    assert "override of .checkout made permanent" in await write(three, "set", ".checkout=false")
+    await is_pending(".search")
+    assert "TTL set for .checkout" in await write(one, "undo", "--yes")
+    assert 3500 < (await remaining_s(two))[".checkout"] < 3602
+
+    await write(one, "set", '.log.level.app="debug"', '.flags.sale.state="DISABLED"', "--for", "10m")
+    assert await write(two, "set", '.log.level.db="warn"') == ""
+    await write(three, "undo", "--yes")
+    assert await write(two, "set", '.flags.sale.description="new"') == ""
+    await is_pending(".checkout", ".search", ".log.level.app", ".flags.sale.state")
+    assert '.log.level.app goes back to "info" at 20' in await command(two, "status")
+
+    patch = {
+        "checkout": False,
+        "search": False,
+        "log": {"level": {"app": "debug"}},
+        "flags": {"sale": {"state": "DISABLED"}},
+    }
+    response = await three.call("PATCH", "/v1/value?for=1", json=patch)
+    assert [each["change"] for each in response.json()["timers"]] == ["shortened"] * 4
+    flag["description"] = "new"
+    await at_once(*(node.holds(json.dumps(start, sort_keys=True, separators=(",", ":"))) for node in nodes))
+    await is_pending()
+    assert (await one.call("GET", "/v1/value")).json()["message"] == "override expired"
 
 
 @ensure_deferred

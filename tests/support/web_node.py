@@ -263,6 +263,7 @@ class WebNode:
                 self.store,
                 self.journal,
                 lambda _, tag: succeed(self.known_before.get(tag)),
+                countdown,
             ),
             applied=self.applied,
             signer=Signer(envelope or Envelope(), random.Random(2).randbytes),

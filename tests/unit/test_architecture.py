@@ -76,7 +76,7 @@ PURE = (
     *("replication.comparing", "store.registers", "store.stamps", "store.causal_parser", "store.overrides"),
     *("store.local_writes", "store.upgrade", "store.conflicts", "store.attribution"),
     "replication.patches",
-    *("store.countdown", "temporary.clock_skew"),
+    *("store.countdown", "store.timer_changes", "store.undo_layers", "temporary.clock_skew"),
     *("gossip.settings", "gossip.wire", "gossip.swim", "gossip.serf"),
     *(
         "client.answers",

@@ -3,6 +3,7 @@
 import argparse
 import shlex
 import sys
+from dataclasses import replace
 from typing import TextIO
 
 from onevalue.client.answers import Document, document_of, reading_of
@@ -10,6 +11,7 @@ from onevalue.client.command.asking import ask
 from onevalue.client.command.changes import brief, credit, diff
 from onevalue.client.command.history import entries_in, past
 from onevalue.client.command.nodes import add_node_options, nodes_of
+from onevalue.client.command.temporary import timer_lines
 from onevalue.client.command.verb import CommandError, Exit, Verb, json_text, tag_or_generation, utc
 from onevalue.client.command.writing import add_message_option, carry_out, replacement, warn_of_rollout
 from onevalue.client.nodes import Nodes
@@ -30,7 +32,8 @@ Take back the last write that changed the value, or the write TAG. Show first wh
   onevalue undo 12                   take back write 12 (see `onevalue history`)
   onevalue undo --yes                do not ask, as in a script
 
-What others have changed since, in other parts of an object, stays. To take back an undo, undo it."""
+What others have changed since, in other parts of an object, stays. To take back an undo, undo it. An override
+(`set --for`) that the write ended comes back with its remaining time."""
     parser.add_argument(
         "tag",
         nargs="?",
@@ -59,11 +62,14 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         err.write("That was an undo itself, so this brings the change back. To go further back: onevalue history\n")
     reason = options.message or f"{UNDO_OF}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
-    if current.state.stage is not None and is_same(current.value, write.makes):
-        err.write("That rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
-    else:
+    if not is_same(current.value, write.makes):
         err.write(diff(current.value, write.makes, err))
         warn_of_rollout(write, current, err)
+    elif current.state.stage is not None and "timers" not in proposal:
+        err.write("That rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
+    if "timers" in proposal:  # a value alone cannot recreate a TTL
+        err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
+        write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
     again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
     if not options.yes:
         if not sys.stdin.isatty():

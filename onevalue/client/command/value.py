@@ -123,7 +123,7 @@ terminal, print how many hosts have it, and what was there before.
   onevalue set @value.json           what is in a file; - reads standard input
   onevalue set .percent=25 .a=true   only these parts; all others stay as they are
   onevalue set .percent=null         remove this part
-  onevalue set .debug=true --for 1h  for an hour: then it is again as it was before
+  onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
   onevalue set 44 --ack all          wait until all members that are alive have it on their disks
   onevalue set 44 --if-match TAG     only if nobody has written since you read TAG
 

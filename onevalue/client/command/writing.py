@@ -16,6 +16,7 @@ from onevalue.client.command.cautions import tell_cautions
 from onevalue.client.command.changes import brief, changes
 from onevalue.client.command.conflicts import check_overwritten
 from onevalue.client.command.fleet import ANSWERS_TIME_S, FleetAnswer, fleet_of, tell_troubles
+from onevalue.client.command.temporary import timer_lines
 from onevalue.client.command.text import span, write_json
 from onevalue.client.command.verb import CommandError, printable
 from onevalue.client.failover import proposed_state
@@ -68,7 +69,7 @@ class Write:
     Attributes:
         sent: the value, or a merge patch.
         makes: the value that the write makes of the state in `if_match`.
-        method: PUT, or PATCH if `sent` is a merge patch.
+        method: PUT, or PATCH if `sent` is a merge patch; with a path if that is not /v1/value.
         if_match: tag of the only state that may be replaced, or * for any; None for any, too.
         if_none_match: tag of the only state that must not be replaced.
         message: why; None to say nothing.
@@ -162,10 +163,7 @@ def carry_out(
             tell_troubles(fleet.troubles, out)
     else:
         out.write(written.tag + "\n")
-    if write.for_s is not None:
-        as_before = before is not None and is_same(before.value, written.value)
-        how = "it was so already, so nothing goes back" if as_before else f"it goes back in {span(write.for_s)}"
-        err.write(f"onevalue: {how}\n")
+    err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
     if fleet is not None and fleet.is_alone:
         err.write("onevalue: written, but it reaches no other host until one answers\n")
     if "superseded_by" in written.document:
@@ -174,6 +172,16 @@ def carry_out(
     if notice:
         err.write(f"onevalue: {notice}\n")
     tell_cautions(written.value, "written", err, written.document, old)
+
+
+def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
+    """Return what the write did to TTLs. Nodes before 0.3.0 do not report that."""
+    timers = written.document.get("timers")
+    if timers or write.for_s is None:
+        return timer_lines(timers or [])
+    if timers is not None or (before is not None and is_same(before.value, written.value)):
+        return ["nothing changed, so no TTL was set or extended. See `onevalue status` for pending ones"]
+    return [f"the change expires in {span(write.for_s)}"]
 
 
 def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> tuple[FleetAnswer | None, str]:

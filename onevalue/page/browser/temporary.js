@@ -24,3 +24,10 @@ function sentence({ path, back, until, author, origin }, now) {
   const when = until > now ? `at ${clock(until, now)}, in ${duration(until - now)}` : "now";
   return `${path.slice(1) || "The value"} ${then} ${when}, as ${author || origin || "somebody"} wanted.`;
 }
+
+/** Describe an entry of `timers` in the preview of an undo. */
+export function timerChange({ path, change, for_s: forS }) {
+  const key = path.slice(1) || "the value";
+  if (forS !== undefined) return `The override of ${key} will expire in ${duration(forS)}.`;
+  return `The override of ${key} will ${change === "ended" ? "end" : "become permanent"}.`;
+}

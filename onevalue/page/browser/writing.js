@@ -4,6 +4,7 @@
 import { button, byId, element, enable, enabled, say } from "./dom.js";
 import { compared, faultOf, indented, member, merged, next, parsed, plain, withPart } from "./json.js";
 import { Refusal, ask, token } from "./requests.js";
+import { timerChange } from "./temporary.js";
 import { clock } from "./words.js";
 
 const LOOK_TIME_MS = 800; // whoever pressed twice has not looked
@@ -117,6 +118,7 @@ export class Writing {
     this.base = this.wanted = null; // the state that is compared: {tag, text}; and the JSON to write
     this.busy = this.looking = this.forced = false;
     this.takesBack = false; // what is undone is a rollout
+    this.layered = undefined; // the effect of an undo on TTLs, and the request that writes it
     this.text.value = byId("message").value = "";
     byId("token-field").hidden = this.page.access.write;
     byId("author-field").hidden = this.page.access.author !== ""; // then the token says who writes
@@ -156,9 +158,12 @@ export class Writing {
   async propose() {
     if (this.takesBack) return this.proposeRollback();
     const { opened } = this;
+    const asksFor = this.undoes;
     const answer = await this.asked(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
     if (answer === null || opened !== this.opened) return;
-    const { before, current, undoes } = JSON.parse(answer);
+    const { before, current, undoes, timers } = JSON.parse(answer);
+    // A value alone cannot recreate a TTL, so the node makes such an undo itself.
+    this.layered = timers && { timers, body: JSON.stringify(asksFor ? { tag: asksFor } : {}) };
     const tree = parsed(answer);
     // Only for a rollback does the node propose the current state without its stage as the one before.
     this.takesBack = before.generation === current.generation && current.value?.$rollout !== undefined;
@@ -186,6 +191,7 @@ export class Writing {
 
   /** The change cannot be taken back by itself: list the states to which one can go back. */
   async offer({ text, answer }) {
+    this.layered = undefined;
     if (!(await this.load())) return;
     say("writing-news", `It cannot be undone alone: ${answer.detail}. You can go back to an earlier value instead.`);
     const trees = member(parsed(text), "candidates").members;
@@ -253,8 +259,9 @@ export class Writing {
       if (near[at]) return [element(TAGS[sign], { text: `${sign} ${line}\n` })];
       return near[at - 1] || at === 0 ? [element("span", { class: "muted", text: "⋯\n" })] : [];
     });
-    this.same = !changed.includes(true);
-    byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : shown));
+    const timers = (this.layered?.timers ?? []).map((each) => `${timerChange(each)}\n`);
+    this.same = !changed.includes(true) && this.layered === undefined;
+    byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...shown, ...timers]));
     this.look();
   }
 
@@ -399,6 +406,7 @@ export class Writing {
       delete headers["If-Match"]; // writes to other keys do not matter
     }
     if (this.takesBack) return ask(`v1/rollout?${query}`, { method: "DELETE", headers });
+    if (this.layered) return ask(`v1/undo?${query}`, { method: "POST", headers, body: this.layered.body });
     return ask(`v1/value?${query}`, { method: "PUT", headers, body: this.wanted });
   }
 

@@ -85,7 +85,7 @@ class StatementTests(SynchronousTestCase):
             ],
         }
         odd: list[object] = [None, [], [GOOD], "a", 1, {}]
-        odd += [{key: GOOD[key] for key in GOOD if key != missing} for missing in GOOD]
+        odd += [{key: GOOD[key] for key in GOOD if key != missing} for missing in GOOD if missing != "keys"]
         odd += [{**GOOD, key: one} for key, several in bad.items() for one in several]
         for obj in odd:
             with pytest.raises(RemoteProtocolError):

@@ -14,6 +14,7 @@ from onevalue.replication.undo import (
     UnknownStateError,
     state_before,
 )
+from onevalue.store.countdown import Countdown
 from onevalue.store.json_values import Value
 from onevalue.store.local_writes import apply_write
 from onevalue.store.merging import merge
@@ -44,7 +45,7 @@ class UndoTests(SynchronousTestCase):
             self.asked.append(write)
             return self.known_elsewhere.get(write)
 
-        self.undo = Undo("n1", 42, self.store, journal, ask)
+        self.undo = Undo("n1", 42, self.store, journal, ask, Countdown(self.store, float, float, ""))
 
     def propose(self, tag: str | None = None) -> Reversal:
         """Return what the undo would write."""

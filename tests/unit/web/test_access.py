@@ -44,6 +44,7 @@ NEEDS: dict[tuple[str, str], Need] = {
     ("GET", "/v1/targets"): Need.READ,
     ("POST", "/v1/query"): Need.WRITE,
     ("POST", "/v1/dismiss"): Need.WRITE,
+    ("POST", "/v1/undo"): Need.WRITE,
     ("POST", "/v1/event"): Need.WRITE,
     ("POST", "/v1/force-leave"): Need.WRITE,
     ("GET", "/v1/keys"): Need.WRITE,

@@ -1,0 +1,40 @@
+"""Describe what a write did to TTLs, for its response."""
+
+from typing import NamedTuple
+
+from onevalue.store.json_parts import Path
+from onevalue.store.registers import json_at
+from onevalue.store.stamps import Timer
+from onevalue.store.state import State, context_of
+from onevalue.store.upgrade import deepened
+
+
+class TimerChange(NamedTuple):
+    """What happened to the TTL of one key.
+
+    Attributes:
+        path: of the key.
+        old: the TTL that the write ended, if any.
+        new: the TTL that the write started, if any.
+        keeps_value: the key reads as before.
+    """
+
+    path: Path
+    old: Timer | None
+    new: Timer | None
+    keeps_value: bool
+
+
+def timer_changes(base: State, state: State) -> list[TimerChange]:
+    """Return the keys whose TTL differs between two states, sorted by path."""
+    before, after = _timers(base), _timers(state)
+    old, new = (dict(sorted(each, key=lambda pair: pair[1].until)) for each in (before - after, after - before))
+    return [
+        TimerChange(path, old.get(path), new.get(path), json_at(base.value, path) == json_at(state.value, path))
+        for path in sorted(old | new)
+    ]
+
+
+def _timers(state: State) -> set[tuple[Path, Timer]]:
+    overrides = context_of(deepened(state)).overrides if context_of(state).timers else frozenset()
+    return {(each.path, each.timer) for each in overrides}

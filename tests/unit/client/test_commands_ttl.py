@@ -1,0 +1,175 @@
+"""Test what `set` and `undo` do to TTLs, and what they say about it."""
+
+from onevalue.common.types import Generation
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Source
+from tests.support.command_in_memory import CommandTestCase
+from tests.support.web_node import WebNode
+
+
+class TtlTestCase(CommandTestCase):
+    """A node that expires overrides, in virtual time."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(0), 42)).start_guests()
+        self.ok("set", '{"x": "original", "log": {"level": {"app": 1, "db": 1}}}')
+
+    def ok(self, *words: str) -> str:
+        """Run a command that must succeed, and return its standard error."""
+        status, _, err = self.run_(*words)
+        assert status == 0, err
+        return err
+
+    def undo(self, *words: str) -> str:
+        """Undo without a question."""
+        return self.ok("undo", "--yes", *words)
+
+    def after(self, seconds: float, key: str = ".x") -> str:
+        """Let time pass, and return the JSON of a key."""
+        self.node.clock.advance(0)
+        self.node.clock.advance(seconds)
+        return self.run_("get", key)[1].strip().strip('"')
+
+
+class SetTests(TtlTestCase):
+    """`onevalue set`."""
+
+    def test_each_change_of_a_ttl_is_reported(self) -> None:
+        """With the new deadline, if there is one."""
+        for words, notice in (
+            (('.x="a"', "--for", "10m"), "TTL set for .x: expires at 20"),
+            (('.x="a"', "--for", "1h"), "TTL extended for .x: expires at 20"),
+            (('.x="a"', "--for", "5m"), "TTL shortened for .x: expires at 20"),
+            (('.x="b"',), "override of .x ended\n"),
+            (('.x="a"', "--for", "5m"), "Z (in 5 min)\n"),
+            (('.x="a"',), "override of .x made permanent\n"),
+        ):
+            assert notice in self.ok("set", *words)
+        assert (self.ok("set", '.x="a"'), self.after(7200)) == ("", "a")
+
+    def test_assigning_an_object_names_its_unchanged_keys(self) -> None:
+        """So it extends their TTL."""
+        self.ok("set", ".log.level.app=2", "--for", "10m")
+        err = self.ok("set", '.log={"level": {"app": 2, "db": 1}}', "--for", "1h")
+        assert "TTL extended for .log.level.app:" in err
+        assert (self.after(3599, ".log.level.app"), self.after(2, ".log.level.app")) == ("2", "1")
+
+    def test_a_document_that_is_one_value(self) -> None:
+        """Writing it names it."""
+        self.ok("set", "42")
+        self.ok("set", "43", "--for", "10m")
+        assert "TTL extended" in self.ok("set", "43", "--for", "1h")
+        assert "made permanent" in self.ok("set", "43")
+
+    def test_a_whole_object_names_only_what_changes(self) -> None:
+        """The command says that `--for` had no effect."""
+        assert "nothing changed, so no TTL was set" in self.ok("set", self.run_("get")[1], "--for", "1h")
+
+
+class UndoTests(TtlTestCase):
+    """`onevalue undo`, 100 s after an override for 600 s."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.ok("set", '.x="override"', "--for", "600s")
+        self.override = self.node.store.current.tag
+        self.after(100)
+
+    def expect_the_original_deadline(self) -> None:
+        """Check that the override lasts for another 500 s, and then reverts."""
+        assert (self.after(499), self.after(2)) == ("override", "original")
+
+    def test_of_the_override(self) -> None:
+        """Undoing that undo brings it back."""
+        assert "override of .x ended" in self.undo()
+        assert (self.after(0), context_of(self.node.store.current).timers) == ("original", {})
+        self.undo()
+        self.expect_the_original_deadline()
+
+    def test_of_another_permanent_value(self) -> None:
+        """The preview and the result both name the deadline."""
+        self.ok("set", '.x="other"')
+        assert self.undo().count("TTL set for .x: expires at") == 2
+        self.expect_the_original_deadline()
+
+    def test_of_making_it_permanent(self) -> None:
+        """That write did not change the value."""
+        self.ok("set", '.x="override"')
+        self.undo()
+        self.expect_the_original_deadline()
+
+    def test_of_an_extension(self) -> None:
+        """The earlier deadline applies again."""
+        self.ok("set", '.x="override"', "--for", "1h")
+        assert "TTL shortened" in self.undo()
+        self.expect_the_original_deadline()
+
+    def test_of_a_write_that_ended_two_ttls(self) -> None:
+        """Each has its own remaining time."""
+        self.ok("set", ".log.level.app=2", "--for", "1000s")
+        self.ok("set", '.x="other"', ".log.level.app=3")
+        self.undo()
+        self.expect_the_original_deadline()
+        assert (self.after(498, ".log.level.app"), self.after(2, ".log.level.app")) == ("2", "1")
+
+    def test_after_the_deadline(self) -> None:
+        """The override would have expired by now, so the original value comes back."""
+        self.ok("set", '.x="other"')
+        self.after(600)
+        self.undo()
+        assert self.after(0) == "original"
+
+    def test_of_the_expiry(self) -> None:
+        """The override starts again in full."""
+        assert self.after(501) == "original"
+        self.undo()
+        assert (self.after(599), self.after(2)) == ("override", "original")
+
+    def test_of_another_key(self) -> None:
+        """The override is not affected."""
+        self.ok("set", ".log.level.db=2")
+        assert "TTL" not in self.undo()
+        self.expect_the_original_deadline()
+
+    def test_a_later_override_of_the_key_is_not_replaced(self) -> None:
+        """The undo is refused."""
+        ended = self.run_("set", '.x="other"')[1].strip()
+        self.ok("set", '.x="newer"', "--for", "1h")
+        status, _, err = self.run_("undo", "--yes", ended)
+        assert (status, self.after(0), ".x was changed again" in err) == (1, "newer", True)
+
+    def test_a_stale_condition_writes_nothing(self) -> None:
+        """The preview was of another state."""
+        self.ok("set", '.x="other"')
+        headers = {"Content-Type": "application/json", "If-Match": f'"{self.override}"'}
+        assert self.node.request("POST", "/v1/undo", b"{}", headers).status == 412
+        del headers["If-Match"]
+        assert self.node.request("POST", "/v1/undo", b'{"tag": 1}', headers).status == 400
+        assert self.after(0) == "other"
+
+    def merge(self, base: State, level: dict[str, int], intent: Intent) -> None:
+        """Merge a later write that another host made on `base`."""
+        value = {"x": "override", "log": {"level": level}}
+        draft = State(Generation(base.generation + 1), value, "n2", base.time + 1000)
+        self.node.store.merge(apply_write(base, draft, "n2~1", intent), Source.EVENT)
+        assert self.node.store.current.is_merged
+
+    def test_after_a_merge_of_deep_keys(self) -> None:
+        """Only the newest change is undone."""
+        base = self.node.store.current
+        self.ok("set", ".log.level.app=2")
+        self.merge(base, {"app": 1, "db": 3}, Intent())
+        self.undo()
+        assert (self.after(0, ".log.level.app"), self.after(0, ".log.level.db")) == ("2", "1")
+        self.expect_the_original_deadline()
+
+    def test_after_a_merge_with_an_override(self) -> None:
+        """The newest change is an override of the other side."""
+        base = self.node.store.current
+        self.ok("set", ".log.level.app=2")
+        self.merge(base, {"app": 1, "db": 3}, Intent(for_s=3600))
+        assert "override of .log.level.db ended" in self.undo()
+        assert (self.after(0, ".log.level.app"), self.after(0, ".log.level.db")) == ("2", "1")
+        self.expect_the_original_deadline()
