@@ -41,7 +41,7 @@ from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry, apply_write
 from onevalue.store.merging import leads_to
-from onevalue.store.overrides import Layers, check_flags, check_limits, ttl_note
+from onevalue.store.overrides import check_flags, check_limits, ttl_note
 from onevalue.store.rebasing import carry_over
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
@@ -247,17 +247,6 @@ class Writer:
             return State(Generation(0), after_expiry(base, timer))
 
         return await self.derive(make, None, author, message, force=True, intent=Intent(expires=timer))
-
-    async def restore(self, layers: Layers, tag: str, *, author: str, message: str) -> State:
-        """Replace the state with this tag by the layers of an undo, whatever the schema says. Raise as `change`."""
-
-        def make(base: State) -> State:
-            return self.drafts.of_change(layers.visible, base, force=True)
-
-        # These keys decide whether a rollout ends, also if no visible value changes.
-        named = [each.path for each in layers.overrides ^ context_of(self._store.current).overrides]
-        intent = Intent(named, restores=layers)
-        return await self.derive(make, Condition.of(tag), author, message, force=True, intent=intent)
 
     async def dismiss(self, path: Path, *, author: str, message: str) -> State:
         """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.

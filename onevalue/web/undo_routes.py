@@ -9,7 +9,7 @@ from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
 from onevalue.replication.undo import CannotUndoError, Reversal, UnknownStateError
 from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition
 from onevalue.store.timer_changes import timer_changes
 from onevalue.web.context import Context
@@ -45,15 +45,20 @@ class UndoRoutes:
 
     async def undo(self, request: IRequest) -> bytes:
         """Write the undo, and respond as to any other write."""
-        tag, writer = Body(request, ("tag",)).optional("tag", (str,), None), self._context.writer
-        condition = condition_of(request)
+        tag, condition = Body(request, ("tag",)).optional("tag", (str,), None), condition_of(request)
         _require(condition, self._context.store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)
         _require(condition, found.current)
+        return await self._writes.carry_out(request, partial(self._write, found))
+
+    async def _write(self, found: Reversal, *, author: str, message: str) -> State:
+        writer, condition = self._context.writer, Condition.of(found.current.tag)
         if found.layers is None:
-            write = partial(writer.write, found.value, Condition.of(found.current.tag), force=True)
-            return await self._writes.carry_out(request, write)
-        return await self._writes.carry_out(request, partial(writer.restore, found.layers, found.current.tag))
+            return await writer.write(found.value, condition, author=author, message=message, force=True)
+        # These keys decide whether a rollout ends, even if no visible value changes.
+        named = [each.path for each in found.layers.overrides ^ context_of(found.current).overrides]
+        draft, intent = writer.drafts.of(found.value, force=True), Intent(named, restores=found.layers)
+        return await writer.derive(lambda _: draft, condition, author, message, force=True, intent=intent)
 
     async def _reversal(self, tag: str | None) -> Reversal:
         try:

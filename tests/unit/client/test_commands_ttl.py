@@ -1,11 +1,15 @@
 """Test what `set` and `undo` do to TTLs, and what they say about it."""
 
+import json
+
 from onevalue.common.types import Generation
 from onevalue.store.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase
 from tests.support.web_node import WebNode
+
+JSON = {"Content-Type": "application/json"}
 
 
 class TtlTestCase(CommandTestCase):
@@ -133,6 +137,21 @@ class UndoTests(TtlTestCase):
         assert "TTL" not in self.undo()
         self.expect_the_original_deadline()
 
+    def test_during_a_rollout_of_another_key(self) -> None:
+        """The extension is undone, and the rollout goes on."""
+        stage = {"id": "r1", "on": ["n1"], "next": {**json.loads(self.run_("get")[1]), "release": 2}}
+        assert self.node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), JSON).status == 200
+        self.ok("set", '.x="override"', "--for", "1h")
+        assert "rollout" not in self.undo()
+        self.expect_the_original_deadline()
+        assert self.after(0, ".release") == "2"
+
+    def test_a_post_without_overrides_is_an_ordinary_write(self) -> None:
+        """Its response has no `timers`."""
+        self.ok("set", ".log.level.db=2")
+        assert "timers" not in self.node.request("POST", "/v1/undo", b"{}", JSON).json
+        assert self.after(0, ".log.level.db") == "1"
+
     def test_a_later_override_of_the_key_is_not_replaced(self) -> None:
         """The undo is refused."""
         ended = self.run_("set", '.x="other"')[1].strip()
@@ -143,7 +162,7 @@ class UndoTests(TtlTestCase):
     def test_a_stale_condition_writes_nothing(self) -> None:
         """The preview was of another state."""
         self.ok("set", '.x="other"')
-        headers = {"Content-Type": "application/json", "If-Match": f'"{self.override}"'}
+        headers = {**JSON, "If-Match": f'"{self.override}"'}
         assert self.node.request("POST", "/v1/undo", b"{}", headers).status == 412
         del headers["If-Match"]
         assert self.node.request("POST", "/v1/undo", b'{"tag": 1}', headers).status == 400
@@ -173,3 +192,32 @@ class UndoTests(TtlTestCase):
         assert "override of .log.level.db ended" in self.undo()
         assert (self.after(0, ".log.level.app"), self.after(0, ".log.level.db")) == ("2", "1")
         self.expect_the_original_deadline()
+
+
+class UpgradeTests(TtlTestCase):
+    """A cluster that still has a member of release 0.2."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(0), {"x": "original", "log": {"level": {"app": 1, "db": 1}}}))
+        self.node.start_guests().context.writer.merges_by_key = lambda: False
+
+    def test_a_sibling_makes_an_override_permanent_and_says_so(self) -> None:
+        """That is the rule of that release."""
+        self.ok("set", ".log.level.app=2", "--for", "10m")
+        assert "override of .log.level.app made permanent" in self.ok("set", ".log.level.db=2")
+
+    def test_an_expiry_is_not_undone(self) -> None:
+        """Its value would become permanent."""
+        self.ok("set", '.x="override"', "--for", "10m")
+        assert self.after(601) == "original"
+        status, _, err = self.run_("undo", "--yes")
+        assert (status, self.after(0), "repeat the override" in err) == (1, "original", True)
+
+    def test_the_first_write_after_the_upgrade_ends_an_override(self) -> None:
+        """Undo recreates it."""
+        self.ok("set", '.x="override"', "--for", "10m")
+        self.node.context.writer.merges_by_key = lambda: True
+        self.ok("set", '.x="other"')
+        self.undo()
+        assert (self.after(599), self.after(2)) == ("override", "original")
