@@ -112,3 +112,31 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(house: Ho
     await browser.says("headline", "A program on n2 failed with the value: no database.")
     assert violations(browser) == []
     assert browser.complaints() == []
+
+
+@ensure_deferred
+async def test_other_writes_leave_a_rollout_with_an_id_running(house: House, browser: Browser) -> None:
+    """The page edits and undoes another key, and rolls back although that key changes while the dialog is open."""
+    node = await house.node("n1").start()
+    await node.call("PUT", "/v1/value", json=OLD)
+    await node.call("PUT", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1"], "next": NEXT})
+    browser.open(node.url)
+    await browser.says("value", "v1.2")
+    browser.press("e")
+    replace(browser, '"percent": 10', '"percent": 25')
+    assert "ends it only if" in browser.text("writing-ends")
+    await write(browser)
+    await browser.says("value", "25")
+    assert browser.text("rollout-by") == "Started just now by ann"
+    browser.press("u")
+    await browser.says("diff", '+   "percent": 10')
+    await write(browser)
+    await browser.says("value", "10")
+    browser.tab_to("take-back")
+    browser.press(Keys.ENTER)
+    await browser.says("diff", '+   "release": "v1.2"')
+    await node.call("PATCH", "/v1/value", json={"percent": 50})
+    await write(browser)
+    await browser.says("history", "rollout: taken back")
+    assert (await node.value())["value"] == {**OLD, "percent": 50}
+    assert browser.complaints() == []
