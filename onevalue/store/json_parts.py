@@ -227,6 +227,8 @@ def differences(
     whole.
     """
     match old, new:
+        case _ if old is new:  # a patch leaves most of a large document shared
+            pass
         case dict(), dict():
             for name in dict.fromkeys([*old, *new]):
                 if name in old and name in new:

@@ -105,10 +105,12 @@ def restored(document: Value, texts: Mapping[Path, bytes], *, deep: bool = True)
 
 def _candidates(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object]:
     """Return the names whose values may differ."""
-    names = old | new
+    # A patch leaves most of a large document shared, and identity is the cheapest comparison.
+    names = {name: None for name in old | new if old.get(name, ABSENT) is not new.get(name, ABSENT)}
     unequal = {name: None for name in names if old.get(name, ABSENT) != new.get(name, ABSENT)}
+    rest = [name for name in names if name not in unequal]
     # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
-    return unequal if is_same(old | unequal, new | unequal) else names
+    return unequal if is_same([old[name] for name in rest], [new[name] for name in rest]) else names
 
 
 # Leaves ---------------------------------------------------------------------------------------------------------------
