@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 from enum import Enum
-from typing import Final
+from typing import Final, NamedTuple, Protocol
 
 from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Address
@@ -27,6 +27,9 @@ KEYS_TAG = "ov-keys"
 
 MERGES_BY_KEY = (KEYS_TAG, "1")
 """That tag with its value."""
+
+CLUSTER_TAG = "ov-cluster"
+"""Name of the Serf tag with a member's cluster name (replication/cluster_name.py)."""
 
 UNREACHABLE = "-"
 """Value of this tag if other members cannot reach its HTTP service."""
@@ -78,6 +81,33 @@ class Member:
         """Whether the member is alive or leaving."""
         return self.status in PRESENT
 
+
+class Candidate(NamedTuple):
+    """A node that gossip reports as a member."""
+
+    name: str
+    address: str
+    tags: Mapping[str, str]
+
+
+class MemberFilter(Protocol):
+    """Keeps the members of other clusters out. Each reason that it returns begins with OTHER_CLUSTER.
+
+    Attributes:
+        tag: the value of CLUSTER_TAG for this node; "" for none. It may change.
+    """
+
+    tag: str
+
+    def refuse_member(self, member: Candidate) -> str | None:
+        """Return why another node must not be a member; None if it may."""
+
+    def refuse_members(self, members: Sequence[Candidate]) -> str | None:
+        """Return why a whole member list must be ignored; None if `refuse_member` decides about each entry."""
+
+
+OTHER_CLUSTER = "belongs to another cluster"
+"""The start of what is said of a node with another cluster name."""
 
 NOT_JOINED = "has not joined"
 HAS_LEFT = "has left"

@@ -11,7 +11,16 @@ from twisted.application.service import IService
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from onevalue.common.members import Happening, KeyResult, Member, QueryRequest, QueryResult, Status, UserEvent
+from onevalue.common.members import (
+    Happening,
+    KeyResult,
+    Member,
+    MemberFilter,
+    QueryRequest,
+    QueryResult,
+    Status,
+    UserEvent,
+)
 from onevalue.lib.metrics import Histogram
 
 __all__ = [
@@ -162,6 +171,9 @@ class IMembership(Interface):
 
 class IEngine(IMembership, IService):
     """A membership engine as a service. The node is a member from its start to its stop."""
+
+    def filter_members(member_filter: MemberFilter) -> None:
+        """Advertise the filter's current tag, and ignore the members that it refuses. Call this before the start."""
 
     def exposure() -> Sequence[str]:
         """Return a sentence for each port or service that the engine itself opens to other hosts."""

@@ -21,7 +21,16 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
-from onevalue.common.members import EVENT_NAME, KeyResult, Member, QueryRequest, QueryResult, Status
+from onevalue.common.members import (
+    CLUSTER_TAG,
+    EVENT_NAME,
+    KeyResult,
+    Member,
+    MemberFilter,
+    QueryRequest,
+    QueryResult,
+    Status,
+)
 from onevalue.common.membership import EngineFigures, IEngine
 from onevalue.common.observers import MemberNotifier, Observed, Observers
 from onevalue.gossip.absence import absent, short
@@ -118,6 +127,7 @@ class GossipService(Observed, Service):
             reactor, lambda: serf.remembered, lambda: [self._tell_dialler, *self._observers.of_members]
         )
         self._newest_value_event = b""
+        self._cluster_tag = ""
         self._is_open = False
         self._is_draining = False
         self._timer: IDelayedCall | None = None
@@ -138,7 +148,8 @@ class GossipService(Observed, Service):
         self._transport.open(self)
         self._is_open = True
         super().startService()
-        self._serf.start(self._reactor.seconds())
+        tag = self._serf.swim.screening.tag
+        self._serf.start(self._reactor.seconds(), {CLUSTER_TAG: tag} if tag else None)
         self._drain()
 
     def stopService(self) -> Deferred[None]:
@@ -227,6 +238,10 @@ class GossipService(Observed, Service):
     def exposure(self) -> Sequence[str]:
         """Return nothing: the node's own options show where gossip listens and which keys it has."""
         return ()
+
+    def filter_members(self, member_filter: MemberFilter) -> None:
+        """See IEngine."""
+        self._serf.swim.screening.filter = member_filter
 
     def send_value_event(self, payload: bytes, direct: Sequence[Member]) -> None:
         """See IMembership."""
@@ -321,6 +336,7 @@ class GossipService(Observed, Service):
             busy = True
             with self._guarded("an event"):
                 self._handle_event(event)
+        busy |= self._advertise_cluster()
         self._dial_if_due()
         for data, address in self._serf.datagrams_to_send():
             busy = True
@@ -329,6 +345,22 @@ class GossipService(Observed, Service):
             busy = True
             self._transport.ask(request)
         return busy
+
+    def _advertise_cluster(self) -> bool:
+        """Update CLUSTER_TAG, and return whether the filter asked for a new value."""
+        tag = self._serf.swim.screening.tag
+        if tag == self._cluster_tag or not self.running:
+            return False
+        self._cluster_tag = tag
+        try:
+            if self.serf_side.tags.get(CLUSTER_TAG) != tag:
+                self.serf_side.change_tags({CLUSTER_TAG: tag}, ())
+        except LocalProtocolError:
+            self._lines.warn(
+                "no room for the tag {tag}, so only sync messages and events are checked: shorten --tag",
+                tag=CLUSTER_TAG,
+            )
+        return True
 
     def _set_timer(self) -> None:
         deadline = earliest(self._serf.next_deadline(), self._dialler.next_deadline() if self.running else None)

@@ -35,6 +35,7 @@ from onevalue.lib.types import Reactor, Rng, host_port
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.node.copied import CopiedFolder, copied_folder, home_of
 from onevalue.node.self_report import exposure, renamed, warn
+from onevalue.node.separation import Separation
 from onevalue.node.snapshot import Keeper, lost_members, peer_targets, remembered
 from onevalue.replication import Spread
 from onevalue.replication.applied import Applied
@@ -175,7 +176,8 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         join_timeout_s=config.join_timeout_s,
         encrypted=world.envelope.encrypts,
     )
-    spread = Spread(name=config.name, store=store, settings=settings, rng=world.rng)
+    separation = Separation(world.home, journal, engine, store, reactor.seconds)
+    spread = Spread(name=config.name, store=store, settings=settings, rng=world.rng, cluster=separation.name)
     if copied is not None:
         spread.observe_ready(partial(copied.settle, store))
     writer = Writer(
@@ -218,6 +220,7 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         fleet=fleet,
         expects_others=expects_others,
     )
+    health.checks.append(separation.problems)
     OwnHolding(
         seconds=reactor.seconds,
         membership=engine,
@@ -233,7 +236,13 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
     def exposed() -> list[str]:
         of_http = http_exposure(config.http, world.access.tokens, nodes_sign=world.envelope.demands_keys)
         of_features = [sentence for feature in features for sentence in feature.exposure()]
-        return [*exposure(config, world.envelope), *of_http, *engine.exposure(), *of_features]
+        return [
+            *exposure(config, world.envelope),
+            *of_http,
+            *engine.exposure(),
+            *of_features,
+            *separation.name.unenforced(),
+        ]
 
     parts = Parts(
         membership=engine,

@@ -129,7 +129,7 @@ class NodeConfig:
         beside_agent=False,
     )
     cluster_name: str = option(
-        "--cluster-name NAME: what the live page calls the cluster, in a colour made from the name: `production`",
+        "--cluster-name NAME: the cluster's name, such as `production`. Nodes refuse those with another name",
         node_name,
         "",
         words="none",

@@ -26,13 +26,14 @@ from onevalue.replication.admission import refuse_pulled, refuse_pushed
 from onevalue.replication.agenda import Agenda
 from onevalue.replication.bases import Bases
 from onevalue.replication.bootstrap import Learning
+from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.comparing import Comparing, mark_of
 from onevalue.replication.fetching import Fetching, Missed
 from onevalue.replication.original_program import TieWatch
 from onevalue.replication.patches import IncomingPatches, Outcome, Patched
 from onevalue.replication.peers import Contact, Contacts, Holdings
 from onevalue.replication.rumours import Announced, OutgoingRumour, Rumour, Told, decode_event
-from onevalue.replication.statements import Exchange, PushOutcome, Statement, stating
+from onevalue.replication.statements import NO_TAG, Exchange, PushOutcome, Statement, stating
 from onevalue.store.state import ERA_SIZE, State, context_of, with_context
 from onevalue.store.store import Change, Source, Store
 
@@ -62,6 +63,7 @@ class Spread:
         store: holds the value; `Spread` observes it.
         settings: limits and rates.
         rng: source of random choices.
+        cluster: checks the cluster name of sync messages and events. By default the cluster has no name.
 
     Attributes:
         wake: called when there may be something new to collect.
@@ -73,8 +75,11 @@ class Spread:
         counters: number of events since the start, by the names in COUNTERS.
     """
 
-    def __init__(self, *, name: str, store: Store, settings: SpreadSettings, rng: Rng) -> None:
+    def __init__(
+        self, *, name: str, store: Store, settings: SpreadSettings, rng: Rng, cluster: ClusterName | None = None
+    ) -> None:
         self.name = name
+        self._cluster = cluster or ClusterName()
         self.wake: Callable[[], None] = lambda: None
         self.tell_whole: Callable[[State], None] = lambda _state: None
         self.tell_refused: Callable[[str, str], None] = lambda _name, _reason: None
@@ -96,7 +101,7 @@ class Spread:
         self._next_pull = 0.0
         self._comparing = Comparing()
         self._bases = Bases(name, store.start, store.current)
-        self._outgoing = OutgoingRumour(name, settings, rng, self._bases)
+        self._outgoing = OutgoingRumour(name, settings, rng, self._bases, self._cluster)
         self._patches = IncomingPatches(store, self._bases)
         store.observe(self._changed)
 
@@ -142,7 +147,7 @@ class Spread:
 
     def statement(self, *, whole: bool = False) -> Statement:
         """Return this node's statement. A large value is in it only if `whole`; else its tag is."""
-        return self.annotate(Statement(self.name, self.learning, **stating(self._store.current, whole=whole)))
+        return self._completed(Statement(self.name, self.learning, **stating(self._store.current, whole=whole)))
 
     def statement_for(self, exchange: Exchange) -> Statement:
         """Return the statement that begins an exchange, with a large value only if the member needs to be sent it."""
@@ -165,13 +170,15 @@ class Spread:
             held: the state that this node held after that.
             durable: True if `held` is on this node's disk and the other node asked for that.
         """
+        if self._cluster.refuse_message(statement.name, statement.cluster):  # reveal nothing but the name
+            return Statement(self.name, learning=True, state=None, named=NO_TAG, cluster=self._cluster.token)
         # An old node can never agree on a deep context, and would be sent the whole state in every exchange.
         is_comparable = statement.merges_by_key or not context_of(held).is_deep
         differs = statement.tag != held.tag or (is_comparable and statement.digest not in {"", held.digest})
         lacks = statement.generation <= held.generation and differs
         if self._contacts.knows(statement.name):
             self._holdings.answered(statement.name, held.tag if lacks else statement.tag, held.tag)
-        return self.annotate(Statement(self.name, self.learning, durable=durable, **stating(held, whole=lacks)))
+        return self._completed(Statement(self.name, self.learning, durable=durable, **stating(held, whole=lacks)))
 
     def contact_of(self, name: str) -> Contact | None:
         """Return how to reach a member that runs OneValue; None if there is none of this name."""
@@ -211,6 +218,8 @@ class Spread:
 
     def receive_statement(self, statement: Statement, now: float) -> PushOutcome:
         """Take the state that another node pushed with `POST /notify`, or fetch it if the node sent only its tag."""
+        if refused := self._cluster.refuse_message(statement.name, statement.cluster):
+            return PushOutcome(changed=False, refused=refused)
         if statement.state is not None:
             outcome = self._receive_push(statement.state, now)
         else:
@@ -253,7 +262,8 @@ class Spread:
     def answered(self, exchange: Exchange, statement: Statement | None, now: float) -> None:
         """Take a member's answer. None: the member answered as the original program does, with 200 and no state."""
         contact = exchange.contact
-        if statement is None and not contact.original:
+        is_foreign = statement is not None and self._cluster.refuse_message(statement.name, statement.cluster)
+        if is_foreign or (statement is None and not contact.original):
             self.failed(exchange, now)
             return
         self._agenda.end(exchange)
@@ -327,6 +337,7 @@ class Spread:
 
     def round(self, now: float) -> None:
         """Begin a round of anti-entropy with random members."""
+        self._cluster.tick(now)
         integer, wanted = self._store.current.is_integer, self._settings.members_to_notify
         # An original program says nothing in acks, and is not to be called less often because others do.
         count = wanted if self._contacts.originals else self._comparing.left(wanted)
@@ -380,6 +391,9 @@ class Spread:
 
     # Inside ---------------------------------------------------------------------------------------------------------
 
+    def _completed(self, statement: Statement) -> Statement:
+        return self.annotate(replace(statement, cluster=self._cluster.token))
+
     def _take_told(self, told: Told, now: float, *, is_fresh: bool) -> bool:
         """Take the state of an event. Return whether it is the newest, or brings news: then others should have it.
 
@@ -423,7 +437,7 @@ class Spread:
         if event.name != EVENT_NAME:
             return None
         try:
-            news = decode_event(event.payload)
+            news = decode_event(event.payload, self._cluster)
         except RemoteProtocolError:
             self.counters["events_malformed"] += 1
             return None

@@ -1,4 +1,4 @@
-"""Keep a new node unready while the hosts that it should join have another key or label.
+"""Keep a new node unready while the hosts that it should join have another key, label or cluster name.
 
 Such a node has only its initial value. Its writes would start a second cluster, whose value could later replace the
 real one. A node that has a written value, or has ever had a peer, keeps serving, as in any partition.
@@ -10,7 +10,7 @@ from onevalue.store.store import Store
 
 
 class FirstJoin:
-    """Blocks writes from the first sign of a key or label mismatch until the node has joined."""
+    """Blocks writes from the first sign of such a mismatch until the node has joined."""
 
     def __init__(self, store: Store, membership: IMembership) -> None:
         self._store = store

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
-from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED
+from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED, OTHER_CLUSTER
 from onevalue.gossip.swim.unreadable import OTHER_LABEL
 from onevalue.replication.hosts import Hosts
 
@@ -206,7 +206,9 @@ def _check(host: str) -> str:
 
 
 def _fix_mismatch(why: str) -> str:
-    """Return the fix for a host that has another key or label."""
+    """Return the fix for a host that has another key, label or cluster name."""
+    if why.startswith(OTHER_CLUSTER):
+        return "correct --join or --cluster-name on the host that is in the wrong cluster"
     if why == OTHER_LABEL:
         return "give all hosts the same --label, and restart those that had another"
     # After a key rotation, keyring.json takes precedence over --key-file.

@@ -242,7 +242,7 @@ def answer_statement(
         encoded = encode_answer(told, changed=outcome.changed, refused=outcome.refused)
         return encoded, signer.answer(nonce, encoded)
 
-    if isinstance(statement.before, str):
+    if isinstance(statement.before, str) and outcome.refused is None:
         return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, statement.before).addCallback(answer)
     if not statement.confirm or outcome.refused is not None or journal.trouble is not None:
         return succeed(answer())

@@ -19,13 +19,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.members import Member
+from onevalue.common.members import OTHER_CLUSTER, Member
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.lib.deadlines import earliest
 from onevalue.lib.frozen import frozen
 from onevalue.lib.types import Rng
 from onevalue.replication.bases import Bases, Basis, basis_from_json, basis_texts
+from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
 from onevalue.replication.statements import load_json
 from onevalue.store.json_values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
@@ -79,14 +80,16 @@ class OutgoingRumour:
         settings: rates.
         rng: whom to send to first.
         bases: know what others hold.
+        cluster: provides the token that marks the events of this cluster.
 
     Attributes:
         sent: number of events that this node has made since its start.
     """
 
-    def __init__(self, name: str, settings: SpreadSettings, rng: Rng, bases: Bases) -> None:
+    def __init__(self, name: str, settings: SpreadSettings, rng: Rng, bases: Bases, cluster: ClusterName) -> None:
         self.sent = 0
         self._bases = bases
+        self._cluster = cluster
         self._name = name
         self._settings = settings
         self._rng = rng
@@ -152,7 +155,8 @@ class OutgoingRumour:
         base = self._bases.shared
         patch = canonical(make_patch(base.whole, state.whole))
         fits = min(len(state.text), len(patch)) <= OWN_EVENT_SIZE_MAX  # else only the tag is sent, and needs no basis
-        return encode_event(state, self._name, self._bases.basis_of(state) if fits else None, patch, base.tag)
+        basis = self._bases.basis_of(state) if fits else None
+        return encode_event(state, self._name, basis, patch, base.tag, cluster=self._cluster.event_token)
 
     def _copy_patches(self, now: float) -> list[Rumour]:
         """Return the waiting patches, in order of arrival, for as many members as there are tokens."""
@@ -204,7 +208,13 @@ class Told:
 
 
 def encode_event(
-    state: State, sender: str = "", basis: Basis | None = None, patch: bytes = b"", base_tag: str = ""
+    state: State,
+    sender: str = "",
+    basis: Basis | None = None,
+    patch: bytes = b"",
+    base_tag: str = "",
+    *,
+    cluster: str = "",
 ) -> bytes:
     """Return the payload of the value event, as JSON so that `serf monitor` and event handlers can read it.
 
@@ -220,33 +230,44 @@ def encode_event(
         basis: determines the causal context.
         patch: canonical JSON of the patch from the base to `state`; empty if there is none.
         base_tag: names the base in a strict cluster, which has no `basis`.
+        cluster: see `ClusterName.event_token`.
     """
+    named = {"cluster": canonical(cluster)} if cluster else {}
     if len(state.text) <= OWN_EVENT_SIZE_MAX:
         source = {"from": canonical(sender)} if state.is_merged else {}
         bases = [basis, basis.bare] if basis is not None and (basis.intent.also or basis.intent.named) else [basis]
         for shorter in (state, state.changed(message=""), state.changed(message="", author="")):
             for known in bases:
                 more = source if known is None else source | basis_texts(known)
-                if len(payload := object_text(shorter.texts | more)) <= OWN_EVENT_SIZE_MAX:
+                if len(payload := object_text(shorter.texts | more | named)) <= OWN_EVENT_SIZE_MAX:
                     return payload
     if patch and (state.is_strict or (basis is not None and basis.on and not state.is_merged)):
         facts = {name: text for name, text in state.texts.items() if name not in {"value", "generation"}}
         base = {"after": canonical(base_tag)} if basis is None else basis_texts(basis)
-        payload = object_text(facts | base | {"tag": canonical(state.tag), "patch": patch})
+        payload = object_text(facts | base | named | {"tag": canonical(state.tag), "patch": patch})
         if len(payload) <= OWN_EVENT_SIZE_MAX and not is_deeper(patch, VALUE_DEPTH_MAX):
             return payload
-    return canonical({"tag": state.tag, "origin": sender if state.is_merged else state.origin, "time": state.time})
+    holder = canonical(sender if state.is_merged else state.origin)
+    return object_text({"tag": canonical(state.tag), "origin": holder, "time": canonical(state.time), **named})
 
 
-def decode_event(payload: bytes) -> Told | Patched | Announced:
+def decode_event(payload: bytes, cluster: ClusterName | None = None) -> Told | Patched | Announced:
     """Return the state that a value event carries or announces.
 
     Raises:
-        RemoteProtocolError: the payload has more than EVENT_SIZE_MAX bytes, or is malformed.
+        RemoteProtocolError: the payload exceeds EVENT_SIZE_MAX, is malformed, or belongs to another cluster.
     """
     if len(payload) > EVENT_SIZE_MAX:
         raise RemoteProtocolError(f"a value event has at most {EVENT_SIZE_MAX} bytes of payload, not {len(payload)}")
     obj = load_json(payload, "a value event")
+    news = _decode_fields(obj)
+    token = obj.get("cluster", "") if isinstance(obj, dict) else ""
+    if cluster is not None and not (is_text(token, EVENT_SIZE_MAX) and cluster.accepts_event(news.holder, token)):
+        raise RemoteProtocolError(f"the value event {OTHER_CLUSTER}")
+    return news
+
+
+def _decode_fields(obj: Value) -> Told | Patched | Announced:
     if not isinstance(obj, dict) or "value" in obj or "tag" not in obj:
         state = state_from_json(obj)
         told = obj if isinstance(obj, dict) else {}

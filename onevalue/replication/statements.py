@@ -14,6 +14,7 @@ A request, and an answer from a node that also has the value 42:
 - `"before": "4-6b86b273ff34fce1"` in a request asks which state stood before this write of the receiver. The answer has
   that state as `"before"`, if the receiver's history still has both. Its context has only the overrides.
 - `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
+- `"cluster"` is the sender's cluster name, if it has one (cluster_name.py).
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
 """
 
@@ -37,6 +38,9 @@ STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_MAX 
 STATE_SENT_SIZE_MAX = 1024
 """Largest value that is part of every statement, in bytes of JSON, and the largest past. The tag stands for more."""
 
+NO_TAG = f"0-{0:016}"
+"""Stands for the state in a response to a node of another cluster."""
+
 _DEPTH_MAX = VALUE_DEPTH_MAX + 6  # an override is nested so deep in a statement
 
 
@@ -57,6 +61,7 @@ class Statement:
         merges_by_key: the node understands deep contexts.
         remainders: of the node's pending TTLs.
         clock: the node's wall clock; None from an older version.
+        cluster: see `ClusterName.token`.
     """
 
     name: str
@@ -71,6 +76,7 @@ class Statement:
     merges_by_key: bool = True
     remainders: Remainders = field(default_factory=dict, compare=False)
     clock: float | None = field(default=None, compare=False)
+    cluster: str = ""
 
     @property
     def tag(self) -> str:
@@ -139,9 +145,13 @@ def decode_statement(body: bytes) -> Statement:
     obj = load_json(body, "a statement")
     if not isinstance(obj, dict):
         raise RemoteProtocolError("a statement is a JSON object")
+    if not is_text(cluster := obj.get("cluster", ""), ORIGIN_LENGTH_MAX):
+        raise RemoteProtocolError(f"cluster must be a string of at most {ORIGIN_LENGTH_MAX} characters")
     clock = seconds_from_json(obj["clock"]) if "clock" in obj else None
     remainders = remainders_from_json(obj.get("remainders", {}))
-    return replace(_statement(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock)
+    return replace(
+        _statement(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock, cluster=cluster
+    )
 
 
 def _statement(obj: dict[str, Value]) -> Statement:
@@ -198,6 +208,8 @@ def _fields(statement: Statement) -> dict[str, bytes]:
         fields["keys"] = b"true"
     if statement.remainders:
         fields["remainders"] = canonical(dict(statement.remainders))
+    if statement.cluster:
+        fields["cluster"] = canonical(statement.cluster)
     if statement.clock is not None:
         fields["clock"] = canonical(statement.clock)
     return fields | {key: b"true" for key in ("confirm", "durable") if getattr(statement, key)}

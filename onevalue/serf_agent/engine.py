@@ -20,12 +20,14 @@ from zope.interface import implementer
 from onevalue.common.addresses import is_loopback
 from onevalue.common.errors import AgentError, AwayError, LocalProtocolError
 from onevalue.common.members import (
+    CLUSTER_TAG,
     EVENT_NAME,
     HTTP_TAG,
     KEYS_TAG,
     VERSION_TAG,
     Happening,
     Member,
+    MemberFilter,
     UserEvent,
 )
 from onevalue.common.membership import EngineFigures, IEngine
@@ -37,6 +39,7 @@ from onevalue.serf_agent import rpc
 from onevalue.serf_agent.client import AgentConnection, AgentLink
 from onevalue.serf_agent.own_tag import OwnTag
 from onevalue.serf_agent.requests import AgentRequests
+from onevalue.serf_agent.screened import ScreenedMembers
 from onevalue.serf_agent.views import AgentMembers, AgentStats
 
 POLL_S: Final = 2.0
@@ -101,6 +104,7 @@ class AgentEngine(AgentRequests, Observed, Service):
         super().__init__(link, reactor.seconds)
         self._tag = OwnTag(http_tag, reactor.seconds, self.log)
         self._members = AgentMembers(name, peers, rng)
+        self._screened = ScreenedMembers(name, self._members.sorted())
         self._stats = AgentStats({})
         self._renewed_at = float("-inf")
         self._heard_at: float | None = None
@@ -125,7 +129,7 @@ class AgentEngine(AgentRequests, Observed, Service):
     async def _stop(self) -> None:
         if self._link.is_connected:
             try:
-                untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG, KEYS_TAG)))
+                untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG, KEYS_TAG, CLUSTER_TAG)))
                 await untagged.addTimeout(STOP_TIME_MAX_S, self._reactor)
             except Exception as error:  # noqa: BLE001  # whatever it is, the node stops
                 self.log.info("the tag http could not be removed from the agent: {why}", why=str(error))
@@ -137,15 +141,19 @@ class AgentEngine(AgentRequests, Observed, Service):
 
     def members(self) -> Sequence[Member]:
         """See IMembership."""
-        return self._members.sorted()
+        return self._screened.members
+
+    def filter_members(self, member_filter: MemberFilter) -> None:
+        """See IEngine."""
+        self._screened.filter = member_filter
 
     def lost(self) -> Sequence[Member]:
         """See IMembership: the members that an agent without its cluster is asked to join."""
         return self._members.lost()
 
     def absent(self) -> Mapping[str, str]:
-        """See IMembership. Return nothing: the agent joins others, and does not tell whom."""
-        return {}
+        """See IMembership. The agent does not say whom it joins, so only refused members are returned."""
+        return self._screened.absent()
 
     def namesakes(self) -> Mapping[str, Sequence[str]]:
         """See IMembership. Return nothing: agents of one name vote, and the loser stops."""
@@ -250,6 +258,8 @@ class AgentEngine(AgentRequests, Observed, Service):
             stats = await self._read_stats(connection)
             if stats.counts != self._members.counts() or self._reactor.seconds() >= self._renewed_at + RENEW_S:
                 await self._renew(connection)
+            elif self._screened.refused:  # refusals expire from the health report unless they are repeated
+                self._members_changed()
             self._note_contact()
             await self._keep_tag(connection)
             self._rejoin()
@@ -280,7 +290,7 @@ class AgentEngine(AgentRequests, Observed, Service):
     async def _keep_tag(self, connection: AgentConnection) -> None:
         own, before = self._members.get(self.local_name), self._tag.trouble
         if own is not None and self.running:
-            await self._tag.keep(connection, own)
+            await self._tag.keep(connection, own, self._screened.tag)
         if self._tag.trouble not in {None, before}:
             self._tell_happenings([Happening("agent-away", str(self._tag.trouble))])
 
@@ -341,6 +351,7 @@ class AgentEngine(AgentRequests, Observed, Service):
 
         An agent that shows no others may not have joined yet: a node whose agent is alone waits for the join timeout.
         """
+        self._screened.update(self._members.sorted())
         self._telling.changed()
         if not self._observers.know_of_addresses and any(self._members.others()):
             self._telling.tell_now()  # first the members themselves

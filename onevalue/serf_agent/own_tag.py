@@ -7,7 +7,7 @@ from twisted.logger import Logger, LogLevel
 
 from onevalue import __version__
 from onevalue.common.errors import AgentError
-from onevalue.common.members import HTTP_TAG, MERGES_BY_KEY, UNREACHABLE, VERSION_TAG, Member
+from onevalue.common.members import CLUSTER_TAG, HTTP_TAG, MERGES_BY_KEY, UNREACHABLE, VERSION_TAG, Member
 from onevalue.serf_agent import rpc
 from onevalue.serf_agent.client import AgentConnection
 
@@ -22,7 +22,7 @@ CONTESTED_PAUSE_S: Final = 60.0
 
 
 class OwnTag:
-    """The tag `http` of the agent, which says where this node serves HTTP, and those of its version. Others stay.
+    """The agent's tags for this node's HTTP port, version and cluster name. Its other tags are left alone.
 
     Args:
         http_tag: returns the text of the tag for a node at this address.
@@ -49,16 +49,18 @@ class OwnTag:
         self._set_at = float("-inf")
         self._contested = 0
 
-    async def keep(self, connection: AgentConnection, own: Member) -> None:
+    async def keep(self, connection: AgentConnection, own: Member, cluster: str = "") -> None:
         """Set the tag if the agent shows another or none. Raise AwayError if the connection is lost.
 
         Args:
             connection: to the agent.
             own: this node as the agent shows it.
+            cluster: the value of CLUSTER_TAG; "" for none.
         """
         tag, now = self._http_tag(own.address), self._seconds()
         present = own.tags.get(HTTP_TAG)
-        if present == tag and self._version.items() <= own.tags.items():
+        has_optional = self._version.items() <= own.tags.items() and own.tags.get(CLUSTER_TAG, "") == cluster
+        if present == tag and (has_optional or not self._version):
             if now > self._contested_at + CONTESTED_PAUSE_S:
                 self._set_trouble(None)
             return
@@ -67,7 +69,7 @@ class OwnTag:
         if present not in {None, tag} and self._set == tag and self._set_at > float("-inf"):
             self._note_change(now)
         try:
-            await self._tell(connection, tag)
+            await self._tell(connection, tag, cluster, own)
         except AgentError as error:
             why = f"The Serf agent does not take the tag {HTTP_TAG} ({error}), so others cannot find this node."
             self._set_trouble(why)
@@ -79,11 +81,13 @@ class OwnTag:
                 self._set_trouble(None)
         self._set, self._set_at = tag, now
 
-    async def _tell(self, connection: AgentConnection, http: str) -> None:
+    async def _tell(self, connection: AgentConnection, http: str, cluster: str, own: Member) -> None:
         """Set the tags. Raise AgentError if the agent does not take the tag `http`."""
         if self._version:
+            named = {CLUSTER_TAG: cluster} if cluster else {}
+            stale = (CLUSTER_TAG,) if CLUSTER_TAG in own.tags and not cluster else ()
             try:
-                await connection.request("tags", rpc.Tags({HTTP_TAG: http, **self._version}))
+                await connection.request("tags", rpc.Tags({HTTP_TAG: http, **self._version, **named}, stale))
             except AgentError:
                 self._version = {}  # there may be no room beside the agent's other tags
             else:

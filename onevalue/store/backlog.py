@@ -18,6 +18,7 @@ class Backlog:
         decided: all own writes that voters have decided.
         home: who uses the journal, as JSON.
         countdown: the remainders of TTLs, as JSON.
+        enforced: the cluster name that the node enforces.
     """
 
     learnt: HistoryEntry | None = None
@@ -26,6 +27,7 @@ class Backlog:
     decided: tuple[HistoryEntry, ...] = ()
     home: str | None = None
     countdown: str | None = None
+    enforced: str | None = None
 
     def __bool__(self) -> bool:
         return self != Backlog()
@@ -39,4 +41,5 @@ class Backlog:
             decided=(*older.decided, *self.decided)[-DECIDED_MAX:],
             home=older.home if self.home is None else self.home,
             countdown=older.countdown if self.countdown is None else self.countdown,
+            enforced=older.enforced if self.enforced is None else self.enforced,
         )

@@ -233,6 +233,10 @@ class Journal:
         """Replace the remainders of TTLs soon."""
         self._add(Backlog(countdown=countdown))
 
+    def save_enforced(self, name: str) -> None:
+        """Replace the cluster name that this node enforces soon; "" for none."""
+        self._add(Backlog(enforced=name))
+
     def doubt(self) -> None:
         """Let the next state that somebody has written replace the one in the journal, however small it is."""
         self._written, self._replaces = None, True
@@ -357,7 +361,14 @@ class Journal:
             entries = self._attributed(entries)
             vote = None if voted is None else self._vote
             transaction = Transaction(
-                entries, backlog.peers, backlog.clocks, vote, backlog.home, self._replaces, backlog.countdown
+                entries,
+                backlog.peers,
+                backlog.clocks,
+                vote,
+                backlog.home,
+                self._replaces,
+                backlog.countdown,
+                backlog.enforced,
             )
             await self._storage.write(transaction)
         except Exception as reason:  # noqa: BLE001  # a fault of ours must not stop the journal either

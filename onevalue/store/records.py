@@ -62,6 +62,7 @@ class Contents:
         vote: what the node has promised as a voter of a strict cluster, as JSON; "" if it is none.
         home: who has used the journal last (home.py), as JSON; "" if that is not known.
         countdown: the remainders of TTLs (countdown.py), as JSON; "" if none were ever saved.
+        enforced: the cluster name that the node last enforced; "" if none.
     """
 
     state: State | None
@@ -71,6 +72,7 @@ class Contents:
     vote: str = ""
     home: str = ""
     countdown: str = ""
+    enforced: str = ""
 
 
 EMPTY = Contents(state=None, peers=(), clocks=None)
@@ -115,6 +117,7 @@ class Transaction:
         home: who uses the journal now; None keeps the old mark.
         replaces: the present state does not count, so that a smaller one of `entries` takes its place.
         countdown: the new remainders of TTLs; None keeps the old ones.
+        enforced: the cluster name that the node enforces; None keeps the old one.
     """
 
     entries: Sequence[HistoryEntry] = ()
@@ -124,3 +127,4 @@ class Transaction:
     home: str | None = None
     replaces: bool = False
     countdown: str | None = None
+    enforced: str | None = None

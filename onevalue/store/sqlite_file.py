@@ -98,7 +98,7 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 )
 """The statements that lead from schema version n to n + 1. Never change a version that was released."""
 
-TEXT_TABLES = ("vote", "home", "countdown")
+TEXT_TABLES = ("vote", "home", "countdown", "enforced")
 """The fields of a Transaction that each have a table with one string. It is created on demand, as `credits` is."""
 
 COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
@@ -354,6 +354,7 @@ def _read(connection: sqlite3.Connection) -> Contents:
         vote=_read_text(connection, "vote", "SELECT vote FROM vote"),
         home=_read_text(connection, "home", "SELECT home FROM home"),
         countdown=_read_text(connection, "countdown", "SELECT countdown FROM countdown"),
+        enforced=_read_text(connection, "enforced", "SELECT enforced FROM enforced"),
     )
 
 

@@ -117,6 +117,7 @@ class Store:
         self._here = self._current.on(host)
         self._changed: Signal[[Change]] = Signal(on_error)
         self._explained: Signal[[State]] = Signal(on_error)
+        self._merging: Signal[[State, State]] = Signal(on_error)
 
     @property
     def current(self) -> State:
@@ -139,6 +140,10 @@ class Store:
         """Call `observer` with `current` when more has become known of it: author, message, past."""
         self._explained.connect(observer)
 
+    def observe_merges(self, observer: Callable[[State, State], None]) -> None:
+        """Call `observer` with `current` and the other state before every merge, even one that changes nothing."""
+        self._merging.connect(observer)
+
     def merge(self, state: State, source: Source) -> bool:
         """Go on with the state that follows from `current` and this one; return whether that is a larger one.
 
@@ -146,6 +151,7 @@ class Store:
         the generation may leap; replication/admission.py has one for states that are pushed.
         """
         old = self._current
+        self._merging.send(old, state)
         new = merge(old, state)
         if new == old:
             self._explain(new, state)

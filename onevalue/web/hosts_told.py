@@ -2,7 +2,16 @@
 
 from twisted.internet.task import deferLater
 
-from onevalue.common.members import CALLS_TAG, HAS_LEFT, HTTP_TAG, KEYS_TAG, VERSION_TAG, Member, version_told
+from onevalue.common.members import (
+    CALLS_TAG,
+    CLUSTER_TAG,
+    HAS_LEFT,
+    HTTP_TAG,
+    KEYS_TAG,
+    VERSION_TAG,
+    Member,
+    version_told,
+)
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.lib.types import host_port
 from onevalue.replication.health import Health
@@ -81,7 +90,9 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
         "address": member.address if member.port == GOSSIP_PORT_DEFAULT else host_port(*member.gossip_address),
         "http": http_url(member),
         "tags": {
-            name: text for name, text in member.tags.items() if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, KEYS_TAG}
+            name: text
+            for name, text in member.tags.items()
+            if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, KEYS_TAG, CLUSTER_TAG}
         },
         "condition": condition,
         "since": None if away_s is None else round(context.wall_clock() - away_s),

@@ -12,6 +12,7 @@ from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication import Rumour, Spread
+from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.statements import Exchange, Statement
 from onevalue.store.json_values import Value
 from onevalue.store.local_writes import apply_write
@@ -43,11 +44,19 @@ class Node:
     """Store and replication core of one node, at the time `now`."""
 
     def __init__(
-        self, name: str = "me", *, initial: State | None = None, settings: SpreadSettings | None = None, seed: int = 1
+        self,
+        name: str = "me",
+        *,
+        initial: State | None = None,
+        settings: SpreadSettings | None = None,
+        seed: int = 1,
+        cluster: ClusterName | None = None,
     ) -> None:
         self.now = 1.7e9  # as large as the seconds of a reactor: floats are coarse there
         self.store = Store(initial or state(0, 42), name)
-        self.spread = Spread(name=name, store=self.store, settings=settings or SpreadSettings(), rng=Random(seed))
+        self.spread = Spread(
+            name=name, store=self.store, settings=settings or SpreadSettings(), rng=Random(seed), cluster=cluster
+        )
         self.spread.wake = self._woken
         self.wakes = 0
         self._wakes_heard = 0

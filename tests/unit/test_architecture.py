@@ -76,6 +76,8 @@ PURE = (
     *("replication.comparing", "store.registers", "store.stamps", "store.causal_parser", "store.overrides"),
     *("store.local_writes", "store.upgrade", "store.conflicts", "store.attribution"),
     "replication.patches",
+    "replication.cluster_name",
+    "replication.unrelated",
     *("store.countdown", "store.timer_changes", "store.undo_layers", "temporary.clock_skew"),
     *("gossip.settings", "gossip.wire", "gossip.swim", "gossip.serf"),
     *(

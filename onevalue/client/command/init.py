@@ -2,9 +2,11 @@
 
 import argparse
 import os
+import re
 import secrets
 import socket
 from collections.abc import Iterable
+from hashlib import sha256
 from pathlib import Path
 from shlex import join, quote
 from typing import TextIO
@@ -31,6 +33,8 @@ write {write}
 """
 """Text of a new file of tokens."""
 
+_PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
+
 
 def add_init_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `init`."""
@@ -44,6 +48,12 @@ nobody can write. Run this on one host, and do what it prints. It changes no fil
         "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the hosts, as for `onevalue run --join`"
     )
     parser.add_argument(
+        "--cluster-name",
+        metavar="NAME",
+        help="keeps this cluster apart from others. If it already has a name, give that "
+        "(default: $ONEVALUE_CLUSTER_NAME, or a name derived from the key)",
+    )
+    parser.add_argument(
         "--dir",
         type=path_in,
         metavar="FOLDER",
@@ -55,6 +65,11 @@ def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     """Make the files, and print what to do with them."""
     from onevalue.common.secret_files import key_file, token_file  # noqa: PLC0415  # it loads Twisted
 
+    name = options.cluster_name or os.environ.get("ONEVALUE_CLUSTER_NAME", "")
+    if options.cluster_name and not _PLAIN_NAME.fullmatch(name):
+        raise UsageError(
+            f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
+        )
     hosts = [host for text in options.join for host in items(text)]
     elsewhere = [host for host in map(_host_of, hosts) if not _is_here(host)]
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
@@ -64,10 +79,11 @@ def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         _make(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n"),
         _make(tokens, TOKENS.format(write=secrets.token_hex(TOKEN_SIZE), read=secrets.token_hex(TOKEN_SIZE))),
     ]
-    key_file(key).read()  # a file that was there may be of no use
+    keys = key_file(key).read()  # a file that was there may be of no use
+    name = name or f"cluster-{sha256(b'cluster name' + keys[0]).hexdigest()[:6]}"
     token_file(tokens).read()
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in zip((key, tokens), made, strict=True))
-    out.write(_advice(key, tokens, hosts, elsewhere))
+    out.write(_advice(key, tokens, name, hosts, elsewhere))
     return Exit.DONE
 
 
@@ -86,13 +102,16 @@ def _make(path: Path, text: str) -> bool:
     return True
 
 
-def _advice(key: Path, tokens: Path, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
+def _advice(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
     """Return the commands to copy, to start and to write with."""
     folder = f"{key.parent}/".replace("//", "/")
     copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{folder}"]) for host in elsewhere]
     joined = ["--join", ",".join(hosts)] if hosts else []
-    run = join(["onevalue", "run", "--key-file", str(key), "--token-file", str(tokens), *joined])
+    run = join(
+        ["onevalue", "run", "--key-file", str(key), "--token-file", str(tokens), "--cluster-name", name, *joined]
+    )
     settings = [f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue"] if hosts else []
+    settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
     finds_both = key.parent == SERVICE_FOLDER
     steps = {
         "Copy both files to the other hosts:": copies,

@@ -14,6 +14,7 @@ beyond that:
 
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Final
 
@@ -49,7 +50,7 @@ from onevalue.gossip.swim.stream_requests import Reason, StreamRequest
 from onevalue.gossip.swim.timers import Backlog, Timers
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage, UserState
-from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, SerfState, encode_tags
+from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, SerfState, decode_tags, encode_tags
 from onevalue.gossip.wire.streams import Outgoing
 from onevalue.lib.deadlines import earliest
 from onevalue.lib.types import Address, Rng
@@ -143,10 +144,12 @@ class Serf:
         self.swim.preload(known)
         self._roster.preload(members)
 
-    def start(self, now: float) -> None:
-        """Become the only member of a new cluster, and begin the periodic tasks."""
-        now = self.swim.advance(now)
-        self.swim.start(now)
+    def start(self, now: float, more_tags: Mapping[str, str] | None = None) -> None:
+        """Become the only member of a new cluster, with `more_tags` if they fit, and begin the periodic tasks."""
+        now, meta = self.swim.advance(now), None
+        with suppress(LocalProtocolError):
+            meta = encode_tags({**decode_tags(self.swim.local.meta), **more_tags}) if more_tags else None
+        self.swim.start(now, meta)
         self._healing.start(now)
         self._settle(now)
 

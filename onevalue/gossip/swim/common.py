@@ -12,6 +12,7 @@ from onevalue.common.types import SequenceNumber
 from onevalue.gossip.settings import SwimSettings
 from onevalue.gossip.swim.events import SwimEvent
 from onevalue.gossip.swim.members import is_addr, to_address
+from onevalue.gossip.swim.screening import Screening
 from onevalue.gossip.swim.timers import Timers
 from onevalue.gossip.swim.unreadable import Unreadable
 from onevalue.gossip.wire.encryption import Envelope
@@ -24,7 +25,7 @@ COUNTER_NAMES: Final = (
     "malformed",  # messages, packets or streams that could not be read, or make no sense
     "mislabelled",  # packets or streams without the cluster's label
     "undecipherable",  # packets or streams that no key opens, or in the clear although keys are demanded
-    "members_refused",  # new members above MEMBERS_MAX
+    "members_refused",  # new members above MEMBERS_MAX, and members of another cluster
     "conflicts",  # messages that claim a member's name for another address
     "suspicions",  # members that became suspect, by a probe or by gossip
     "refutations",  # accusations that this node refuted
@@ -36,7 +37,7 @@ COUNTER_NAMES: Final = (
     "pings_refused",  # pings above PINGS_PER_PACKET_MAX of one packet
     "relays_refused",  # indirect pings above RELAYS_MAX
     "push_pulls",  # push/pulls that were merged
-    "push_pulls_refused",  # push/pulls whose protocol versions do not fit, or that came while too many waited
+    "push_pulls_refused",  # push/pulls with other protocol versions, of another cluster, or while too many waited
     "streams_failed",  # own stream requests without an answer
     "streams_refused",  # streams of other nodes that got no answer
 )
@@ -87,6 +88,7 @@ class Common:
         timers: deadlines; each part uses keys of its own.
         counters: counts by COUNTER_NAMES.
         unreadable: whose messages this node cannot read.
+        screening: refuses the members of other clusters.
         received, sent: packets by kind.
         round_trips: seconds from a direct ping to its ack.
     """
@@ -98,6 +100,7 @@ class Common:
     timers: Timers = field(default_factory=Timers)
     counters: dict[str, int] = field(default_factory=lambda: dict.fromkeys(COUNTER_NAMES, 0))
     unreadable: Unreadable = field(default_factory=Unreadable)
+    screening: Screening = field(default_factory=Screening)
     received: PacketCounts = field(default_factory=PacketCounts)
     sent: PacketCounts = field(default_factory=PacketCounts)
     round_trips: Histogram = field(default_factory=Histogram)

@@ -79,6 +79,7 @@ class Swim:
     Attributes:
         last_heard: when another member was last heard, in the seconds of `now`; None if never.
         unreadable: whose messages this node cannot read.
+        screening: refuses the members of other clusters.
         moving: gives this node another address.
         refuted_before: accusations that this node had refuted when somebody last reached its address.
     """
@@ -107,7 +108,7 @@ class Swim:
         self._events: deque[SwimEvent] = deque()
         self._common = common = Common(settings, rng, self._events.append, envelope or Envelope())
         local = MemberRecord(name, addr, port, meta, vsn, Incarnation(0), NodeStatus.DEAD, 0.0)
-        self.unreadable = common.unreadable
+        self.unreadable, self.screening = common.unreadable, common.screening
         self._states = states = MemberStates(local, common)
         self._outbox = outbox = Outbox(states, delegate, common)
         self._streams = streams = Streams(common)
@@ -125,13 +126,13 @@ class Swim:
         """Add these members as alive, before the start, without gossip or events."""
         self._states.table.preload(known, self._common.rng)
 
-    def start(self, now: float) -> None:
-        """Become alive with incarnation 1; begin to gossip, to probe and to push/pull."""
+    def start(self, now: float, meta: bytes | None = None) -> None:
+        """Become alive with incarnation 1, and with `meta` if given; begin to gossip, to probe and to push/pull."""
         if self._started:
             raise LocalProtocolError("this member has been started already")
         self._started = True
         now = self.advance(now)
-        self._states.announce(self.local.meta, now)
+        self._states.announce(meta or self.local.meta, now)
         self._gossip.start(now)
         self._prober.start(now)
         self._push_pulls.start(now)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from itertools import chain
 from typing import Final
 
+from onevalue.common.members import OTHER_CLUSTER
 from onevalue.gossip.swim.common import Common, Delegate
 from onevalue.gossip.swim.events import PushPullDone, UserStateReceived
 from onevalue.gossip.swim.members import MemberRecord
@@ -121,6 +122,9 @@ class PushPulls:
 
         def done(request_id: int, outcome: StreamOutcome, now: float) -> None:
             def merged(error: str | None) -> None:
+                if error is not None and error.startswith(OTHER_CLUSTER):
+                    self._common.unreadable.note_reason(address, error, now)
+                    error = f"it {error}"
                 self._common.emit(PushPullDone(request_id, error))
 
             self._correct(address, outcome, now)
@@ -188,8 +192,9 @@ class PushPulls:
             self._refuse("too many push/pulls wait to be merged", merged)
 
     def _merging(self, message: PushPull, merged: _Merged, joined: int, now: float) -> Work:
-        """Merge every entry; merge none if protocol versions do not fit. `joined`: as it was when the message came."""
+        """Merge every entry; none if the versions or the cluster differ. `joined`: its value when the message came."""
         fault = yield from version_fault(message.nodes, self._states.table.records())
+        fault = fault or self._common.screening.refusal(message.nodes)
         if fault is not None:
             self._refuse(fault, merged)
             return

@@ -99,10 +99,10 @@ class MemberStates:
             return
         news = replace(news, port=news.port or self.local.port)
         known = self.table.get(news.node)
-        if known is None and self.table.is_full:
+        local = news.node == self.local_name
+        if (known is None and self.table.is_full) or (not local and self._common.screening.refuses(news)):
             self._common.counters["members_refused"] += 1
             return
-        local = news.node == self.local_name
         if local and self.was_at(news.addr, news.port) and news.incarnation <= self.local.incarnation:
             return  # whoever says so has not heard yet that this node has moved
         reclaim = known is not None and may_reclaim(known, self._common.settings.dead_node_reclaim_s, now)

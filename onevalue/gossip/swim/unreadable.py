@@ -35,9 +35,13 @@ class Unreadable:
         """Note why the last message from `address` could not be read; anything but such an error ends the entry."""
         self._seen.pop(address, None)
         if isinstance(error, MislabelledError):
-            self._seen[address] = OTHER_LABEL, now
+            self.note_reason(address, OTHER_LABEL, now)
         elif isinstance(error, UndecipherableError):
-            self._seen[address] = _BY_MESSAGE.get(str(error), OTHER_KEY), now
+            self.note_reason(address, _BY_MESSAGE.get(str(error), OTHER_KEY), now)
+
+    def note_reason(self, address: Address, reason: str, now: float) -> None:
+        """Record why the node at `address` cannot become a member."""
+        self._seen[address] = reason, now
         if len(self._seen) > UNREADABLE_MAX:
             del self._seen[next(iter(self._seen))]
 

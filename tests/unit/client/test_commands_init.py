@@ -46,17 +46,28 @@ class InitTests(CommandTestCase):
         self.key.chmod(0o644)
         assert "chmod 600" in self.usage("init", "--dir", str(self.folder))
 
+    def test_each_cluster_gets_its_own_name(self) -> None:
+        """It is derived from the key, unless one is given."""
+        names = set()
+        for _ in range(2):
+            names.add(self.init().partition("--cluster-name ")[2].split()[0])
+            self.key.unlink()
+        assert len(names) == 2
+        assert "--cluster-name" in self.usage("init", "--cluster-name", "a/b", "--dir", str(self.folder))
+
     def test_the_advice_fits_the_hosts(self) -> None:
         """Copy to the others only: a file that is copied onto itself is empty. Quote what a shell would change."""
         self.folder = self.folder / "a b"
-        lines = self.init("--join", "127.0.0.1:7947,192.0.2.77", "--join", "[2001:db8::7]:1").splitlines()
+        lines = self.init(
+            "--cluster-name", "eu shop", "--join", "127.0.0.1:7947,192.0.2.77", "--join", "[2001:db8::7]:1"
+        ).splitlines()
         folder = self.folder
         files = f"'{folder}/onevalue.key' '{folder}/onevalue.tokens'"
         run = f"onevalue run --key-file '{folder}/onevalue.key' --token-file '{folder}/onevalue.tokens'"
         assert [line.strip() for line in lines if line.startswith("    ")] == [
             f"scp -p {files} '192.0.2.77:{folder}/'",
             f"scp -p {files} '[2001:db8::7]:{folder}/'",
-            f"{run} --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
+            f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
             f"onevalue set 43 --token-file '{folder}/onevalue.tokens'",
         ]
 
@@ -64,10 +75,11 @@ class InitTests(CommandTestCase):
         """It finds them there, and nowhere else."""
         hosts = ["10.0.0.1", "10.0.0.2"]
         etc, elsewhere = (
-            init._advice(Path(folder, "onevalue.key"), Path(folder, "onevalue.tokens"), hosts, [])
+            init._advice(Path(folder, "onevalue.key"), Path(folder, "onevalue.tokens"), "shop", hosts, [])
             for folder in ("/etc", "/srv")
         )
         settings = "    echo ONEVALUE_JOIN=10.0.0.1,10.0.0.2 >> /etc/default/onevalue\n"
+        settings += "    echo ONEVALUE_CLUSTER_NAME=shop >> /etc/default/onevalue\n"
         assert f"{settings}    systemctl restart onevalue\n" in etc
         assert "systemctl" not in elsewhere
 

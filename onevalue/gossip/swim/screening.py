@@ -1,0 +1,48 @@
+"""Let the owner refuse members by their tags, as memberlist's AliveDelegate and MergeDelegate do."""
+
+from collections.abc import Sequence
+from functools import lru_cache
+from typing import Final
+
+from onevalue.common.members import Candidate, MemberFilter
+from onevalue.gossip.swim.members import is_addr, to_address
+from onevalue.gossip.wire.memberlist_messages import Alive, NodeState, NodeStatus
+from onevalue.gossip.wire.serf_messages import decode_tags
+
+DECODED_MAX: Final = 64
+"""Sets of tags whose decoded form is cached. Most members of a cluster have the same tags."""
+
+_tags_in = lru_cache(DECODED_MAX)(decode_tags)
+
+
+class Screening:
+    """Translates gossip messages for a MemberFilter.
+
+    Attributes:
+        filter: None accepts every member.
+    """
+
+    def __init__(self) -> None:
+        self.filter: MemberFilter | None = None
+
+    @property
+    def tag(self) -> str:
+        """The value of CLUSTER_TAG that this node should advertise; "" for none."""
+        return "" if self.filter is None else self.filter.tag
+
+    def refuses(self, news: Alive) -> bool:
+        """Return whether an alive message with a valid address must be ignored."""
+        if self.filter is None:
+            return False
+        return self.filter.refuse_member(_candidate(news.node, news.addr, news.meta)) is not None
+
+    def refusal(self, entries: Sequence[NodeState]) -> str | None:
+        """Return why a whole push/pull must be ignored; None if it may be merged."""
+        if self.filter is None:
+            return None
+        live = (each for each in entries if each.status in {NodeStatus.ALIVE, NodeStatus.SUSPECT})
+        return self.filter.refuse_members([_candidate(e.name, e.addr, e.meta) for e in live if is_addr(e.addr)])
+
+
+def _candidate(name: str, addr: bytes, meta: bytes) -> Candidate:
+    return Candidate(name, to_address(addr, 0)[0], _tags_in(meta))

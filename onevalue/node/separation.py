@@ -1,0 +1,69 @@
+"""Connect the checks that keep clusters apart to the engine, the journal and the log."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from twisted.logger import Logger
+
+from onevalue.common.members import OTHER_CLUSTER
+from onevalue.common.membership import IEngine
+from onevalue.lib.logs import LimitedLog
+from onevalue.replication.cluster_name import ClusterName
+from onevalue.replication.health import Trouble
+from onevalue.replication.unrelated import UnrelatedHistories
+from onevalue.store.home import Home
+from onevalue.store.journal import Journal
+from onevalue.store.store import Store
+
+
+class Separation:
+    """Refuses nodes with another cluster name, and reports merges of unrelated histories.
+
+    Args:
+        home: the identity of this node, including its cluster name.
+        journal: remembers whether the name is enforced.
+        engine: asks before it accepts a member.
+        store: of this node.
+        seconds: of the reactor.
+
+    Attributes:
+        name: for replication, which checks sync messages and events.
+    """
+
+    def __init__(
+        self, home: Home, journal: Journal, engine: IEngine, store: Store, seconds: Callable[[], float]
+    ) -> None:
+        self._cluster = home.cluster
+        self._journal = journal
+        self._engine = engine
+        self._log = LimitedLog(Logger(namespace="onevalue"), seconds)
+        kept = journal.contents
+        is_empty = not kept.peers and (kept.state is None or not kept.state.generation)
+        is_new = is_empty or bool(replace(home, machine="").stranger(kept.home))
+        self.name = ClusterName(home.node, home.cluster, is_new=is_new, is_lenient=not (is_new or kept.enforced))
+        self.name.on_refused = self._warn
+        self.name.on_mode = self._mode_changed
+        self.name.on_mixed = lambda sentence: self._log.warn("{sentence}", sentence=sentence)
+        if home.cluster and is_new:
+            journal.save_enforced(home.cluster)
+        self._unrelated = UnrelatedHistories(store, engine.members, self._warn)
+        engine.filter_members(self.name)
+        engine.observe_members(lambda: self.name.members_changed(engine.members(), engine.lost()))
+
+    def problems(self) -> Iterator[Trouble]:
+        """Yield the current problems, for the health report."""
+        refusals = [*self.name.problems()]
+        # The report already names the hosts in --join that belong to another cluster.
+        if refusals and not any(why.startswith(OTHER_CLUSTER) for why in self._engine.absent().values()):
+            yield from refusals
+        yield from self._unrelated.problems()
+
+    def _warn(self, problem: Trouble) -> None:
+        self._log.warn("{text}: {remedy}", text=problem.text, remedy=problem.mend)
+
+    def _mode_changed(self) -> None:
+        self._journal.save_enforced("" if self.name.is_lenient else self._cluster)
+        if self.name.is_lenient:
+            self._log.info("the cluster name is not enforced yet: the members are being upgraded, or have several")
+        else:
+            self._log.info("the cluster name {name} is enforced from now on", name=self._cluster)

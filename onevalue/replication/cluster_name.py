@@ -1,0 +1,211 @@
+"""Keep clusters with different `--cluster-name`s apart, even if they share a key and a network.
+
+Member tags, sync messages and value events carry a *token*, and a node refuses those whose token does not match its
+own. Checking all three means that a Serf agent, which relays everything, cannot connect two clusters.
+
+- An unnamed node matches any name. It adopts the name of its members, so that it cannot connect two clusters either.
+- Release 0.2 did not check names, so an upgraded cluster may have several. Its nodes are *lenient*: their token ends in
+  LENIENT, and two lenient tokens always match. A node enforces its name, permanently, once all known members have been
+  upgraded and have had at most one name for SETTLE_S.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+
+from onevalue.common.members import (
+    CLUSTER_TAG,
+    HTTP_TAG,
+    KEYS_TAG,
+    OTHER_CLUSTER,
+    Candidate,
+    Member,
+    Status,
+    all_merge_by_key,
+)
+from onevalue.lib.letters import harmless
+from onevalue.replication.health import NAMED_MAX, Trouble
+from onevalue.store.json_values import tag_of
+from onevalue.store.state import shortened
+
+LENIENT = "/any"
+"""Suffix of a lenient node's token. A name cannot contain a slash."""
+
+NAME_SIZE_MAX = 48
+"""Bytes of a name in a token. A longer name is truncated and ends in a hash, because all tags share 512 bytes."""
+
+HASH_LENGTH = 8
+"""Hex digits that stand for the name in a value event."""
+
+SETTLE_S = 600.0
+"""Seconds before a lenient node enforces its name. A member with another name may be restarting meanwhile."""
+
+REFUSED_MAX = 16
+"""Refused nodes that are remembered for `status`. One more replaces the oldest."""
+
+REFUSED_S = 120.0
+"""Seconds for which a refusal is reported. A refused node dials its join addresses at least twice a minute."""
+
+
+class ClusterName:
+    """Decides which members, sync messages and events belong to this node's cluster.
+
+    Args:
+        node: name of this node.
+        name: of the cluster; "" if it has none.
+        is_new: the node has never been part of this cluster, so it becomes lenient if it joins one that is.
+        is_lenient: the node was part of the cluster before names were enforced.
+
+    Attributes:
+        tag: the value of CLUSTER_TAG that this node advertises; "" for none.
+        on_refused: called with a problem when a node is refused that has not been refused recently.
+        on_mode: called when `is_lenient` has changed.
+        on_mixed: called with the sentence of `unenforced` when that has changed.
+    """
+
+    def __init__(self, node: str = "", name: str = "", *, is_new: bool = False, is_lenient: bool = False) -> None:
+        self.on_refused: Callable[[Trouble], None] = lambda _problem: None
+        self.on_mode: Callable[[], None] = lambda: None
+        self.on_mixed: Callable[[str], None] = lambda _sentence: None
+        self._node = node
+        self._name = _short(name)
+        self.tag = self._name + LENIENT if name and is_lenient else self._name
+        self._is_new = is_new
+        self._adopted = ""
+        self._known: set[str] = set()  # names of the members, also of lost ones
+        self._tokens: Counter[str] = Counter()  # of the members that have not left
+        self._is_uniform = False  # all known members are upgraded, and have at most one name
+        self._uniform_since: float | None = None
+        self._foreign: set[str] = set()  # unnamed members of the last cluster that was refused
+        self._refused: dict[str, tuple[Trouble, float]] = {}  # by node, with the time of the last refusal
+        self._now = 0.0  # of the last `tick`
+
+    @property
+    def is_lenient(self) -> bool:
+        """Whether this node accepts lenient nodes with other names."""
+        return self.tag.endswith(LENIENT)
+
+    @property
+    def token(self) -> str:
+        """The token in this node's sync messages; "" if it has neither its own nor an adopted name."""
+        return self.tag or self._adopted
+
+    @property
+    def event_token(self) -> str:
+        """The token in this node's events, with a hash in place of the name."""
+        return self.token and _hash(_name_in(self.token)) + LENIENT * self.is_lenient
+
+    def accepts_event(self, sender: str, token: str) -> bool:
+        """Return whether an event with this `event_token` belongs to this cluster."""
+        return self._matches(sender, token, self.event_token)
+
+    def refuse_message(self, sender: str, token: str) -> str | None:
+        """Return why a sync message is refused; None if it belongs to this cluster."""
+        return None if self._matches(sender, token, self.token) else f"{sender} {self._refuse(sender, sender, token)}"
+
+    def refuse_member(self, member: Candidate) -> str | None:
+        """See MemberFilter."""
+        token = member.tags.get(CLUSTER_TAG, "")
+        if not self._matches(member.name, token, self.token):
+            return self._refuse(member.name, f"{member.name} ({member.address})", token)
+        self._refused.pop(member.name, None)
+        if not self.token and not token.endswith(LENIENT):
+            self._adopted = token
+        return None
+
+    def refuse_members(self, members: Sequence[Candidate]) -> str | None:
+        """See MemberFilter. A list is refused if it has a member of another cluster, and none of this one."""
+        others = [(each, each.tags.get(CLUSTER_TAG, "")) for each in members if each.name != self._node]
+        tokens = Counter(token for _, token in others if token)
+        has_old = any(HTTP_TAG in each.tags and KEYS_TAG not in each.tags for each, _ in others)
+        if self._is_new and (has_old or tokens) and all(token.endswith(LENIENT) for token in tokens):
+            self._set_lenient(is_lenient=True)
+        self._adopt(tokens)
+        foreign = [(each, token) for each, token in others if token and not self._matches(each.name, token, self.token)]
+        unnamed = {each.name for each, token in others if not token}
+        if not foreign or len(foreign) < tokens.total() or unnamed & self._known:
+            self._foreign -= unnamed
+            return None
+        self._foreign = unnamed
+        member, token = foreign[0]
+        return self._refuse(member.name, f"{member.name} ({member.address})", token)
+
+    def members_changed(self, members: Sequence[Member], lost: Sequence[Member]) -> None:
+        """Take the current members, including this node, and the lost ones."""
+        before = self.unenforced()
+        others = [each for each in members if each.name != self._node]
+        named = [each for each in others if CLUSTER_TAG in each.tags]
+        self._known = {each.name for each in (*others, *lost)}
+        self._is_new &= not any(HTTP_TAG in each.tags for each in others)
+        self._tokens = Counter(each.tags[CLUSTER_TAG] for each in named if each.status is not Status.LEFT)
+        has_one_name = all(_name_in(each.tags[CLUSTER_TAG]) == self._name for each in named)
+        self._is_uniform = has_one_name and all_merge_by_key(others, lost)
+        if (sentences := self.unenforced()) and sentences != before:
+            self.on_mixed(sentences[0])
+
+    def tick(self, now: float) -> None:
+        """Expire refusals, drop an adopted name that no member has any more, and end leniency. Call it periodically."""
+        self._refused = {
+            name: (problem, at or now) for name, (problem, at) in self._refused.items() if now - (at or now) < REFUSED_S
+        }
+        self._now = now
+        if self._adopted not in self._tokens:
+            self._adopted = ""
+            self._adopt(self._tokens)
+        if not self._is_uniform:
+            self._uniform_since = None
+        elif self._uniform_since is None:
+            self._uniform_since = now
+        elif now - self._uniform_since >= SETTLE_S:
+            self._set_lenient(is_lenient=False)
+
+    def problems(self) -> Iterator[Trouble]:
+        """Yield the most recent refusals, for the health report."""
+        return (problem for problem, _ in [*self._refused.values()][-NAMED_MAX:])
+
+    def unenforced(self) -> list[str]:
+        """Return a sentence if the members have several names, else nothing."""
+        names = sorted({_name_in(token) for token in (self.tag, *self._tokens) if token})
+        if len(names) < 2 or (self.token and not self.is_lenient):  # several
+            return []
+        listed = harmless(", ".join(names[:NAMED_MAX])) + ", ..." * (len(names) > NAMED_MAX)
+        return [f"cluster names are not enforced, as the members have several ({listed}): give all one --cluster-name"]
+
+    def _matches(self, sender: str, token: str, own: str) -> bool:
+        if not own or not token:
+            return not own or sender not in self._foreign
+        return _name_in(token) == _name_in(own) or (token.endswith(LENIENT) and own.endswith(LENIENT))
+
+    def _adopt(self, tokens: Counter[str]) -> None:
+        if not self.token:
+            self._adopted = next((token for token, _ in tokens.most_common() if not token.endswith(LENIENT)), "")
+
+    def _set_lenient(self, *, is_lenient: bool) -> None:
+        if self._name and is_lenient != self.is_lenient:
+            self.tag = self._name + LENIENT * is_lenient
+            self.on_mode()
+
+    def _refuse(self, name: str, who: str, token: str) -> str:
+        """Record a refusal, and return its reason as a predicate."""
+        why = f"{OTHER_CLUSTER}, {harmless(_short(_name_in(token)))}" if token else OTHER_CLUSTER
+        text = f"{self._node} of cluster {harmless(_name_in(self.token))} refused {harmless(who)}, which {why}"
+        problem = Trouble(text, "correct --join or --cluster-name on the host that is in the wrong cluster", here=True)
+        if self._refused.pop(name, None) is None:
+            self.on_refused(problem)
+        self._refused[name] = problem, self._now
+        if len(self._refused) > REFUSED_MAX:
+            del self._refused[next(iter(self._refused))]
+        return why
+
+
+def _name_in(token: str) -> str:
+    return token.removesuffix(LENIENT)
+
+
+def _short(name: str) -> str:
+    if len(name.encode(errors="replace")) <= NAME_SIZE_MAX:
+        return name
+    return f"{shortened(name, NAME_SIZE_MAX - HASH_LENGTH - 1)}~{_hash(name)}"
+
+
+def _hash(name: str) -> str:
+    return tag_of(name.encode(errors="replace"))[:HASH_LENGTH]

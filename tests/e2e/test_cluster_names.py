@@ -1,0 +1,149 @@
+"""Real nodes with different cluster names stay apart, except in a cluster that had several names before its upgrade."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.test_agent_engine import Beside
+from tests.support.command_process import run
+from tests.support.harness import House, Node, free_address
+from tests.support.releases import code_of
+from tests.support.waiting import at_once, ensure_deferred, eventually
+
+FAST = ("--broadcast-interval", "0.2", "--join-timeout", "1")
+PRODUCTION = ("--cluster-name", "production", *FAST)
+STAGING = ("--cluster-name", "staging", *FAST)
+
+
+async def reports(house: House, node: Node, text: str) -> None:
+    """Wait until both `onevalue status` and the log of a node contain `text`."""
+
+    async def check() -> bool:
+        return text in node.output and text in (await run(node, house, "status"))[1]
+
+    await eventually(check, 20, f"{node.name} reports: {text}")
+
+
+async def is_blocked(node: Node) -> None:
+    """Wait until a new node refuses writes because it has reached another cluster."""
+
+    async def check() -> bool:
+        response = await node.call("GET", "/readyz")
+        return response.status == 503 and "belongs to another cluster, production" in response.text
+
+    await eventually(check, 10, f"{node.name} says why it is not ready")
+    assert ((await node.set(5)).status, await node.get()) == (503, "42")
+
+
+@pytest.mark.without("cluster-name")
+@ensure_deferred
+async def test_staging_hosts_with_a_production_address_stay_out(house: House) -> None:
+    """One has a higher generation and joins directly. A new one joins through a production node without a name."""
+    production = await house.node("prod", options=PRODUCTION).start()
+    assert (await production.set(1)).status == 200
+    unnamed, staging = await at_once(
+        house.node("unnamed", join=[production], options=FAST).start(), house.node("stage", options=STAGING).start()
+    )
+    for value in (7, 8, 9):
+        assert (await staging.set(value)).status == 200
+    await staging.kill()
+    staging.join = [production.host]
+    _, new = await at_once(staging.start(), house.node("new", join=[unnamed], options=STAGING).start(ready=False))
+
+    await reports(house, production, f"refused stage ({staging.host}), which belongs to another cluster, staging")
+    await reports(house, unnamed, f"refused new ({new.host}), which belongs to another cluster, staging")
+    await reports(house, staging, "belongs to another cluster, production")
+    await is_blocked(new)
+    assert (await run(production, house, "status", "--check"))[0] != 0
+    assert [await each.get() for each in (production, unnamed, staging)] == ["1", "1", "9"]
+    assert [sorted(await each.members()) for each in (production, staging)] == [["prod", "unnamed"], ["stage"]]
+
+
+@pytest.mark.interop
+@pytest.mark.without("cluster-name", "key-file", "label")
+@ensure_deferred
+async def test_a_serf_agent_does_not_connect_two_clusters(house: House) -> None:
+    """The agents relay the members and events of both. The staging node runs beside one of them."""
+    production = await house.node("prod", options=PRODUCTION).start()
+    assert (await production.set(1)).status == 200
+    bridge, agent = await at_once(
+        house.agent("bridge", f"-join={production.host}").start(), house.agent("stage").start()
+    )
+    staging = Beside("stage", agent.host, house.folder, options=STAGING)
+    house.nodes.append(staging)
+    await staging.start()
+    assert (await staging.set(7)).status == 200
+    await agent.join(bridge.host)
+    await reports(house, production, "belongs to another cluster, staging")
+    await reports(house, staging, "belongs to another cluster, production")
+    for value in (8, 9):
+        assert (await staging.set(value)).status == 200
+
+    async def relayed() -> bool:
+        return bool((await production.call("GET", "/v1/status")).json()["spread"]["events_malformed"])
+
+    await eventually(relayed, 10, "production has dropped an event of staging")
+    new = await house.node("new", join=[bridge], options=("--cluster-name", "test", *FAST)).start(ready=False)
+    await reports(house, new, "belongs to another cluster")
+    assert (await new.set(5)).status == 503
+    assert [await each.get() for each in (production, staging, new)] == ["1", "9", "42"]
+    assert ("stage" in await production.members(), "prod" in await staging.members()) == (False, False)
+
+
+@pytest.mark.slow
+@pytest.mark.without("cluster-name")
+@ensure_deferred
+async def test_a_cluster_with_several_names_survives_its_upgrade(house: House, tmp_path: Path) -> None:
+    """Through a rolling upgrade, a restart of all nodes, and the addition of a host."""
+    hosts, old = [free_address(), free_address()], {"PYTHONPATH": code_of("acaf664", tmp_path)}
+    nodes = [
+        house.node(name, host=host, join=hosts, options=("--cluster-name", name, *FAST), environ=dict(old))
+        for name, host in zip(("eu", "us"), hosts, strict=True)
+    ]
+
+    async def replicate(value: int) -> None:
+        await at_once(*(node.sees({each.name: "alive" for each in nodes}) for node in nodes))
+        assert (await nodes[value % len(nodes)].set(value)).status == 200
+        await at_once(*(node.holds(value) for node in nodes))
+
+    await at_once(*(node.start() for node in nodes))
+    await replicate(1)
+    for value, node in enumerate(nodes, 2):
+        await node.kill()
+        node.environ = {}
+        await node.start()
+        await replicate(value)
+    await at_once(*(node.kill() for node in nodes))
+    await at_once(*(node.start() for node in nodes))
+    await replicate(4)
+    nodes.append(await house.node("us2", join=hosts, options=("--cluster-name", "us", *FAST)).start())
+    await replicate(5)
+    await reports(house, nodes[0], "cluster names are not enforced, as the members have several (eu, us)")
+    assert "belongs to another cluster" not in (await run(nodes[0], house, "status"))[1]
+
+
+@pytest.mark.without("cluster-name")
+@ensure_deferred
+async def test_unnamed_clusters_that_meet_report_unrelated_histories(house: House) -> None:
+    """The reported command restores the value, and that write ends the report."""
+    one, other = await at_once(*(house.node(name, options=FAST).start() for name in ("one", "other")))
+    before = (await one.call("PUT", "/v1/value", data=b'{"db":"production"}')).json()["tag"]
+    for data in (b'{"db":"staging"}', b'{"db":"staging","debug":true}'):
+        assert (await other.call("PUT", "/v1/value", data=data)).status == 200
+    await other.kill()
+    other.join = [one.host]
+    await other.start()
+
+    async def fails_check() -> bool:  # either node may merge first
+        status, out, err = await run(one, house, "status", "--check")
+        return status != 0 and "unrelated histories" in out + err and before in out + err
+
+    await eventually(fails_check, 10, "the check fails, and names the tag to roll back to")
+    assert "unrelated histories" in one.output + other.output
+    assert (await run(one, house, "set", "--from-history", before))[0] == 0
+    await other.holds('{"db":"production"}')
+
+    async def is_cleared() -> bool:
+        return "unrelated" not in (await run(one, house, "status"))[1]
+
+    await eventually(is_cleared, 10, "the write has ended the report")

@@ -1,0 +1,61 @@
+"""Test the report of merges between unrelated histories."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.types import Generation
+from onevalue.replication.health import Trouble
+from onevalue.replication.unrelated import UnrelatedHistories
+from onevalue.store.json_values import Value
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.state import State
+from onevalue.store.store import Source, Store
+from tests.support.replication_node import member
+
+INITIAL = State(Generation(0), {})
+
+
+def written(base: State, host: str, value: Value) -> State:
+    """Return a host's write with a deep context."""
+    state = State(Generation(base.generation + 1), value, host, 100.0 + base.generation)
+    return apply_write(base, state, f"{host}~1", Intent(deepens=True))
+
+
+class UnrelatedTests(SynchronousTestCase):
+    """`UnrelatedHistories`."""
+
+    def merge(self, *states: State, members: str = "a", initial: State = INITIAL) -> list[Trouble]:
+        """Merge states at host a, which knows these one-letter members, and return its problems."""
+        store, self.warnings = Store(initial, "a"), list[Trouble]()
+        check = UnrelatedHistories(store, lambda: [member(name) for name in members], self.warnings.append)
+        for state in states:
+            store.merge(state, Source.NOTIFY)
+        self.merged = store.current
+        return [*check.problems()]
+
+    def test_reported_until_the_next_write(self) -> None:
+        """The report names the peer and the previous tag."""
+        ours, theirs = written(INITIAL, "a", {"x": 1}), written(INITIAL, "b", {"y": 1})
+        [problem] = self.merge(ours, theirs)
+        assert problem.text == f"unrelated histories: a merged its value {ours.tag} with {theirs.tag} of b"
+        assert self.merge(ours, theirs, written(self.merged, "c", {"x": 2})) == []
+        assert self.warnings == [problem]
+
+    def test_reported_if_the_own_value_wins(self) -> None:
+        """The peer then receives a state that contains its writes, and cannot notice."""
+        ours = written(written(INITIAL, "a", {"x": 1}), "a", {"x": 2})
+        assert self.merge(ours, written(INITIAL, "b", {"x": 3}))
+        assert self.merged == ours
+
+    def test_concurrent_first_writes_of_one_cluster(self) -> None:
+        """Both writers were members before there was any write."""
+        assert self.merge(written(INITIAL, "a", {"x": 1}), written(INITIAL, "b", {"y": 1}), members="ab") == []
+
+    def test_partition(self) -> None:
+        """Both sides have seen a common write."""
+        base = written(INITIAL, "c", {})
+        assert self.merge(written(base, "a", {"x": 1}), written(base, "b", {"y": 1})) == []
+
+    def test_first_writes_after_an_upgrade(self) -> None:
+        """A state of the first release has no version vector, so its writers are unknown."""
+        base = State(Generation(5), {})
+        assert self.merge(written(base, "a", {"x": 1}), written(base, "b", {"y": 1}), initial=base) == []
