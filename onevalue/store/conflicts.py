@@ -7,9 +7,12 @@ from collections.abc import Iterable, Iterator
 
 from onevalue.store.causal import CONFLICT_SIZE_MAX, CausalContext
 from onevalue.store.json_parts import Path
-from onevalue.store.registers import OBJECT, changed_registers, json_at, register_text
+from onevalue.store.registers import OBJECT, changed_registers, is_within, json_at, register_text
 from onevalue.store.stamps import NO_STAMP, Conflict, Override, Stamp
 from onevalue.store.state import State, context_of
+
+KEYS_LISTED_MAX = 8
+"""Keys of one write that are listed when they are lost with their object. More become one conflict of the object."""
 
 
 def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[Conflict]:
@@ -20,11 +23,14 @@ def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[C
         stamp = context.recorded(path)
         if stamp is not None and not rest.has_seen(stamp) and register_text(side.value, path, deep=deep) != OBJECT:
             found[path] = stamp
-    if not deep:
-        return (_conflict(path, json_at(side.value, path), stamp) for path, stamp in found.items())
-    # An object that was replaced as a whole is one conflict, however many keys it has.
-    roots = {(_replaced_object(side, merged, path), stamp) for path, stamp in found.items()}
-    return (_conflict(path, json_at(side.value, path), stamp) for path, stamp in roots)
+    groups: dict[tuple[Path, Stamp], list[Path]] = {}
+    for path, stamp in found.items():
+        groups.setdefault((_replaced_object(side, merged, path) if deep else path, stamp), []).append(path)
+    for (root, stamp), paths in groups.items():
+        if len(paths) > KEYS_LISTED_MAX:
+            yield Conflict(root, None, stamp)
+        else:
+            yield from (_conflict(path, json_at(side.value, path), stamp) for path in paths)
 
 
 def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Conflict]:
@@ -36,10 +42,13 @@ def remaining_conflicts(one: CausalContext, other: CausalContext, merged: State)
     """Return the conflicts of both sides, except those that the other side has resolved or whose value is back."""
     found: dict[tuple[Path, object], Conflict] = {}
     for side, rest in ((one, other), (other, one)):
-        listed = {(each.path, each.stamp.key) for each in rest.conflicts}
         for each in side.conflicts:
             key = each.path, each.stamp.key
-            is_open = key in listed or not rest.has_seen(each.stamp) or _still_holds(rest, each)
+            is_open = (
+                _is_listed(each.path, each.stamp, rest)
+                or not rest.has_seen(each.stamp)
+                or _still_holds(rest, each, side)
+            )
             if is_open and json_at(merged.value, each.path) != each.text:
                 found[key] = max(each, found.get(key, each), key=lambda conflict: conflict.stamp.author)
     return frozenset(found.values())
@@ -75,35 +84,39 @@ def _replaced_object(side: State, merged: State, path: Path) -> Path:
     )
 
 
-def _still_holds(context: CausalContext, conflict: Conflict) -> bool:
+def _is_listed(path: Path, stamp: Stamp, context: CausalContext) -> bool:
+    """Return whether a context has a conflict for this change, perhaps one that stands for a whole object."""
+    return any(
+        each.path == path or (context.is_deep and each.text is None and is_within(path, {each.path}))
+        for each in context.conflicts
+        if each.stamp.key == stamp.key
+    )
+
+
+def _still_holds(context: CausalContext, conflict: Conflict, reporter: CausalContext) -> bool:
     """Return whether a side still has the overwritten change, so that it cannot have resolved the conflict."""
     path, key = conflict.path, conflict.stamp.key
-    if context.stamp(path).key == key or not context.is_deep:
-        return context.stamp(path).key == key
-    held = [
-        *context.stamps.items(),
-        *context.inherited.items(),
-        *((each.path, each.stamp) for each in context.overrides),
-    ]
-    return any(stamp.key == key and each[: len(path)] == path for each, stamp in held)
+    if context.stamp(path).key == key or any((each.path, each.stamp.key) == (path, key) for each in context.overrides):
+        return True
+    # The conflict may stand for keys inside a replaced object. Stamps of removed keys outlive that replacement.
+    inside = (*context.stamps.items(), *context.inherited.items())
+    has_stamp = any(stamp.key == key and each[: len(path)] == path for each, stamp in inside)
+    return context.is_deep and conflict.text is None and has_stamp and not context.has_seen(reporter.stamp(path))
 
 
 def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_floor: bool) -> bool:
     """Return whether a value of `side` is gone, unlisted, although the other side may not have known of it."""
     context, result = context_of(side), context_of(merged)
-    listed = {(each.path, each.stamp.key) for each in result.conflicts}
     # A pruning floor proves nothing, except for writes so old that both sides have pruned them.
     floor = rest.versions_floor if trust_floor else min(rest.versions_floor, context.versions_floor)
 
     def is_unknown(writer: str, generation: int) -> bool:
         return generation > max(floor, rest.versions.get(writer, 0))
 
-    def is_unlisted(path: Path, stamp: Stamp) -> bool:
-        return all((path[:end], stamp.key) not in listed for end in range(len(path) + 1))
-
     for each in context.overrides:
+        has_ended = each.stamp.generation <= max(rest.versions.get(each.stamp.writer, 0), floor if trust_floor else 0)
         is_gone = each.timer not in result.timers and json_at(merged.value, each.path) != each.text
-        if is_unknown(each.stamp.writer, each.stamp.generation) and is_gone and is_unlisted(each.path, each.stamp):
+        if is_gone and not has_ended and not _is_listed(each.path, each.stamp, result):
             return True
     pruned = ((writer, min(last, context.stamps_floor)) for writer, last in context.versions.items())
     has_pruned_news = any(is_unknown(*each) for each in pruned)
@@ -115,7 +128,7 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
         if (stamp := context.recorded(path)) is not None:
             # Below both floors, a difference is only explained by a newer write of the other side.
             has_diverged = not trust_floor and max(stamp.generation, (rest.recorded(path) or stamp).generation) <= floor
-            if (has_diverged or is_unknown(stamp.writer, stamp.generation)) and is_unlisted(path, stamp):
+            if (has_diverged or is_unknown(stamp.writer, stamp.generation)) and not _is_listed(path, stamp, result):
                 return True
         # Its stamp was pruned. Trust the result only if the other side knew even the oldest remaining stamp, and has
         # a stamp that explains the difference.

@@ -5,7 +5,7 @@ registers, also where they are hidden, and the overrides as an observed-remove s
 It stamps nothing, so it cannot win against any write.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Self
 
 from onevalue.common.errors import ConflictError, TooLargeError
@@ -161,7 +161,7 @@ def _is_object(document: Value, path: Path) -> bool:
     return isinstance(value_at(document, path), dict)
 
 
-def _prefixes(path: Path) -> Collection[Path]:
+def _prefixes(path: Path) -> list[Path]:
     return [path[:end] for end in range(len(path) + 1)]
 
 
@@ -180,15 +180,17 @@ def _is_overwritten(override: Override, ours: tuple[State, Value], theirs: tuple
         merged: the merged permanent document.
     """
     path = _root_of_change(merged, merged, override.path)
+    if _is_object(merged, path) and override.text == EMPTY_OBJECT:
+        return False
     if path != override.path and _is_object(ours[1], path):
         return True  # its object was removed, and takes all concurrent changes with it
-    register = register_of(merged, path)
-    stamp = context_of(theirs[0]).stamp(register)
-    if stamp.key < override.stamp.key or context_of(ours[0]).has_seen(stamp):
+    register = register_of(merged, override.path)
+    stamps = [context_of(theirs[0]).stamp(each) for each in _prefixes(register)[min(len(path), len(register)) :]]
+    if all(stamp.key < override.stamp.key or context_of(ours[0]).has_seen(stamp) for stamp in stamps):
         return False
     # A flag has one stamp for all its fields, so only their values show whether the later write concerned this one.
     is_same_flag, is_same_field = (json_at(ours[1], each) == json_at(theirs[1], each) for each in (register, path))
-    return register == path or is_same_flag or not is_same_field
+    return register == override.path or is_same_flag or not is_same_field
 
 
 def _is_valid_flag(document: Value, path: Path) -> bool:

@@ -1,14 +1,14 @@
 """Nodes that merge, without network, clock or files: only states, events, and a disk that a crash may cut short."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
 from onevalue.store.json_values import Value
 from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.stamps import Temporary
+from onevalue.store.overrides import check_flags, check_limits
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.store import writer_of
 
@@ -34,9 +34,12 @@ def followed(one: Held, other: Held) -> Held:
     if other.state.context is None:  # of an older version
         return one if other.state <= one.state else replace(other, state=with_context(other.state))
     state = merging.merge(one.state, other.state)
-    small, big = sorted((one, other), key=lambda each: (each.state.order, context_of(each.state).cluster))
+    small, big = sorted(
+        (one, other), key=lambda each: (each.state.order, *merging._tie_breakers(context_of(each.state)))
+    )
     ours, theirs = context_of(small.state), context_of(big.state)
-    is_big = merging._is_opaque(small.state, big.state) or (small.state != big.state and theirs.contains(ours))
+    is_opaque = merging._is_opaque(small.state, big.state) or merging._is_opaque(big.state, small.state)
+    is_big = is_opaque or (small.state != big.state and theirs.contains(ours))
     return Held(state, big.truth if is_big else one.truth | other.truth)
 
 
@@ -47,6 +50,8 @@ class Node:
     Attributes:
         current: what it shows.
         old: it runs a version that does not merge.
+        deepens: it writes deep contexts.
+        ignores_deep: it runs release 0.2, which merges two-level contexts and drops deep ones.
         meets_whole_values: states without a context occur in its cluster, and a loss to one of them is only logged.
         skew: the error of its clock, in seconds.
         disk: what survives a crash.
@@ -63,6 +68,8 @@ class Node:
     old: bool = False
     meets_whole_values: bool = False
     skew: float = 0.0
+    deepens: bool = True
+    ignores_deep: bool = False
     up: bool = True
     under_way: Held | None = None
     unsent: Held | None = None
@@ -90,6 +97,8 @@ class Node:
                 before if held.state <= before.state else replace(held, state=held.state.changed(context=None))
             )
             return
+        if self.ignores_deep and context_of(held.state).is_deep:
+            held = replace(held, state=held.state.changed(context=None))
         self.current = after = followed(before, held)
         is_whole = held.state.context is None and after is not before
         is_reported = context_of(after.state).possibly_lost
@@ -109,7 +118,7 @@ class Node:
     def hear(self, event: Event) -> bool:
         """Take an event. Return whether the node must ask the sender for the past."""
         held, basis = event.held, event.basis
-        if self.old or basis is None:
+        if self.old or basis is None or (self.ignores_deep and basis.intent.deepens):
             self.take(held)
             return False
         state = self.bases.derived(held.state, basis)
@@ -118,23 +127,24 @@ class Node:
         self.take(Held(state, held.truth))
         return False
 
-    def begin(
-        self,
-        value: Value,
-        author: str,
-        truth: frozenset[int],
-        clock: float,
-        for_s: float = 0.0,
-        takes_back: Sequence[Temporary] = (),
-    ) -> None:
-        """Judge a write, as the writer does when a commit begins."""
+    def draft(self, value: Value, author: str, clock: float, intent: Intent) -> State | None:
+        """Return the state after a write, as the writer does when a commit begins; None if it refuses the write."""
         base = self.current.state
         made = State(Generation(base.generation + 1), value, self.name, clock + self.skew, author)
-        if not self.old:
-            made = apply_write(
-                base, made, self.writer, Intent(for_s=for_s, expires=takes_back[0].timer if takes_back else None)
-            )
-        self.under_way = Held(made, truth)
+        if self.old:
+            return made
+        made = apply_write(base, made, self.writer, replace(intent, deepens=self.deepens and not intent.expires))
+        try:
+            if context_of(made).is_deep:
+                check_limits(made, adds_timer=intent.for_s > 0)
+                check_flags(base, made)
+        except (TooLargeError, ConflictError):
+            return None
+        return made
+
+    def begin(self, held: Held) -> None:
+        """Begin to commit a write."""
+        self.under_way = held
 
     def end(self) -> None:
         """The disk has the write: it is acknowledged, and merged with what has come meanwhile."""

@@ -6,16 +6,16 @@ from typing import Any
 from unittest.mock import patch
 
 from onevalue.replication.bases import Bases, Basis
-from onevalue.store import merging
+from onevalue.store import conflicts, local_writes, merging, overrides, registers, temporary
 from onevalue.store.causal import CausalContext
-from onevalue.store.stamps import Stamp
+from onevalue.store.local_writes import Intent
+from onevalue.store.overrides import Layers
 from onevalue.store.state import State, context_of
-from tests.simulation.merging import nodes
+from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node
-from tests.simulation.merging.referee import BrokenError
 from tests.simulation.merging.schedules import play
 
-_joined, _newer, _take, _start = merging.merge, merging._newer, Node.take, Node.start
+_merge, _winner, _start, _deep = merging.merge, merging._winner, Node.start, local_writes._deep
 
 
 @dataclass(frozen=True)
@@ -29,18 +29,16 @@ class Bug:
 
 
 def _without_generation(one: State, other: State) -> State:
-    made = _joined(one, other)
+    made = _merge(one, other)
     return made if made in {one, other} else made.changed(generation=max(one, other).generation)
 
 
-def _newer_by_number(small: State, big: State, path: Any) -> State:
-    """Compare who wrote more often."""
-
+def _winner_by_generation(small: State, big: State, path: Any) -> State:
     def timeless(side: State) -> State:
         stamps = {each: stamp._replace(time=0.0) for each, stamp in context_of(side).stamps.items()}
         return side.changed(context=replace(context_of(side), stamps=stamps))
 
-    return small if _newer(timeless(small), timeless(big), path).text == small.text else big
+    return small if _winner(timeless(small), timeless(big), path).text == small.text else big
 
 
 def _save_at_once(self: Node) -> None:
@@ -52,34 +50,54 @@ def _same_name(self: Node) -> None:
     _start(self)
 
 
-def _way_back_of_now(context: CausalContext, _: object, generation: int, writer: str, author: str) -> Stamp:
-    return Stamp(context.time_after(0.0) + 1.0, generation, writer, author)
+def _after_all_stamps(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
+    time = local_writes._after(stamp.time, context_of(base).stamps.values())
+    return _deep(base, state, stamp if intent.at else stamp._replace(time=time), intent)
+
+
+def _stamping_expiry(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
+    return _deep(base, state, stamp, replace(intent, expires=None))
+
+
+def _all_overrides(one: State, other: State, permanent: Any) -> Any:
+    return Layers(permanent, context_of(one).overrides | context_of(other).overrides), []
 
 
 BUGS: dict[str, Bug] = {
     "the larger state wins whole": Bug(merging, "merge", max),
-    "a lost change is not named": Bug(merging, "_newly_lost", lambda *_: frozenset()),
-    "a lost change is forgotten at the next merge": Bug(merging, "_still_lost", lambda *_: frozenset()),
-    "a lost change is named for ever": Bug(merging, "_overlaps", lambda *_: False),
+    "a conflict is not listed": Bug(merging, "new_conflicts", lambda *_: ()),
+    "a conflict is forgotten at the next merge": Bug(merging, "remaining_conflicts", lambda *_: frozenset()),
+    "a conflict is never resolved": Bug(conflicts, "_still_holds", lambda *_: True),
     "a merged state has no generation of its own": Bug(merging, "merge", _without_generation),
-    "an event leaves out what else has changed": Bug(
+    "an event omits the intent of its write": Bug(
         Bases, "basis_of", lambda self, _: Basis(self._shared.digest, self._start)
     ),
-    "the disk takes a learnt state too soon": Bug(Node, "save", _save_at_once),
-    "a forgotten writer was never seen": Bug(
-        CausalContext, "_has", lambda self, writer, generation: generation <= self.seen.get(writer, 0), is_quick=False
+    "the disk takes a received state too soon": Bug(Node, "save", _save_at_once, is_quick=False),
+    "a pruned writer was never seen": Bug(
+        CausalContext,
+        "_has",
+        lambda self, writer, generation: generation <= self.versions.get(writer, 0),
+        is_quick=False,
     ),
-    "a write takes the time of its clock": Bug(CausalContext, "time_after", lambda _, clock: clock, is_quick=False),
+    "a write takes the time of its clock": Bug(local_writes, "_after", lambda clock, _: clock, is_quick=False),
+    "one fast clock affects every key": Bug(local_writes, "_deep", _after_all_stamps),
     "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
-    "who wrote more often wins": Bug(merging, "_newer", _newer_by_number),
+    "the side with more writes wins": Bug(merging, "_winner", _winner_by_generation),
     "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
-    "an event names the tag of its base, and not its past": Bug(CausalContext, "digest", lambda _, tag: tag),
-    "parts at any depth are mixed": Bug(merging, "DEPTH_MAX", 99, is_quick=False),
-    "a way back counts as a change of now": Bug(nodes, "way_back", _way_back_of_now, is_quick=False),
-    "what should go back is forgotten": Bug(merging, "still_there", lambda *_: frozenset()),
-    "two clusters are mixed": Bug(merging, "BEGINNING_S", 1e9, is_quick=False),
+    "an event names the tag of its base, not its digest": Bug(CausalContext, "digest", lambda _, tag: tag),
+    "the fields of a flag are mixed": Bug(registers, "is_flag", lambda *_: False),
+    "repeating a value is no write": Bug(local_writes, "asserted", lambda *_: []),
+    "repeating an override does not extend it": Bug(overrides, "asserted", lambda *_: []),
+    "an expiry is a write of its keys": Bug(local_writes, "_deep", _stamping_expiry),
+    "an ended override returns in a merge": Bug(merging, "merge_overrides", _all_overrides),
+    "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False),
+    "every concurrent override loses": Bug(overrides, "_is_overwritten", lambda *_: True),
+    "a merge may make a flag invalid": Bug(overrides, "_is_broken", lambda *_: False, is_quick=False),
+    "a two-level TTL is forgotten": Bug(temporary, "still_there", lambda *_: frozenset()),
+    "the conversion drops second-level stamps": Bug(
+        CausalContext, "recorded", lambda self, path: self.stamps.get(path)
+    ),
 }
-"""Two of the others are found by the stories of test_merging.py alone."""
 
 
 def find(name: str, seeds: Iterable[int], run: Callable[[int], BrokenError | None] = play) -> int | None:

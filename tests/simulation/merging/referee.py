@@ -1,99 +1,40 @@
-"""The referee of merging nodes: it knows which writes led to each state, and judges every step.
+"""The checker of merging nodes: it knows which writes led to each state, and checks every step.
 
-It reads values by functions of its own, so that a fault in those of the product shows.
+It accepts a loss without a conflict only where a node has reported a possible loss, which must not happen within the
+bounds. It does not check a key that had a TTL in a two-level context after the conversion, or the keys that an old node
+wrote after a deep context reached it: docs/guarantees.md excludes those.
 """
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Sequence
 from typing import Any
 
 from onevalue.store.attribution import credits_between
 from onevalue.store.json_parts import Path
+from onevalue.store.local_writes import Intent
 from onevalue.store.stage import ROLLOUT
-from onevalue.store.state import State
+from onevalue.store.state import State, context_of
+from onevalue.store.upgrade import deepened
+from tests.simulation.merging import overrides
+from tests.simulation.merging.model import (
+    ABSENT,
+    OBJECT,
+    BrokenError,
+    Texts,
+    Write,
+    broken_flags,
+    differences,
+    fields_of,
+    is_inside,
+    overlaps,
+    permanent_of,
+    registers_of,
+    rollout_in,
+    text_of,
+)
 from tests.simulation.merging.nodes import Held, Node
 
-ABSENT, OBJECT = "", "{...}"
-"""In place of the JSON of a part that is not there, and of an object whose members are parts of their own."""
-
-DEPTH = 2
-
-Parts = Mapping[Path, str]
-
-
-class BrokenError(AssertionError):
-    """A promise was broken."""
-
-    log: Sequence[object] = ()
-
-
-def text_of(value: Any) -> str:
-    """Return one JSON text for each value."""
-    return json.dumps(value, sort_keys=True)
-
-
-def plain(value: Any) -> Any:
-    """Return a value without its rollout."""
-    return {name: each for name, each in value.items() if name != ROLLOUT} if isinstance(value, dict) else value
-
-
-def rollout_in(value: Any) -> Any:
-    """Return the rollout in a value; None without one."""
-    return value.get(ROLLOUT) if isinstance(value, dict) else None
-
-
-def parts_of(value: Any) -> Parts:
-    """Return all parts of a value without its rollout, by path."""
-    found, todo = {}, [((), plain(value))]
-    for path, part in todo:
-        is_divided = isinstance(part, dict) and len(path) < DEPTH
-        found[path] = OBJECT if is_divided else text_of(part)
-        todo += [((*path, name), member) for name, member in part.items()] if is_divided else []
-    return found
-
-
-def changed_parts(old: Any, new: Any) -> dict[Path, str]:
-    """Return the new JSON of the parts that differ."""
-    was, now = parts_of(old), parts_of(new)
-    return {path: now.get(path, ABSENT) for path in was.keys() | now.keys() if was.get(path) != now.get(path)}
-
-
-def overlaps(path: Path, others: Iterable[Path]) -> bool:
-    """Return whether a part stands in one of the others, or one of them in it."""
-    return any(path[: len(each)] == each or each[: len(path)] == path for each in others)
-
-
-def is_inside(path: Path, others: Iterable[Path]) -> bool:
-    """Return whether a part stands in another one of these."""
-    return any(path[:end] in others for end in range(len(path)))
-
-
-@dataclass(frozen=True, eq=False)
-class Write:
-    """A write: by whom it was made, upon which value, what it changed, and which writes its node had seen.
-
-    It may be temporary, or the way back of such a one.
-    """
-
-    number: int
-    generation: int
-    writer: str
-    author: str
-    base: Any
-    value: Any
-    before: frozenset[int]
-    changes: Mapping[Path, str]
-    is_temporary: bool = False
-    is_way_back: bool = False
-
-    def knew(self, other: "Write") -> bool:
-        """Return whether its node had seen the other one."""
-        return other.number in self.before
-
-    def is_beside(self, other: "Write") -> bool:
-        """Return whether neither knew of the other."""
-        return self is not other and not self.knew(other) and not other.knew(self)
+TICK_S = 0.0011
 
 
 class Referee:
@@ -101,72 +42,149 @@ class Referee:
 
     Args:
         initial: the value before the first one.
-        exact: no bound is passed, all nodes merge, and every past can be fetched. Otherwise only the end is judged.
+        exact: no bound is passed, all nodes merge, and every context can be fetched. Otherwise only the end is checked.
+        deep: the cluster has deep contexts, or will have.
+        paths: all paths that writes may use.
 
     Attributes:
-        whole: merged values are too large, so whole ones win, and only what is called lost is judged.
+        whole: merged values are too large, so whole ones win, and only the reporting of conflicts is checked.
     """
 
-    def __init__(self, initial: Any, *, exact: bool = True) -> None:
-        self.initial = parts_of(initial)
-        self.exact = exact
-        self.whole = False
+    def __init__(self, initial: Any, *, exact: bool = True, deep: bool = True, paths: Collection[Path] = ()) -> None:
+        self.initial = registers_of(initial, deep=deep)
+        self.exact, self.deep, self.whole = exact, deep, False
+        self._paths = paths
         self._writes: list[Write] = []
         self._judged: set[object] = set()
 
-    def write(self, node: Node, author: str, value: Any, **kind: bool) -> frozenset[int]:
-        """Note a write at a node, with the flags of Write; return the truth of its state."""
-        base, truth = node.current.state, node.current.truth
-        changes = changed_parts(base.whole, value)
-        if rollout_in(base.whole) != rollout_in(value):
-            changes[(ROLLOUT,)] = str(rollout_in(value))
-        number = len(self._writes)
-        made = Write(number, base.generation + 1, node.writer, author, base.whole, value, truth, changes, **kind)
-        self._writes.append(made)
-        return truth | {number}
+    def write(self, node: Node, made: State, intent: Intent) -> frozenset[int]:
+        """Check and record a write at a node; return the truth of its state."""
+        base, truth, dot = node.current.state, node.current.truth, (made.generation, node.writer)
+        is_two_level = not context_of(made).is_deep
+        stamps = [*context_of(made).stamps.values(), *context_of(made).timers.values()]
+        time = next((stamp.time for stamp in stamps if stamp[1:3] == dot), made.time)
+        if is_two_level:
+            layers = {"changes": self._two_level_changes(base.whole, made.whole)}
+        else:
+            layers = self._deep_changes(deepened(base), made, intent, truth)
+        if rollout_in(base.whole) != rollout_in(made.whole):
+            layers["changes"][ROLLOUT,] = str(rollout_in(made.whole))
+        kind = {"is_two_level": is_two_level, "is_temporary": intent.for_s > 0, "is_way_back": bool(intent.expires)}
+        write = Write(len(self._writes), *dot, made.author, time, base.whole, made.whole, truth, **layers, **kind)
+        if not is_two_level and self.exact:
+            self._judge_time(write, made.time)
+        self._writes.append(write)
+        return truth | {write.number}
+
+    def _two_level_changes(self, old: Any, new: Any) -> dict[Path, str]:
+        """Return what a two-level write sets. After a conversion, that is every key below those that it changed."""
+        changes = differences(registers_of(old, deep=False), registers_of(new, deep=False))
+        if not self.deep:
+            return changes
+        registers = registers_of(new, deep=True)
+        paths = {*changes, *(path for path in self._paths if len(path) > 1 and path[:2] in changes)}
+        return {path: registers.get(path, ABSENT) for path in paths}
+
+    def _deep_changes(self, base: State, made: State, intent: Intent, truth: frozenset[int]) -> dict[str, Any]:
+        changed = differences(fields_of(base.whole), fields_of(made.whole))
+        written = {path for path in changed if not is_inside(path, changed)} | set(intent.named)
+        overrides.check_write(base, made, written, for_s=intent.for_s, expires=intent.expires)
+        old, new = (registers_of(permanent_of(state), deep=True) for state in (base, made))
+        changes = differences(old, new)
+        before, after = overrides.held_by(base), overrides.held_by(made)
+        ended = [path for dot, path in before if (dot, path) not in after]
+        for path in () if intent.for_s or intent.expires else (*intent.named, *ended):
+            flags = (path[:end] for end in range(len(path)) if new.get(path[:end], OBJECT) != OBJECT)
+            register = next((each for each in flags if new[each].startswith("{")), path)
+            changes[register] = new.get(register, ABSENT)
+        numbers = {(self._writes[number].generation, self._writes[number].writer): number for number in truth}
+        return {
+            "changes": changes,
+            "leaves": {path: text for (dot, path), text in after.items() if (dot, path) not in before},
+            "ends": frozenset((numbers.get(dot), path) for dot, path in before if (dot, path) not in after),
+        }
+
+    def _judge_time(self, write: Write, clock: float) -> None:
+        """Check that only the writes of the same keys move a stamp ahead of its clock."""
+        paths = [path[:2] for path in (*write.changes, *write.leaves, *(path for _, path in write.ends))]
+        known = [self._writes[number] for number in write.before]
+        times = [each.time for each in known if any(overlaps(path, paths) for path in (*each.changes, *each.leaves))]
+        if write.time > max([clock, *(time + TICK_S for time in times)]):
+            raise BrokenError(f"{write} has the time {write.time}, which it can only have from another key")
 
     def step(self, node: Node, old: Held) -> None:
-        """Judge what a node shows after a step."""
+        """Check what a node shows after a step."""
         new = node.current
         if new.state < old.state:
             raise BrokenError(f"{node.name} went back from {old.state.tag} to {new.state.tag}")
         if new is old or not self.exact:
             return
         if node.doubted:
-            raise BrokenError(f"{node.name} says that it cannot tell what is lost, and nothing was forgotten")
+            raise BrokenError(f"{node.name} reports a possible loss, and nothing was pruned")
         if gone := old.truth - new.truth:
             raise BrokenError(f"{node.name} had write {min(gone)}, and has lost it")
         known = [self._writes[number] for number in new.truth]
-        for path, stamp in credits_between(old.state, new.state).items():
-            text = parts_of(new.state.value).get(path, ABSENT)
-            setting = {w for w in known if w.changes.get(path) == text or is_inside(path, w.changes)}
-            # A way back is credited also with what was so already, and with an object that has members of others.
-            authors = {w.author for w in setting | {w for w in known if w.is_way_back}} if setting else ()
-            if authors and stamp.author not in authors:
-                raise BrokenError(f"{node.name} says that {stamp.author!r} changed {path}, and it was {authors}")
+        if self.deep == context_of(new.state).is_deep and not self._converted_ttls():
+            self._judge_credits(node, old.state, new.state, known)
         key = new.state.tag, new.state.digest, new.truth
         if key not in self._judged:
             self._judged.add(key)
-            self._judge(new.state, known)
+            self._judge(new.state, known, self._converted_ttls())
+
+    def _converted_ttls(self) -> frozenset[int]:
+        """Return the writes with a two-level TTL, if the contexts become deep."""
+        return frozenset(each.number for each in self._writes if self.deep and each.is_two_level and each.is_temporary)
+
+    def _judge_credits(self, node: Node, old: State, new: State, known: Sequence[Write]) -> None:
+        registers = registers_of(permanent_of(new), deep=self.deep)
+        for path, stamp in credits_between(old, new).items():
+            text = registers.get(path, ABSENT)
+            setting = {each for each in known if each.changes.get(path) == text or is_inside(path, each.changes)}
+            # A two-level expiry also stamps what was so already, and an object that holds other people's keys.
+            others = {each for each in known if (each.is_way_back and each.is_two_level) or overlaps(path, each.leaves)}
+            if setting and stamp.author not in (authors := {each.author for each in setting | others}):
+                raise BrokenError(f"{node.name} says that {stamp.author!r} changed {path}, and it was {authors}")
 
     def end(self, nodes: Sequence[Node]) -> None:
         """Judge what all nodes show in the end, though bounds were passed, or whole values have won."""
-        last = next(node.current for node in nodes if not node.old)
-        excused = frozenset[int]().union(*(node.doubted for node in nodes))
+        last = next(node.current for node in nodes if not (node.old or node.ignores_deep))
+        excused = self._converted_ttls().union(*(node.doubted for node in nodes))
         excused |= {write.number for write in self._writes if write.writer in [node.name for node in nodes]}  # old ones
-        excused |= {write.number for write in self._writes if _is_accounted_for(write, last.state, self._writes)}
+        accounted = {each.number for each in self._writes if self._is_accounted_for(each, last.state)}
         for dropped, state in (each for node in nodes for each in node.dropped):
-            excused |= {number for number in dropped if _is_accounted_for(self._writes[number], state, self._writes)}
+            accounted |= {number for number in dropped if self._is_accounted_for(self._writes[number], state)}
+        excused |= accounted
         if gone := frozenset[int]().union(*(node.promised for node in nodes)) - last.truth - excused:
             raise BrokenError(f"write {min(gone)} is gone, and no node says that it cannot tell")
         self._judge(last.state, [self._writes[number] for number in last.truth], excused)
 
+    def _is_accounted_for(self, write: Write, state: State) -> bool:
+        """Return whether each change of a write is in the state, listed as a conflict, or knowingly overwritten."""
+        now, fields = registers_of(permanent_of(state), deep=self.deep), fields_of(permanent_of(state))
+        ended = {path for later in self._writes for number, path in later.ends if number == write.number}
+        held = {path for dot, path in overrides.held_by(state) if dot == (write.generation, write.writer)}
+
+        def is_overwritten(path: Path) -> bool:
+            twins = [each for each in self._writes if each.changes.get(path) == write.changes[path]]
+            return any(path in later.changes and later.knew(twin) for later in self._writes for twin in twins)
+
+        return all(
+            text in {now.get(path, ABSENT), OBJECT} or _names(state, write, path) or is_overwritten(path)
+            for path, text in write.changes.items()
+            if path != (ROLLOUT,)  # a merge may end a rollout; that is no conflict
+        ) and all(
+            path in ended | held or text == fields.get(path, ABSENT) or overrides.is_listed(state, write, path)
+            for path, text in write.leaves.items()
+        )
+
     def after_all(self, value: Any) -> None:
-        """Judge the value when all temporary changes have gone back."""
-        for path, text in parts_of(value).items():
-            made = [write for write in self._writes if write.changes.get(path) == text]
-            if made and all(write.is_temporary for write in made) and text not in {self.initial.get(path), OBJECT}:
-                raise BrokenError(f"{path} stays {text} for ever, and was only to be so for a while")
+        """Check the value when all overrides have expired."""
+        excused = [path for number in self._converted_ttls() for path in self._writes[number].changes]
+        for path, text in registers_of(value, deep=self.deep).items():
+            made = [write for write in self._writes if text in {write.changes.get(path), write.leaves.get(path)}]
+            is_temporary = made and all(write.is_temporary for write in made)
+            if is_temporary and text not in {self.initial.get(path), OBJECT} and not overlaps(path, excused):
+                raise BrokenError(f"{path} stays {text}, which was only written with a TTL")
 
     def _judge(self, state: State, known: Sequence[Write], excused: frozenset[int] = frozenset()) -> None:
         line: list[Write] = []  # the stages of the rollout that is there, the newest first
@@ -176,10 +194,16 @@ class Referee:
         ends = [each for each in known if each.changes.get((ROLLOUT,)) == "None" and each.number not in excused]
         if any(end.is_beside(line[0]) and end.knew(each) for end in ends for each in line[1:]):
             raise BrokenError(f"a rollout is there that somebody has ended: {state.whole}")
-        seen = parts_of(state.whole)
+        is_deep = context_of(state).is_deep
+        seen: Texts = registers_of(permanent_of(state), deep=self.deep)
+        unchecked = [path for write in known if write.number in excused for path in (*write.changes, *write.leaves)]
         for path in (seen.keys() | {path for write in known for path in write.changes}) - {(ROLLOUT,)}:
-            if not any(write.number in excused for write in known if overlaps(path, write.changes)):
+            if not overlaps(path, unchecked):
                 self._judge_part(state, known, path, seen.get(path, ABSENT))
+        if is_deep and self.exact and not excused:
+            overrides.check_state(state, known)
+            if broken := broken_flags(state.whole) - {path for each in known for path in broken_flags(each.value)}:
+                raise BrokenError(f"a merge has made the flag {min(broken)} invalid in {state.tag}")
 
     def _judge_part(self, state: State, known: Sequence[Write], path: Path, text: str) -> None:
         setting = [write for write in known if path in write.changes]
@@ -191,13 +215,17 @@ class Referee:
         is_right = text in {write.changes[path] for write in newest} or (around and text == ABSENT)
         if not (is_right or self.whole) and (setting or text != self.initial.get(path, ABSENT)):
             raise BrokenError(f"{path} is {text or 'gone'} in {state.tag}, and nobody has made it so last: {newest}")
+        if self.exact and not around and not any(write.is_two_level for write in setting) and newest:
+            latest = max(newest, key=lambda write: (write.time, write.generation, write.writer))
+            if text != latest.changes[path] and (path or text != OBJECT):
+                raise BrokenError(f"{path} is {text or 'gone'} in {state.tag}, and the last write is {latest}")
         for write in newest:
             change = write.changes[path]
             if change in {text, OBJECT}:  # the members of an object are judged
                 continue
             if not self.whole and not any(write.is_beside(other) for other in [*setting, *around]):
                 raise BrokenError(f"{path}: {write} is gone from {state.tag}, and nobody else has changed the part")
-            is_answered = any(later.knew(write) and overlaps(path, later.changes) for later in known)
+            is_answered = any(later.knew(write) and overlaps(path, [*later.changes, *later.leaves]) for later in known)
             is_repeated = any(other.changes[path] == change for other in setting if other not in newest)
             if not (is_answered or is_repeated or _names(state, write, path) or (around and change == ABSENT)):
                 raise BrokenError(f"{path}: {write} was lost in {state.tag}, and nobody says so")
@@ -238,14 +266,3 @@ def _names(state: State, write: Write, path: Path) -> bool:
         if is_same or (path[: len(lost.path)] == lost.path and (lost.stamp.generation, lost.stamp.writer) == dot):
             return True
     return False
-
-
-def _is_accounted_for(write: Write, state: State, writes: Sequence[Write]) -> bool:
-    """Return whether each change of a write is in the state, listed as a conflict, or knowingly overwritten."""
-    now = parts_of(state.whole)
-    overwritten = {path for later in writes if later.knew(write) for path in later.changes}
-    return all(
-        text in {now.get(path, ABSENT), OBJECT} or _names(state, write, path) or path in overwritten
-        for path, text in write.changes.items()
-        if path != (ROLLOUT,)  # a merge may end a rollout; that is no conflict
-    )

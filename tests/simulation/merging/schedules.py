@@ -8,25 +8,39 @@ from unittest.mock import patch
 
 from onevalue.common.types import Generation
 from onevalue.store import causal, overrides
+from onevalue.store.json_parts import Path
+from onevalue.store.local_writes import PERMANENT, Intent, after_expiry
 from onevalue.store.stage import ROLLOUT
-from onevalue.store.stamps import Temporary
 from onevalue.store.state import State, context_of
-from onevalue.store.temporary import without
+from tests.simulation.merging.model import OBJECT, BrokenError, broken_flags, copied, fields_of, plain, rollout_in
 from tests.simulation.merging.nodes import Event, Held, Node
-from tests.simulation.merging.referee import BrokenError, Referee, plain, rollout_in
+from tests.simulation.merging.referee import Referee
 
-INITIAL: Mapping[str, Any] = {"a": 0, "b": 0, "c": {"x": 0, "y": 0}, "d": [1, 2]}
+FLAG = {"state": 0, "defaultVariant": "on", "variants": {"on": 1, "off": 0}}
+
+INITIAL: Mapping[str, Any] = {"a": 0, "b": 0, "c": {"x": 0, "y": {"m": 0, "n": {"k": 0}}, "flag": FLAG}, "d": [1, 2]}
 
 PATHS = (
     *(("a",), ("b",), ("d",), ("e",), ("c",), ("c", "x"), ("c", "y"), ("c", "z"), ("f", "p"), ("f", "q")),
-    ("f", "q", "r"),
+    *(("f", "q", "r"), ("c", "y", "m"), ("c", "y", "n"), ("c", "y", "n", "k"), ("c", "y", "n", "l"), ("c", "flag")),
+    *(("c", "flag", "state"), ("c", "flag", "note"), ("c", "flag", "defaultVariant"), ("c", "flag", "variants", "off")),
 )
+
+ALL_PATHS = {
+    (*path, *below)[:end]
+    for path in PATHS
+    for below in (("x",), *fields_of(FLAG))
+    for end in range(len(path) + len(below) + 1)
+}
 
 SKEWS_S = {"A": 0.0, "B": -0.040, "C": 0.030, "D": 0.0, "E": 0.500}
 
-KINDS = ("exact", "exact", "exact", "exact", "mixed", "tiny", "closed", "large")
-"""Half of the schedules are judged at each step. The others have an old node, tiny bounds, a port that is closed so
-that fetching fails, or merged values that are too large.
+EXACT = ("exact", "two-level", "upgrade")
+"""Kinds that are checked at every step: deep contexts, two-level ones, and two-level ones that become deep."""
+
+KINDS = (*EXACT, *["exact"] * 4, "mixed", "downgrade", "tiny", "closed", "large")
+"""The others have a node that does not merge, one that drops deep contexts, tiny bounds, a closed port so that fetching
+fails, or merged values that are too large.
 """
 
 STEPS = 60
@@ -48,15 +62,21 @@ class Cluster:
     ) -> None:
         self.rng, self.kind, self.clock, self.log = rng, kind, 1000.0, []
         state = State(Generation(0), first)
-        if kind == "exact" and rng.random() < 0.3:
-            state = State(Generation(7), first, time=900.0)  # all nodes were upgraded
+        if kind in EXACT and rng.random() < 0.3:
+            state = State(Generation(7), first, time=900.0)  # all nodes were upgraded from a release without contexts
         old = names[:1] if kind == "mixed" else ""
-        whole = kind in {"mixed", "closed"}
-        self.nodes = [Node(name, Held(state), name in old, whole, 0.0 if clocks else SKEWS_S[name]) for name in names]
-        self.referee = Referee(first, exact=kind == "exact")
+        whole, deep = kind in {"mixed", "closed", "downgrade"}, kind not in {"two-level", "mixed"}
+        self.nodes = [
+            Node(name, Held(state), name in old, whole, 0.0 if clocks else SKEWS_S[name], deep and kind != "upgrade")
+            for name in names
+        ]
+        if kind == "downgrade":
+            self.nodes[0].deepens, self.nodes[0].ignores_deep = False, True
+        self.referee = Referee(first, exact=kind in EXACT, deep=deep, paths=ALL_PATHS)
         self.referee.whole = kind == "large"
         self.events: list[tuple[Node, Node, Event]] = []
-        self._for_s = 60.0 if rng.random() < 0.3 else 0.0
+        self._for_s = 60.0 if rng.random() < 0.6 else 0.0
+        self._paths = rng.sample(PATHS, rng.choice([3, 6, len(PATHS)]))  # few of them collide more often
         self._sides = dict.fromkeys(names, 0)
         self._last: dict[str, tuple[Any, Any]] = {}
         self._counter = 0
@@ -76,20 +96,19 @@ class Cluster:
             if answered:
                 self.do(one, one.take, other.current)
 
-    def write(self, node: Node, value: Any, for_s: float = 0.0, takes_back: Sequence[Temporary] = ()) -> None:
-        """Begin a write."""
+    def write(self, node: Node, value: Any, intent: Intent = PERMANENT) -> None:
+        """Begin a write, unless the node refuses it."""
         author = self.rng.choice(["ann", "bob", "eve"]) + node.name
-        self._last[node.name] = node.current.state.whole, value
-        truth = self.referee.write(node, author, value, is_temporary=for_s > 0, is_way_back=bool(takes_back))
-        self.do(node, node.begin, value, author, truth, self.clock, for_s, takes_back)
+        if (made := node.draft(value, author, self.clock, intent)) is not None:
+            self._last[node.name] = node.current.state.whole, value
+            self.log.append((node.name, "writes", made.tag, made.text.decode(), intent))
+            self.do(node, node.begin, Held(made, self.referee.write(node, made, intent)))
 
-    def take_back(self, node: Node) -> None:
-        """Begin the write that takes a temporary write back, as onevalue/temporary does."""
+    def expire(self, node: Node) -> None:
+        """Begin the write that ends one of the overrides, as onevalue/temporary does."""
         state = node.current.state
-        context = context_of(state)
-        stamp = context.stamp(min(context.temporary).path)
-        together = [each for each in context.temporary if each.is_of(stamp)]
-        self.write(node, without(state.value, together, context.conflicts), takes_back=together)
+        timer = self.rng.choice(sorted(context_of(state).timers))
+        self.write(node, after_expiry(state, timer), Intent(expires=timer))
 
     def send(self, node: Node) -> None:
         """Send the event of the newest own write to all."""
@@ -132,11 +151,14 @@ class Cluster:
             self._turn(node)
 
     def _write_something(self, node: Node) -> None:
-        state = node.current.state
-        if context_of(state).temporary and not state.stage and self.rng.random() < 0.3:
-            self.take_back(node)
-        else:
-            self.write(node, self._new_value(node), for_s=self._for_s if self.rng.random() < 0.3 else 0.0)
+        state, rng = node.current.state, self.rng
+        node.deepens |= self.kind == "upgrade" and rng.random() < 0.25
+        if context_of(state).timers and not rollout_in(state.whole) and rng.random() < 0.25:
+            self.expire(node)
+            return
+        value, named = self._new_value(node)
+        if not broken_flags(value) - broken_flags(state.whole):
+            self.write(node, value, Intent(named, self._for_s * rng.choice([0, 0, 0, 1, 2])))
 
     def settle(self, rounds: int = 40) -> None:
         """Heal everything, and have all nodes agree."""
@@ -162,16 +184,17 @@ class Cluster:
             self.referee.end(self.nodes)
         elif not rollout_in(self.nodes[0].current.state.whole):
             node = self.nodes[0]
-            while context_of(node.current.state).temporary:
-                self.take_back(node)
+            while context_of(node.current.state).timers:
+                self.expire(node)
                 self.do(node, node.end)
                 self.settle()
             self.referee.after_all(node.current.state.whole)
         for _ in range(2):
             node, before = self.rng.choice(self.nodes), sum(each.merged for each in self.nodes)
             self.clock += 0.001
-            value = self._new_value(node)
-            self.write(node, value)
+            while node.under_way is None:
+                value, named = self._new_value(node)
+                self.write(node, value, Intent(named))
             self.do(node, node.end)
             self.send(node)
             for at in reversed(range(len(self.events))):  # also what was on its way all the time
@@ -186,30 +209,38 @@ class Cluster:
     def _reaches(self, one: Node, other: Node) -> bool:
         return one.up and other.up and self._sides[one.name] == self._sides[other.name]
 
-    def _new_value(self, node: Node) -> Any:
-        """Return what somebody writes upon the value that a node shows."""
+    def _new_value(self, node: Node) -> tuple[Any, Sequence[Path]]:
+        """Return what somebody writes on top of the value that a node shows, and the keys that the write names."""
         value, rng, kind = node.current.state.whole, self.rng, self.rng.random()
         self._counter += 1
         if not isinstance(value, dict):
-            return {**INITIAL, "a": self._counter}
-        if kind < 0.05:
-            return self._counter
+            return {**INITIAL, "a": self._counter}, ()
+        if kind < 0.03:
+            return self._counter, ()
         old = copied(plain(value))
-        if kind < 0.15:
-            return {**old, ROLLOUT: {"on": self._counter, "next": {**old, "a": self._counter}}}
-        if kind < 0.25 and rollout_in(value):
-            return rng.choice([old, value[ROLLOUT]["next"]])
-        if kind < 0.32 and node.name in self._last and self._last[node.name][1] == value:
-            return plain(self._last[node.name][0])  # an undo
-        for _ in range(rng.choice([1, 1, 1, 2, 3])):
-            *above, name = rng.choice(PATHS)
-            place = old
-            for each in above:
-                place[each] = place = place[each] if isinstance(place.get(each), dict) else {}
-            place[name] = rng.choice([self._counter, self._counter, False, {}, {"x": self._counter}, [self._counter]])
-            if rng.random() < 0.25:
-                del place[name]
-        return old
+        if kind < 0.13:
+            return {**old, ROLLOUT: {"on": self._counter, "next": {**old, "a": self._counter}}}, ()
+        if kind < 0.23 and rollout_in(value):
+            return rng.choice([old, value[ROLLOUT]["next"]]), ()
+        if kind < 0.3 and node.name in self._last and self._last[node.name][1] == value:
+            return plain(self._last[node.name][0]), ()  # an undo
+        paths = rng.sample(self._paths, rng.choice([1, 1, 1, 2, 3]))
+        for path in paths:
+            self._set(old, path)
+        fields = fields_of(old)
+        leaves = [path for path in paths if fields.get(path) != OBJECT and fields.get(path[:-1]) == OBJECT]
+        return old, leaves if rng.random() < 0.8 else ()
+
+    def _set(self, document: dict[str, Any], path: Path) -> None:
+        """Change a key, remove it, or leave it as it is."""
+        rng, number, place = self.rng, self._counter, document
+        for each in path[:-1]:
+            place[each] = place = place[each] if isinstance(place.get(each), dict) else {}
+        values = {"flag": [{**copied(FLAG), "state": number}], "defaultVariant": ["on", "off"]}
+        if (kind := rng.random()) < 0.2:
+            place.pop(path[-1], None)
+        elif kind < 0.85:
+            place[path[-1]] = rng.choice(values.get(path[-1], [number, number, False, {}, {"x": number}, [number]]))
 
     def _turn(self, node: Node) -> None:
         """Crash a node, or start it again. An upgrade is a start with the data folder of the old version."""
@@ -234,21 +265,16 @@ class Cluster:
             node.disk, node.promised = near[0].current, frozenset()
 
 
-def copied(value: Any) -> Any:
-    """Return a copy whose objects may be changed."""
-    return {name: copied(each) for name, each in value.items()} if isinstance(value, dict) else value
-
-
 def agreed(nodes: list[Node]) -> bool:
     """Return whether all nodes show the same. Nodes that merge also compare the past."""
-    digests = {node.current.state.digest for node in nodes if not node.old}
+    digests = {node.current.state.digest for node in nodes if not (node.old or node.ignores_deep)}
     return len({node.current.state.tag for node in nodes}) == 1 >= len(digests)
 
 
 @contextmanager
 def bounds(kind: str) -> Iterator[None]:
     """Have the bounds that a kind of schedules needs."""
-    tiny, size = kind == "tiny", 80 if kind == "large" else overrides.VALUE_SIZE_MAX
+    tiny, size = kind == "tiny", 260 if kind == "large" else overrides.VALUE_SIZE_MAX
     with (
         patch.object(causal, "STAMPS_MAX", 4 if tiny else causal.STAMPS_MAX),
         patch.object(causal, "WRITERS_MAX", 2 if tiny else causal.WRITERS_MAX),

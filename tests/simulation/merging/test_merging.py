@@ -7,6 +7,7 @@ import pytest
 
 from onevalue.common.types import Generation
 from onevalue.replication.bases import KNOWN_MAX
+from onevalue.store.local_writes import Intent
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.nodes import Node
@@ -98,7 +99,7 @@ def test_the_same_value_from_two_people_ends_no_rollout():
     assert ROLLOUT in story.end()
 
 
-def test_what_lies_deeper_is_never_mixed():
+def test_a_flag_is_never_mixed():
     """One side sets the default of a flag, the other renames its variants: the flag is that of one side."""
     flag = {"default": "on", "variants": {"on": 1, "off": 0}}
     story = Story(flags={"sale": flag})
@@ -108,9 +109,10 @@ def test_what_lies_deeper_is_never_mixed():
     assert sale["default"] in sale["variants"]
 
 
-def test_two_clusters_are_not_mixed():
+def test_two_level_clusters_are_not_mixed():
     """Staging and production meet: one of them stands whole, and a node says so."""
-    story = Story("closed")
+    story = Story("two-level")
+    story.cluster.referee.exact = False
     values = [{"db": "staging", "mail": 0}, {"db": "live", "pay": 1}]
     for node, value in zip(story.cluster.nodes, values, strict=False):
         story.cluster.clock += 60
@@ -231,13 +233,13 @@ def test_who_changes_a_part_as_it_goes_back_wins():
     """Whichever clock is ahead, and however late the two hear of each other."""
     story = Story(debug=False)
     first = story.node("A")
-    story.cluster.write(first, {"debug": True}, for_s=60.0)
+    story.cluster.write(first, {"debug": True}, Intent(for_s=60.0))
     story.cluster.do(first, first.end)
     story.meet("A", "B")
     story.meet("A", "C")
     story.write("B", tell=False, debug="sql")
     story.cluster.clock += 60
-    story.cluster.take_back(story.node("C"))
+    story.cluster.expire(story.node("C"))
     story.cluster.do(story.node("C"), story.node("C").end)
     assert story.node("C").current.state.value == {"debug": False}
     assert story.end() == {"debug": "sql"}

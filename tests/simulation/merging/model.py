@@ -1,0 +1,149 @@
+"""The checkers' own model of documents and writes. It shares no code with the product, whose faults must show."""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from onevalue.store.json_parts import Path
+from onevalue.store.stage import ROLLOUT
+from onevalue.store.state import State
+
+ABSENT, OBJECT = "", "{...}"
+"""In place of the JSON of a missing key, and of an object whose keys are listed separately."""
+
+Texts = Mapping[Path, str]
+
+
+class BrokenError(AssertionError):
+    """A guarantee was violated."""
+
+    log: Sequence[object] = ()
+
+
+def text_of(value: Any) -> str:
+    """Return one JSON string for each value."""
+    return json.dumps(value, sort_keys=True)
+
+
+def plain(value: Any) -> Any:
+    """Return a value without its rollout."""
+    return {name: each for name, each in value.items() if name != ROLLOUT} if isinstance(value, dict) else value
+
+
+def rollout_in(value: Any) -> Any:
+    """Return the rollout in a value; None without one."""
+    return value.get(ROLLOUT) if isinstance(value, dict) else None
+
+
+def is_flag(value: Any, path: Path) -> bool:
+    """Return whether the value of a key is a flag."""
+    return len(path) > 1 and isinstance(value, dict) and isinstance(value.get("variants"), dict)
+
+
+def _flattened(value: Any, is_atomic: Any) -> Texts:
+    found, todo = {}, [((), plain(value))]
+    for path, each in todo:
+        is_divided = isinstance(each, dict) and not is_atomic(each, path)
+        found[path] = OBJECT if is_divided else text_of(each)
+        todo += [((*path, name), inner) for name, inner in each.items()] if is_divided else []
+    return found
+
+
+def registers_of(value: Any, *, deep: bool) -> Texts:
+    """Return all registers of a document."""
+    return _flattened(value, is_flag if deep else lambda _, path: len(path) == 2)
+
+
+def fields_of(value: Any) -> Texts:
+    """Return all keys of a document, also those inside flags."""
+    return _flattened(value, lambda *_: False)
+
+
+def differences(old: Texts, new: Texts) -> dict[Path, str]:
+    """Return the new content of the paths that differ."""
+    return {path: new.get(path, ABSENT) for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
+
+
+def broken_flags(value: Any) -> set[Path]:
+    """Return the flags whose default variant does not exist."""
+    values = {path: json.loads(text) for path, text in registers_of(value, deep=True).items() if text != OBJECT}
+    flags = {path: each for path, each in values.items() if is_flag(each, path)}
+    return {
+        path
+        for path, flag in flags.items()
+        if isinstance(default := flag.get("defaultVariant"), str) and default not in flag["variants"]
+    }
+
+
+def overlaps(path: Path, others: Iterable[Path]) -> bool:
+    """Return whether a key is at, inside or around one of the others."""
+    return any(path[: len(each)] == each or each[: len(path)] == path for each in others)
+
+
+def is_inside(path: Path, others: Iterable[Path]) -> bool:
+    """Return whether a key is strictly inside one of the others."""
+    return any(path[:end] in others for end in range(len(path)))
+
+
+def copied(value: Any) -> Any:
+    """Return a copy whose objects may be changed."""
+    return {name: copied(each) for name, each in value.items()} if isinstance(value, dict) else value
+
+
+def permanent_of(state: State) -> Any:
+    """Return the document of a state with the values that its overrides hide."""
+    root = {"": copied(plain(state.whole))}
+    for path, text in () if state.context is None else state.context.hidden.items():
+        place, (*above, name) = root, ("", *path)
+        for each in above:
+            place[each] = place = place[each] if isinstance(place.get(each), dict) else {}
+        if text:
+            place[name] = json.loads(text)
+        else:
+            del place[name]
+    return root[""]
+
+
+@dataclass(frozen=True, eq=False)
+class Write:
+    """A write.
+
+    Attributes:
+        time: of its stamp.
+        base: the whole value before it.
+        value: the whole value after it.
+        before: the numbers of the writes that its node had seen.
+        changes: the registers that it set in the permanent layer. A two-level context has no other.
+        leaves: what it set in the layer of overrides.
+        ends: the leaves of overrides that it ended, each with the number of its write.
+        is_two_level: it was made in a two-level context.
+        is_temporary: it had a TTL.
+        is_way_back: it was an expiry.
+    """
+
+    number: int
+    generation: int
+    writer: str
+    author: str
+    time: float
+    base: Any
+    value: Any
+    before: frozenset[int]
+    changes: Texts
+    leaves: Texts = field(default_factory=dict)
+    ends: frozenset[tuple[int, Path]] = frozenset()
+    is_two_level: bool = False
+    is_temporary: bool = False
+    is_way_back: bool = False
+
+    def __repr__(self) -> str:
+        return f"write {self.number} ({self.writer} {self.generation}: {dict(self.changes)} {dict(self.leaves) or ''})"
+
+    def knew(self, other: "Write") -> bool:
+        """Return whether its node had seen the other one."""
+        return other.number in self.before
+
+    def is_beside(self, other: "Write") -> bool:
+        """Return whether the two are concurrent."""
+        return self is not other and not self.knew(other) and not other.knew(self)

@@ -1,0 +1,121 @@
+"""Checks the layer of overrides in deep contexts: what a write does to it, and what a merge keeps of it."""
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+
+from onevalue.store.json_parts import Path
+from onevalue.store.stamps import Timer
+from onevalue.store.state import State, context_of
+from tests.simulation.merging.model import (
+    ABSENT,
+    OBJECT,
+    BrokenError,
+    Write,
+    differences,
+    fields_of,
+    is_inside,
+    overlaps,
+    permanent_of,
+    registers_of,
+)
+
+Dot = tuple[int, str]
+"""The generation and writer of a write."""
+
+
+def held_by(state: State) -> dict[tuple[Dot, Path], str]:
+    """Return the leaves of all overrides of a state, in the form of `fields_of`."""
+    return {
+        (each.timer[:2], each.path): fields_of(json.loads(each.text))[()] if each.text else ABSENT
+        for each in context_of(state).overrides
+    }
+
+
+def check_write(base: State, made: State, written: Collection[Path], *, for_s: float, expires: Timer | None) -> None:
+    """Check that a write affects the keys in `written`, in its own layer, and nothing else."""
+    before, after = held_by(base), held_by(made)
+    ended = {key for key in before if key not in after}
+    due = {key for key in before if key[0] == expires[:2]} if expires else set()
+    due |= {key for key in before if not expires and (key[1] in written or is_inside(key[1], written))}
+    if ended != due:
+        raise BrokenError(f"a write of {sorted(written)} ended the overrides {sorted(ended)}, not {sorted(due)}")
+    old, new, visible = fields_of(permanent_of(base)), fields_of(permanent_of(made)), fields_of(made.whole)
+    changed, added = differences(old, new), [path for dot, path in after if (dot, path) not in before]
+    if (changed and (for_s or expires)) or (added and not for_s):
+        raise BrokenError(f"a write changed the other layer: {changed} {added}")
+    if stray := [path for path in (*changed, *added) if not overlaps(path, written)]:
+        raise BrokenError(f"a write of {sorted(written)} affected {stray}")
+    for path in () if for_s or expires else written:
+        if new.get(path) != visible.get(path):
+            raise BrokenError(f"{path} was written without a TTL, and reverts to {new.get(path)}")
+
+
+def check_state(state: State, known: Sequence[Write]) -> None:
+    """Check that exactly the live overrides are there, and that programs read the newest one of each key."""
+    held, writes = held_by(state), {(each.generation, each.writer): each for each in known}
+    ended = {key for each in known for key in each.ends}
+    for dot, path in held:
+        if dot not in writes or (writes[dot].number, path) in ended:
+            raise BrokenError(f"the override of {path} by {dot} has ended, and is back in {state.tag}")
+    for dot, write in writes.items():
+        for path, text in write.leaves.items():
+            if (dot, path) in held:
+                _check_not_overwritten(write, path, known)
+            elif (write.number, path) not in ended:
+                _check_loss(state, write, path, text, known)
+    _check_visible(state, {(writes[dot], path): text for (dot, path), text in held.items()})
+
+
+def is_listed(state: State, write: Write, path: Path) -> bool:
+    """Return whether a state lists a leaf of an override as a conflict."""
+    dot = write.generation, write.writer
+    return any(each.path == path and each.stamp[1:3] == dot for each in context_of(state).conflicts)
+
+
+def _check_not_overwritten(write: Write, path: Path, known: Sequence[Write]) -> None:
+    """A permanent write of the same key that is concurrent, later and uncontested must win."""
+    rivals = [each for each in known if overlaps(path, each.changes) and not write.knew(each)]
+    if len(rivals) == 1 and (rival := rivals[0]).is_beside(write) and rival.time > write.time:
+        is_contested = any(each.is_beside(rival) and overlaps(path, each.changes) for each in known)
+        if rival.changes.get(path, OBJECT) != OBJECT and not is_contested and not rival.is_two_level:
+            raise BrokenError(f"the override of {path} by {write} hides the later {rival}")
+
+
+def _check_loss(state: State, write: Write, path: Path, text: str, known: Sequence[Write]) -> None:
+    """An override that nobody ended may only lose against a concurrent write, and then it must be reported."""
+    flag = _register(write.value, path)
+    rivals = [each for each in known if each is not write and not write.knew(each)]
+    is_later = any(path in each.changes and each.time >= write.time for each in rivals)
+    is_around = any(is_inside(path, each.changes) or (flag != path and overlaps(flag, each.leaves)) for each in rivals)
+    if not (is_later or is_around):
+        raise BrokenError(f"the override of {path} by {write} ended early in {state.tag}")
+    is_resolved = any(
+        each.knew(write) and overlaps(_register(each.value, flag), [*each.changes, *each.leaves]) for each in known
+    )
+    # It is no conflict while the permanent value is the same. That may have been overwritten since.
+    was_same = any(fields_of(each.value).get(path, ABSENT) == text for each in known if overlaps(path, each.changes))
+    if not (
+        is_listed(state, write, path)
+        or is_resolved
+        or was_same
+        or fields_of(permanent_of(state)).get(path, ABSENT) == text
+    ):
+        raise BrokenError(f"the override of {path} by {write} was lost silently in {state.tag}")
+
+
+def _check_visible(state: State, held: Mapping[tuple[Write, Path], str]) -> None:
+    visible, permanent = fields_of(state.whole), fields_of(permanent_of(state))
+    paths = {path for _, path in held}
+    if stray := [path for path in differences(permanent, visible) if not overlaps(path, paths)]:
+        raise BrokenError(f"{stray} has no override in {state.tag}, and hides another value")
+    replaced = {path for (_, path), text in held.items() if text != OBJECT}
+    for path in replaced - {path for path in replaced if is_inside(path, replaced)}:
+        candidates = {write: text for (write, at), text in held.items() if at == path and text != OBJECT}
+        newest = max(candidates, key=lambda each: (each.time, each.generation, each.writer))
+        if visible.get(path, ABSENT) != candidates[newest]:
+            raise BrokenError(f"{path} is {visible.get(path)} in {state.tag}, and its newest override is {newest}")
+
+
+def _register(value: object, path: Path) -> Path:
+    registers = registers_of(value, deep=True)
+    return next((path[:end] for end in range(len(path)) if registers.get(path[:end], "") not in {OBJECT, ABSENT}), path)
