@@ -6,7 +6,7 @@ from typing import Any
 from unittest.mock import patch
 
 from onevalue.replication.bases import Bases, Basis
-from onevalue.store import conflicts, local_writes, merging, overrides, registers, temporary
+from onevalue.store import conflicts, local_writes, merging, overrides, registers
 from onevalue.store.causal import CausalContext
 from onevalue.store.local_writes import Intent
 from onevalue.store.overrides import Layers
@@ -93,7 +93,7 @@ BUGS: dict[str, Bug] = {
     "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False),
     "every concurrent override loses": Bug(overrides, "_is_overwritten", lambda *_: True),
     "a merge may make a flag invalid": Bug(overrides, "_is_broken", lambda *_: False, is_quick=False),
-    "a two-level TTL is forgotten": Bug(temporary, "still_there", lambda *_: frozenset()),
+    "a two-level TTL is forgotten": Bug(merging, "still_there", lambda *_: frozenset(), is_quick=False),
     "the conversion drops second-level stamps": Bug(
         CausalContext, "recorded", lambda self, path: self.stamps.get(path)
     ),

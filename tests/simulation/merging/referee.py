@@ -196,7 +196,7 @@ class Referee:
             raise BrokenError(f"a rollout is there that somebody has ended: {state.whole}")
         is_deep = context_of(state).is_deep
         seen: Texts = registers_of(permanent_of(state), deep=self.deep)
-        unchecked = [path for write in known if write.number in excused for path in (*write.changes, *write.leaves)]
+        unchecked = [path for at in excused for path in (*self._writes[at].changes, *self._writes[at].leaves)]
         for path in (seen.keys() | {path for write in known for path in write.changes}) - {(ROLLOUT,)}:
             if not overlaps(path, unchecked):
                 self._judge_part(state, known, path, seen.get(path, ABSENT))
@@ -215,10 +215,8 @@ class Referee:
         is_right = text in {write.changes[path] for write in newest} or (around and text == ABSENT)
         if not (is_right or self.whole) and (setting or text != self.initial.get(path, ABSENT)):
             raise BrokenError(f"{path} is {text or 'gone'} in {state.tag}, and nobody has made it so last: {newest}")
-        if self.exact and not around and not any(write.is_two_level for write in setting) and newest:
-            latest = max(newest, key=lambda write: (write.time, write.generation, write.writer))
-            if text != latest.changes[path] and (path or text != OBJECT):
-                raise BrokenError(f"{path} is {text or 'gone'} in {state.tag}, and the last write is {latest}")
+        if self.exact and newest and not around and not any(write.is_two_level for write in setting):
+            _judge_order(path, text, newest)
         for write in newest:
             change = write.changes[path]
             if change in {text, OBJECT}:  # the members of an object are judged
@@ -234,6 +232,13 @@ class Referee:
             loser = next((write for write in known if (write.generation, write.writer) == dot), None)
             if lost.path == path and loser and any(w.knew(loser) and w.changes[path] == text for w in newest):
                 raise BrokenError(f"{path}: {lost} is called lost in {state.tag}, and somebody has changed it since")
+
+
+def _judge_order(path: Path, text: str, concurrent: Sequence[Write]) -> None:
+    """Check that the last write wins. Only the document itself may stay an object against a later scalar."""
+    latest = max(concurrent, key=lambda write: (write.time, write.generation, write.writer))
+    if text != latest.changes[path] and (path or text != OBJECT):
+        raise BrokenError(f"{path} is {text or 'gone'}, and the last write is {latest}")
 
 
 def _may_be_either(text: str, setting: Sequence[Write], newest: Sequence[Write], around: Sequence[Write]) -> bool:

@@ -190,7 +190,9 @@ class Cluster:
                 self.settle()
             self.referee.after_all(node.current.state.whole)
         for _ in range(2):
-            node, before = self.rng.choice(self.nodes), sum(each.merged for each in self.nodes)
+            # The context of a node that drops deep ones is incomplete, so its writes count as concurrent.
+            node = self.rng.choice([each for each in self.nodes if not each.ignores_deep])
+            before = sum(each.merged for each in self.nodes)
             self.clock += 0.001
             while node.under_way is None:
                 value, named = self._new_value(node)
