@@ -89,6 +89,7 @@ class Disk:
             clocks=self.contents.clocks if transaction.clocks is None else transaction.clocks,
             vote=self.contents.vote if transaction.vote is None else transaction.vote,
             home=self.contents.home if transaction.home is None else transaction.home,
+            countdown=self.contents.countdown if transaction.countdown is None else transaction.countdown,
         )
         if not self.syncs:
             self._in_doubt = contents

@@ -9,7 +9,7 @@ from onevalue.temporary.service import Expirer
 from tests.simulation.temporary import play
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", [0, 4])  # 4 has crashes and power failures
 def test_each_change_goes_back(seed):
     """And nothing else does, whatever happens to hosts, network and clocks."""
     _, complaint, made, _ = play(seed)
