@@ -115,7 +115,7 @@ def log_start(config: NodeConfig, targets: Sequence[str], state: State) -> None:
     )
 
 
-_MEETINGS = {Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY}
+_MEETINGS = {Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY, Source.JOIN}
 """Sources of states that may not follow from that of this node."""
 
 

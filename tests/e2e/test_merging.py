@@ -10,6 +10,8 @@ from tests.support.namespaces import Host, HostNode, Network, run
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FIRST = {"checkout": True, "percent": 10, "release": "v1.4"}
+TEAMS = ("pay", "shop", "search")
+SWITCHES = [f"feature-{number}" for number in range(18)]
 
 
 class Fleet:
@@ -20,8 +22,8 @@ class Fleet:
         self.hosts: list[Host] = []
         self.nodes: list[HostNode] = []
 
-    async def start(self, count: int) -> None:
-        """Start so many."""
+    async def start(self, count: int, partitioned: int | None = None) -> None:
+        """Start so many, one of them perhaps without a network."""
         self.hosts = [await self.network.host() for _ in range(count)]
         join = [host.address for host in self.hosts[:3]]
         self.nodes = [
@@ -29,8 +31,11 @@ class Fleet:
             for number, host in enumerate(self.hosts, 1)
         ]
         self.house.nodes += self.nodes
+        if partitioned is not None:
+            await self.cut(partitioned)
         await at_once(*(node.start() for node in self.nodes))
-        await self.meet()
+        if partitioned is None:
+            await self.meet()
 
     async def meet(self) -> None:
         """Wait until all see all."""
@@ -111,6 +116,29 @@ async def test_of_two_changes_of_one_part_the_later_one_stands_and_the_other_is_
         await eventually(lambda at=at: fleet.command(at, "status", "--check"), 10, f"web-{at} is healthy")
         assert not await named(at)
     await fleet.hold({"checkout": False, "percent": 20, "release": "v1.4"})
+
+
+@ensure_deferred
+async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(house: House, network: Network) -> None:
+    """web-3 boots without a network and takes three writes. Later it is partitioned, and writes a nested key."""
+    fleet = Fleet(house, network)
+    await fleet.start(3, partitioned=3)
+    document = {team: {"limits": {"eu": 1, "us": 1}, "switches": dict.fromkeys(SWITCHES, True)} for team in TEAMS}
+    await eventually(lambda: fleet.command(1, "set", json.dumps(document)), 20, "web-1 accepts writes")
+    await eventually(lambda: fleet.command(3, "set", "1"), 20, "web-3 gives up joining")
+    for value in ('{"probe": 2}', ".probe=3"):
+        await fleet.command(3, "set", value)
+    await fleet.mend(3)
+    await fleet.hold({**document, "probe": 3})
+
+    await fleet.cut(3)
+    await fleet.command(1, "set", ".pay.limits.eu=0")
+    await fleet.command(3, "set", ".pay.limits.us=500")
+    await fleet.mend(3)
+    document["pay"]["limits"] = {"eu": 0, "us": 500}
+    await fleet.hold({**document, "probe": 3})
+    for at in (1, 2, 3):
+        await eventually(lambda at=at: fleet.command(at, "status", "--check"), 10, f"web-{at} has no conflict")
 
 
 @ensure_deferred

@@ -1,0 +1,223 @@
+"""Merging by key, case by case. `||` separates the sides of a partition; the right side writes later."""
+
+import json
+from itertools import permutations
+from typing import Any
+
+import pytest
+from hypothesis import given
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import ConflictError, TooLargeError
+from onevalue.common.types import Generation
+from onevalue.store.attribution import credits_between, overruled
+from onevalue.store.causal import STAMPS_MAX
+from onevalue.store.conflicts import KEYS_LISTED_MAX
+from onevalue.store.json_parts import patched, path_text
+from onevalue.store.json_values import canonical
+from onevalue.store.local_writes import Intent, after_expiry, apply_write
+from onevalue.store.merging import merge
+from onevalue.store.overrides import TIMERS_MAX, check_flags, check_limits
+from onevalue.store.registers import diff, leaves, overlay, patch_from_json, patch_to_json
+from onevalue.store.state import State, context_of, state_from_json, with_context
+from tests.support.strategies import LAW, values
+
+HOUR = 3600.0
+EMPTY = with_context(State(Generation(0), {}))
+FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+
+
+def write(base: State, patch: Any, host: str = "a", time: float = 1.0, for_s: float = 0.0, deep: bool = True) -> State:
+    """Return the state after a PATCH, as another node receives it."""
+    state = State(Generation(base.generation + 1), patched(base.value, patch), host, time, host)
+    made = apply_write(base, state, host, Intent([path for path, _ in leaves(patch)], for_s, deepens=deep))
+    check_flags(base, made)
+    check_limits(made, adds_timer=for_s > 0)
+    return state_from_json(json.loads(made.json_with_context))
+
+
+def expire(base: State, host: str = "a") -> State:
+    """Return the state after the next expiry."""
+    timer = min(context_of(base).timers, key=lambda each: each.until)
+    state = State(Generation(base.generation + 1), after_expiry(base, timer), host, timer.until)
+    return apply_write(base, state, host, Intent(expires=timer))
+
+
+def course(state: State) -> list[Any]:
+    """Return the value now and after each expiry."""
+    return [state.value, *(course(expire(state)) if context_of(state).timers else ())]
+
+
+def partition(first: Any, left: Any, right: Any, left_s: float = 0.0, right_s: float = 0.0) -> State:
+    """Return the merge of two concurrent writes."""
+    base = write(EMPTY, first)
+    sides = write(base, left, "l", 2.0, left_s), write(base, right, "r", 3.0, right_s)
+    assert merge(*sides).digest == merge(*reversed(sides)).digest
+    return merge(*sides)
+
+
+def conflicts(state: State) -> dict[str, bytes | None]:
+    assert not context_of(state).possibly_lost
+    return {path_text(each.lost.path): each.lost.text for each in overruled(state)}
+
+
+class RegisterTests(SynchronousTestCase):
+    def test_keys_merge_at_any_depth(self):
+        def limits(**keys):
+            return {"pay": {"limits": keys}}
+
+        state = partition(limits(eu=1, us=1), limits(eu=0), limits(us=500))
+        assert (state.value, conflicts(state)) == (limits(eu=0, us=500), {})
+
+    def test_repeating_a_value_is_a_write(self):
+        state = partition({"mode": "a"}, {"mode": "b"}, {"mode": "a"})
+        assert (state.value, conflicts(state)) == ({"mode": "a"}, {".mode": b'"b"'})
+
+    def test_an_assigned_object_comes_from_one_writer(self):
+        state = partition({"db": {"host": "a", "port": 1}}, {"db": {"port": 2}}, {"db": {"host": "b", "port": 1}})
+        assert state.value == {"db": {"host": "b", "port": 1}}
+
+    def test_a_flag_is_atomic_at_any_depth(self):
+        def sale(**fields):
+            return {"shop": {"flags": {"sale": fields}}}
+
+        state = partition(sale(**FLAG), sale(state="DISABLED"), sale(targeting={"if": []}))
+        assert state.value == sale(**FLAG, targeting={"if": []})
+        assert [*conflicts(state)] == [".shop.flags.sale"]
+
+    def test_a_replaced_large_object_is_one_conflict(self):
+        keys = [f"k{number}" for number in range(5 * KEYS_LISTED_MAX)]
+        base = write(EMPTY, {"big": dict.fromkeys(keys, 0)})
+        left = write(base, {"big": dict.fromkeys(keys, 1)}, "l", 2.0)
+        state = merge(left, write(base, {"big": 0}, "r", 3.0))
+        assert conflicts(state) == {".big": None}
+        assert conflicts(merge(state, write(left, {"other": 1}, "l", 4.0))) == {".big": None}
+        assert conflicts(merge(state, write(state, {"big": 1}, "r", 4.0))) == {}
+
+    def test_a_fast_clock_affects_only_the_keys_that_it_writes(self):
+        base = write(write(EMPTY, {"x": 0, "y": 0}), {"y": 1}, "fast", 2 * HOUR)
+        left = write(write(base, {"x": 1}, "l", 2.0), {"x": 2}, "l", 2.5)
+        assert merge(left, write(base, {"x": 3}, "r", 3.0)).value == {"x": 3, "y": 1}
+        assert context_of(write(base, {"y": 2}, "l", 2.0)).stamp(("y",)).time > 2 * HOUR
+
+    def test_stamps_are_pruned_by_generation(self):
+        state = write(write(EMPTY, {"old": 0}, "fast", 2 * HOUR), dict.fromkeys(map(str, range(STAMPS_MAX)), 0))
+        assert context_of(state).recorded(("old",)) is None
+        assert len(context_of(state).stamps) == STAMPS_MAX
+
+    def test_a_new_host_does_not_replace_the_document(self):
+        """It starts from the default initial value, writes more often than the fleet, and later."""
+        first = with_context(State(Generation(0), 0))
+        fleet = write(first, {"checkout": True, "release": "v1"}, "fleet")
+        for values, expected in (([1, 2, 3], {}), ([{"a": 1}, {"a": 2}, {"a": 3}], {"a": 3})):
+            stray = first
+            for value in values:
+                stray = write(stray, value, "new", HOUR)
+            assert merge(fleet, stray).value == {**fleet.value, **expected}
+
+    @LAW
+    @given(values, values)
+    def test_a_patch_turns_one_document_into_another(self, old, new):
+        patch = patch_from_json(json.loads(canonical(patch_to_json(diff(old, new)))))
+        before = canonical(old)
+        assert canonical(overlay(old, patch)) == canonical(new)
+        assert canonical(old) == before
+
+
+class OverrideTests(SynchronousTestCase):
+    def test_concurrent_writes_of_one_key(self):
+        for left, left_s, right, right_s, expected in (
+            (1, HOUR, 2, HOUR, [2, 2, 0]),
+            (1, 0, 1, HOUR, [1, 1]),
+            (1, 0, 2, HOUR, [2, 1]),
+            (1, 2 * HOUR, 2, HOUR, [2, 1, 0]),
+        ):
+            state = partition({"x": 0}, {"x": left}, {"x": right}, left_s, right_s)
+            assert ([each["x"] for each in course(state)], conflicts(state)) == (expected, {})
+
+    def test_a_later_permanent_write_ends_an_override_with_a_conflict(self):
+        state = partition({"x": 0}, {"x": 1}, {"x": 2}, left_s=HOUR)
+        assert (course(state), conflicts(state)) == ([{"x": 2}], {".x": b"1"})
+
+    def test_hidden_registers_keep_merging(self):
+        state = partition({"limits": {"eu": 1, "us": 1}}, {"limits": {"eu": 5}}, {"limits": 0}, right_s=HOUR)
+        assert course(state) == [{"limits": 0}, {"limits": {"eu": 5, "us": 1}}]
+
+    def test_an_override_of_one_field_survives_a_concurrent_edit_of_its_flag(self):
+        disabled, edit = {"f": {"sale": {"state": "DISABLED"}}}, {"f": {"sale": {"targeting": 1}}}
+        for sides in ((edit, disabled, 0, HOUR), (disabled, edit, HOUR, 0)):
+            flags = [each["f"]["sale"] for each in course(partition({"f": {"sale": FLAG}}, *sides))]
+            assert flags == [{**FLAG, "state": "DISABLED", "targeting": 1}, {**FLAG, "targeting": 1}]
+
+    def test_a_merge_does_not_make_a_flag_invalid(self):
+        off, removal = {"f": {"sale": {"defaultVariant": "off"}}}, {"f": {"sale": {"variants": {"off": None}}}}
+        state = partition({"f": {"sale": FLAG}}, removal, off, right_s=HOUR)
+        assert course(state) == [{"f": {"sale": {**FLAG, "variants": {"on": True}}}}]
+        assert conflicts(state) == {".f.sale.defaultVariant": b'"off"'}
+
+    def test_a_write_that_makes_the_permanent_flag_invalid_is_refused(self):
+        state = write(write(EMPTY, {"f": {"sale": FLAG}}), {"f": {"sale": {"defaultVariant": "off"}}}, for_s=HOUR)
+        with pytest.raises(ConflictError, match=r"\.f\.sale would be invalid"):
+            write(state, {"f": {"sale": {"variants": {"on": None}}}})
+        both = write(state, {"f": {"sale": {"variants": {"on": None}, "defaultVariant": "off"}}})
+        assert not context_of(both).timers
+
+    def test_an_expiry_loses_against_an_earlier_concurrent_write(self):
+        base = write(EMPTY, {"x": 0})
+        expired = expire(write(base, {"x": 2}, "r", 3.0, HOUR))
+        assert merge(expired, write(base, {"x": 1}, "l", 2.0)).value == {"x": 1}
+
+    def test_an_expired_override_never_returns(self):
+        base = write(EMPTY, {"x": 0})
+        one, other = write(base, {"x": 1}, "l", 2.0, 2 * HOUR), write(base, {"x": 2}, "r", 3.0, HOUR)
+        for first, second, third in permutations([one, other, expire(other, "e")]):
+            assert course(merge(merge(first, second), third)) == [{"x": 1}, {"x": 0}]
+
+    def test_nobody_is_credited_with_an_expiry(self):
+        state = write(write(EMPTY, {"x": 0}, "ann"), {"x": 1}, "bob", 2.0, HOUR)
+        assert credits_between(state, expire(state)) == {}
+
+    def test_large_values_can_be_overridden(self):
+        first = {"banner": "x" * 50_000}
+        state = write(write(EMPTY, first), {"banner": "y" * 60_000}, for_s=HOUR)
+        assert course(state)[-1] == first
+        with pytest.raises(TooLargeError, match="together with the permanent document"):
+            write(state, {"more": "z" * 30_000})
+
+    def test_a_merge_keeps_more_timers_than_writes_may_make(self):
+        sides = dict.fromkeys("lr", write(EMPTY, {"x": 0}))
+        for number in range(TIMERS_MAX):
+            sides = {host: write(side, {f"{host}{number}": 1}, host, for_s=HOUR) for host, side in sides.items()}
+        with pytest.raises(TooLargeError, match="are pending already"):
+            write(sides["l"], {"x": 1}, for_s=HOUR)
+        assert len(context_of(merge(*sides.values())).timers) == 2 * TIMERS_MAX
+
+    def test_a_merge_that_is_too_large_reports_the_override_that_it_drops(self):
+        state = partition({"x": 0}, {"l": "x" * 70_000}, {"r": "x" * 70_000}, left_s=HOUR)
+        assert len(state.value) == 2
+        assert conflicts(state).keys() == {".l", ".r"} - {f".{name}" for name in state.value}
+
+
+class UpgradeTests(SynchronousTestCase):
+    FIRST = write(EMPTY, {"log": {"level": {"app": 0, "db": 0, "old": 0}}}, deep=False)
+
+    def test_a_two_level_ttl_is_split_by_key(self):
+        state = write(self.FIRST, {"log": {"level": {"app": 1}}}, time=2.0, for_s=HOUR, deep=False)
+        state = write(state, {"log": {"level": {"db": 2}}}, time=3.0)
+        assert [each["log"]["level"] for each in course(state)] == [
+            {"app": 1, "db": 2, "old": 0},
+            {"app": 0, "db": 2, "old": 0},
+        ]
+
+    def test_a_key_that_was_removed_before_the_conversion_stays_removed(self):
+        removed = write(write(self.FIRST, {"log": {"level": {"old": None}}}, time=2.0, deep=False), {"y": 1})
+        state = merge(removed, write(self.FIRST, {"log": {"level": {"db": 2}}}, "stale", 3.0))
+        assert state.value["log"]["level"] == {"app": 0, "db": 2}
+
+    def test_a_write_of_a_downgraded_host_keeps_overrides_and_stamps(self):
+        deep = write(write(self.FIRST, {"x": 1}, "ann"), {"log": {"level": {"app": 1}}}, time=2.0, for_s=HOUR)
+        received = with_context(deep.changed(context=None))
+        assert merge(deep, received).context == merge(received, deep).context == deep.context
+        state = merge(deep, write(received, {"log": {"level": {"db": 2}}}, "old", 3.0, deep=False))
+        assert course(state)[-1]["log"]["level"] == {"app": 0, "db": 2, "old": 0}
+        assert context_of(state).stamp(("x",)).author == "ann"
