@@ -57,11 +57,14 @@ def partition(first: Any, left: Any, right: Any, left_s: float = 0.0, right_s: f
 
 
 def conflicts(state: State) -> dict[str, bytes | None]:
+    """Return the overwritten values by path."""
     assert not context_of(state).possibly_lost
     return {path_text(each.lost.path): each.lost.text for each in overruled(state)}
 
 
 class RegisterTests(SynchronousTestCase):
+    """Permanent writes."""
+
     def test_keys_merge_at_any_depth(self):
         def limits(**keys):
             return {"pay": {"limits": keys}}
@@ -109,9 +112,9 @@ class RegisterTests(SynchronousTestCase):
         """It starts from the default initial value, writes more often than the fleet, and later."""
         first = with_context(State(Generation(0), 0))
         fleet = write(first, {"checkout": True, "release": "v1"}, "fleet")
-        for values, expected in (([1, 2, 3], {}), ([{"a": 1}, {"a": 2}, {"a": 3}], {"a": 3})):
+        for writes, expected in (([1, 2, 3], {}), ([{"a": 1}, {"a": 2}, {"a": 3}], {"a": 3})):
             stray = first
-            for value in values:
+            for value in writes:
                 stray = write(stray, value, "new", HOUR)
             assert merge(fleet, stray).value == {**fleet.value, **expected}
 
@@ -125,6 +128,8 @@ class RegisterTests(SynchronousTestCase):
 
 
 class OverrideTests(SynchronousTestCase):
+    """Writes with a TTL."""
+
     def test_concurrent_writes_of_one_key(self):
         for left, left_s, right, right_s, expected in (
             (1, HOUR, 2, HOUR, [2, 2, 0]),
@@ -199,6 +204,8 @@ class OverrideTests(SynchronousTestCase):
 
 
 class UpgradeTests(SynchronousTestCase):
+    """Two-level contexts that become deep."""
+
     FIRST = write(EMPTY, {"log": {"level": {"app": 0, "db": 0, "old": 0}}}, deep=False)
 
     def test_a_two_level_ttl_is_split_by_key(self):
