@@ -6,9 +6,10 @@ from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
-from onevalue.store.json_values import Value
+from onevalue.store.json_values import VALUE_SIZE_MAX, Value
 from onevalue.store.local_writes import Intent, apply_write
 from onevalue.store.overrides import check_flags, check_limits
+from onevalue.store.rebasing import carry_over
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.store import writer_of
 
@@ -133,6 +134,8 @@ class Node:
         made = State(Generation(base.generation + 1), value, self.name, clock + self.skew, author)
         if self.old:
             return made
+        if not self.ignores_deep:
+            made, _ = carry_over(base, made, intent, VALUE_SIZE_MAX, lambda _: True)
         made = apply_write(base, made, self.writer, replace(intent, deepens=self.deepens and not intent.expires))
         try:
             if context_of(made).is_deep:

@@ -6,7 +6,7 @@ from typing import Any
 from unittest.mock import patch
 
 from onevalue.replication.bases import Bases, Basis
-from onevalue.store import conflicts, local_writes, merging, overrides, registers
+from onevalue.store import conflicts, local_writes, merging, overrides, rebasing, registers
 from onevalue.store.causal import CausalContext
 from onevalue.store.local_writes import Intent
 from onevalue.store.overrides import Layers
@@ -84,6 +84,10 @@ BUGS: dict[str, Bug] = {
     "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
     "the side with more writes wins": Bug(merging, "_winner", _winner_by_generation),
     "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
+    "an ended rollout with an id returns": Bug(rebasing, "has_ended", lambda *_: False),
+    "a rollout survives a concurrent write of its keys": Bug(rebasing, "_is_hit", lambda *_: False),
+    "every merge ends a rollout": Bug(merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
+    "canaries miss other writes": Bug(rebasing, "rebased", lambda stage, *_: stage),
     "an event names the tag of its base, not its digest": Bug(CausalContext, "digest", lambda _, tag: tag),
     "the fields of a flag are mixed": Bug(registers, "is_flag", lambda *_: False),
     "repeating a value is no write": Bug(local_writes, "asserted", lambda *_: []),

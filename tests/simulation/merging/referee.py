@@ -15,7 +15,7 @@ from onevalue.store.local_writes import Intent
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State, context_of
 from onevalue.store.upgrade import deepened
-from tests.simulation.merging import overrides
+from tests.simulation.merging import overrides, rollouts
 from tests.simulation.merging.model import (
     ABSENT,
     OBJECT,
@@ -56,6 +56,7 @@ class Referee:
         self._paths = paths
         self._writes: list[Write] = []
         self._judged: set[object] = set()
+        self._ended_rollouts: set[tuple[str, str]] = set()  # writer and id
 
     def write(self, node: Node, made: State, intent: Intent) -> frozenset[int]:
         """Check and record a write at a node; return the truth of its state."""
@@ -73,6 +74,8 @@ class Referee:
         write = Write(len(self._writes), *dot, made.author, time, base.whole, made.whole, truth, **layers, **kind)
         if not is_two_level and self.exact:
             self._judge_time(write, made.time)
+        if not (node.old or node.ignores_deep):
+            rollouts.check_write(base.whole, made.whole, intent)
         self._writes.append(write)
         return truth | {write.number}
 
@@ -123,6 +126,8 @@ class Referee:
             raise BrokenError(f"{node.name} reports a possible loss, and nothing was pruned")
         if gone := old.truth - new.truth:
             raise BrokenError(f"{node.name} had write {min(gone)}, and has lost it")
+        if context_of(old.state).is_deep:
+            self._check_return(node, rollouts.id_in(old.state.whole), rollouts.id_in(new.state.whole))
         known = [self._writes[number] for number in new.truth]
         if self.deep == context_of(new.state).is_deep and not self._converted_ttls():
             self._judge_credits(node, old.state, new.state, known)
@@ -130,6 +135,12 @@ class Referee:
         if key not in self._judged:
             self._judged.add(key)
             self._judge(new.state, known, self._converted_ttls())
+
+    def _check_return(self, node: Node, before: str, after: str) -> None:
+        if before and before != after:
+            self._ended_rollouts.add((node.writer, before))
+        if (node.writer, after) in self._ended_rollouts:
+            raise BrokenError(f"the rollout {after} returns to {node.name}")
 
     def _converted_ttls(self) -> frozenset[int]:
         """Return the writes with a two-level TTL, if the contexts become deep."""
@@ -202,6 +213,7 @@ class Referee:
                 self._judge_part(state, known, path, seen.get(path, ABSENT))
         if is_deep and self.exact and not excused:
             overrides.check_state(state, known)
+            rollouts.check_state(state.whole, sorted(known, key=lambda each: each.number))
             if broken := broken_flags(state.whole) - {path for each in known for path in broken_flags(each.value)}:
                 raise BrokenError(f"a merge has made the flag {min(broken)} invalid in {state.tag}")
 

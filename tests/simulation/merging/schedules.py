@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from random import Random
 from typing import Any
 from unittest.mock import patch
@@ -9,8 +10,9 @@ from unittest.mock import patch
 from onevalue.common.types import Generation
 from onevalue.store import causal, overrides
 from onevalue.store.json_parts import Path
-from onevalue.store.local_writes import PERMANENT, Intent, after_expiry
-from onevalue.store.stage import ROLLOUT
+from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
+from onevalue.store.stage import ROLLOUT, Stage, staged
+from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, context_of
 from tests.simulation.merging.model import OBJECT, BrokenError, broken_flags, copied, fields_of, plain, rollout_in
 from tests.simulation.merging.nodes import Event, Held, Node
@@ -45,6 +47,9 @@ fails, or merged values that are too large.
 
 STEPS = 60
 
+WITH_IDS = 0.3
+"""Share of the schedules whose rollouts have an id."""
+
 
 class Cluster:
     """Nodes, the events between them, and the referee.
@@ -55,6 +60,9 @@ class Cluster:
         kind: one of KINDS.
         clocks: all clocks are right.
         first: the value before the first write.
+
+    Attributes:
+        has_ids: its rollouts have an id.
     """
 
     def __init__(
@@ -80,6 +88,7 @@ class Cluster:
         self._sides = dict.fromkeys(names, 0)
         self._last: dict[str, tuple[Any, Any]] = {}
         self._counter = 0
+        self.has_ids = False
 
     def do(self, node: Node, action: Callable[..., Any], *arguments: Any) -> Any:
         """Call a method of a node, and have the referee judge what the node shows then."""
@@ -153,12 +162,29 @@ class Cluster:
     def _write_something(self, node: Node) -> None:
         state, rng = node.current.state, self.rng
         node.deepens |= self.kind == "upgrade" and rng.random() < 0.25
-        if context_of(state).timers and not rollout_in(state.whole) and rng.random() < 0.25:
+        if context_of(state).timers and (self.has_ids or not rollout_in(state.whole)) and rng.random() < 0.25:
             self.expire(node)
+            return
+        if self.has_ids and not (node.old or node.ignores_deep) and rng.random() < 0.35:
+            self._roll_out(node)
             return
         value, named = self._new_value(node)
         if not broken_flags(value) - broken_flags(state.whole):
             self.write(node, value, Intent(named, self._for_s * rng.choice([0, 0, 0, 1, 2])))
+
+    def _roll_out(self, node: Node) -> None:
+        """Start a rollout with an id, add a host to it, promote it, or roll it back."""
+        state = node.current.state
+        self._counter += 1
+        if (stage := state.stage) is not None:
+            wider = staged(state.value, replace(stage, on=tuple(sorted({*stage.on, str(self._counter)}))))
+            self.write(node, self.rng.choice([wider, wider, state.value, state.newest]), SETS_STAGE)
+        elif isinstance(state.value, dict):
+            new = copied(state.value)
+            self._set(new, self.rng.choice(PATHS))
+            if not broken_flags(new) - broken_flags(state.value):
+                start = Stamp(self.clock + node.skew, state.generation + 1, node.writer)
+                self.write(node, staged(state.value, Stage(("0",), new, f"r{self._counter}", start)), SETS_STAGE)
 
     def settle(self, rounds: int = 40) -> None:
         """Heal everything, and have all nodes agree."""
@@ -182,7 +208,7 @@ class Cluster:
         self.settle()
         if not self.referee.exact:
             self.referee.end(self.nodes)
-        elif not rollout_in(self.nodes[0].current.state.whole):
+        elif self.has_ids or not rollout_in(self.nodes[0].current.state.whole):
             node = self.nodes[0]
             while context_of(node.current.state).timers:
                 self.expire(node)
@@ -197,13 +223,14 @@ class Cluster:
             while node.under_way is None:
                 value, named = self._new_value(node)
                 self.write(node, value, Intent(named))
+            written = node.under_way.state
             self.do(node, node.end)
             self.send(node)
             for at in reversed(range(len(self.events))):  # also what was on its way all the time
                 if self.rng.random() < 0.7:
                     self.deliver(at)
             self.settle()
-            if {each.current.state.text for each in self.nodes} != {State(Generation(0), value).text}:
+            if {each.current.state.text for each in self.nodes} != {written.text}:
                 raise BrokenError(f"the last write {value} does not stand: {self.nodes[0].current.state.whole}")
             if sum(each.merged for each in self.nodes) != before:
                 raise BrokenError("a write without any other beside it has led to a merge")
@@ -220,7 +247,7 @@ class Cluster:
         if kind < 0.03:
             return self._counter, ()
         old = copied(plain(value))
-        if kind < 0.13:
+        if kind < 0.13 and not self.has_ids:
             return {**old, ROLLOUT: {"on": self._counter, "next": {**old, "a": self._counter}}}, ()
         if kind < 0.23 and rollout_in(value):
             return rng.choice([old, value[ROLLOUT]["next"]]), ()
@@ -291,6 +318,7 @@ def play(seed: int) -> BrokenError | None:
     kind, names = rng.choice(KINDS), "ABCDE"[: rng.choice([2, 3, 3, 4, 5])]
     with bounds(kind):
         cluster = Cluster(rng, names, kind, clocks=rng.random() < 0.5)
+        cluster.has_ids = Random(f"{seed} ids").random() < WITH_IDS
         try:
             for _ in range(rng.choice([STEPS // 4, STEPS, 2 * STEPS])):
                 cluster.step()
