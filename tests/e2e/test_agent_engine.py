@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from onevalue import __version__
-from onevalue.common.members import VERSION_TAG
+from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from tests.support.every_option import BESIDE_AGENT, OF_AGENTS
 from tests.support.harness import HTTP_PORT, House, Node, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
@@ -77,7 +77,8 @@ async def test_a_write_spreads_among_nodes_beside_agents(house: House) -> None:
         await at_once(*(node.holds(value) for node in nodes))
     seen = await nodes[0].agent.members()
     assert all(
-        member["tags"] == {"kind": "agent", "http": f"http:{HTTP_PORT}", VERSION_TAG: __version__}
+        member["tags"]
+        == {"kind": "agent", "http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, KEYS_TAG: "1", CLUSTER_TAG: "tests"}
         for member in seen.values()
     )
     text, code = await nodes[0].agent.run("query", "-format=json", "onevalue")

@@ -14,7 +14,7 @@ from zope.interface.verify import verifyObject
 from onevalue import __version__
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import fingerprint
-from onevalue.common.members import VERSION_TAG, QueryRequest, Status
+from onevalue.common.members import KEYS_TAG, VERSION_TAG, QueryRequest, Status
 from onevalue.common.membership import IMembership
 from tests.support.engines import ENGINES, Watched
 from tests.support.harness import RPC_PORT, SERF, House, SerfAgent
@@ -76,7 +76,7 @@ async def test_members_are_listed_by_name_with_where_they_are_and_their_tags(mak
     first, second = mine.engine.members()
     assert (first.name, first.address, first.port, first.status) == ("mine", mine.host, 7946, Status.ALIVE)
     assert (second.name, second.address, second.tags) == ("partner", partner.host, {"role": "db"})
-    assert first.tags == {"http": "http:8080", "role": "web", VERSION_TAG: __version__}
+    assert first.tags == {"http": "http:8080", "role": "web", VERSION_TAG: __version__, KEYS_TAG: "1"}
     assert not first.suspect
     await eventually(lambda: _has_tag(partner), 10, "the partner sees the tag")
     assert list(mine.engine.lost()) == []
@@ -85,7 +85,7 @@ async def test_members_are_listed_by_name_with_where_they_are_and_their_tags(mak
 
 
 async def _has_tag(partner: SerfAgent) -> bool:
-    tags = {"http": "http:8080", "role": "web", VERSION_TAG: __version__}
+    tags = {"http": "http:8080", "role": "web", VERSION_TAG: __version__, KEYS_TAG: "1"}
     return bool((await partner.members())["mine"]["tags"] == tags)
 
 

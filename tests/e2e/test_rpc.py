@@ -14,7 +14,7 @@ import pytest
 from twisted.internet.threads import deferToThread
 
 from onevalue import __version__
-from onevalue.common.members import CALLS_TAG, VERSION_TAG
+from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from onevalue.serf_agent import rpc
 from onevalue.serf_agent.rpc import encode_request
 from tests.support.harness import HTTP_PORT, RPC_PORT, SERF, House, Node, SerfAgent, free_address, serf
@@ -27,7 +27,7 @@ PATH = {"PATH": os.environ["PATH"]}
 AUTH = "open sesame"
 MONITOR_LINE = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d \[(?:INFO|WARN|ERR|DEBUG)\] \S+: .+")
 
-OWN = {"http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, CALLS_TAG: "gossip"}
+OWN = {"http": f"http:{HTTP_PORT}", VERSION_TAG: __version__, CALLS_TAG: "gossip", KEYS_TAG: "1", CLUSTER_TAG: "tests"}
 """The tags that a node sets itself."""
 
 

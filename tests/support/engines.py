@@ -9,7 +9,7 @@ from twisted.internet.endpoints import TCP4ClientEndpoint
 
 from onevalue import __version__
 from onevalue.common.addresses import HttpPlace
-from onevalue.common.members import EVENT_NAME, VERSION_TAG, Happening, UserEvent
+from onevalue.common.members import EVENT_NAME, KEYS_TAG, VERSION_TAG, Happening, UserEvent
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.service import GossipService
@@ -63,7 +63,7 @@ def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = Non
         name=name,
         addr=to_bytes(host),
         port=GOSSIP_PORT,
-        tags={"http": HTTP.tag(host), VERSION_TAG: __version__, "role": "web"},
+        tags={"http": HTTP.tag(host), VERSION_TAG: __version__, KEYS_TAG: "1", "role": "web"},
         swim_settings=LAN,
         settings=SerfSettings(),
         rng=random.Random(),

@@ -28,7 +28,7 @@ from onevalue.client.command.verb import (
 from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
 from onevalue.common.key_text import decode_key, encode_key
 from onevalue.common.limits import QUERY_TIME_MAX_S
-from onevalue.common.members import CALLS_TAG, KEYS_TAG, VERSION_TAG, version_told
+from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG, version_told
 from onevalue.lib.text_files import text_of
 
 PAYLOAD_SIZE_MAX = 65536
@@ -85,7 +85,7 @@ def _members_table(document: Document, out: TextIO) -> str:
             _milliseconds(member.get("rtt_s")),
             cell(member.get("http")),
             *version,
-            _tags(member.get("tags"), without=(CALLS_TAG, KEYS_TAG, *([VERSION_TAG] if named else []))),
+            _tags(member.get("tags"), without=(CALLS_TAG, KEYS_TAG, CLUSTER_TAG, *([VERSION_TAG] if named else []))),
         )
         for member, version in zip(members, versions, strict=True)
     ]
