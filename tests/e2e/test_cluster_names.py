@@ -147,3 +147,20 @@ async def test_unnamed_clusters_that_meet_report_unrelated_histories(house: Hous
         return "unrelated" not in (await run(one, house, "status"))[1]
 
     await eventually(is_cleared, 10, "the write has ended the report")
+
+
+@pytest.mark.slow
+@pytest.mark.without("cluster-name")
+@ensure_deferred
+async def test_renaming_a_cluster(house: House) -> None:
+    """By two rolling restarts, as docs/cluster-names.md describes. Writes replicate after each restart."""
+    nodes = await house.cluster(2, options=PRODUCTION)
+    assert (await nodes[0].call("PUT", "/v1/value?ack=all", data=b"99")).status == 200
+    steps = [(node, options) for options in (FAST, ("--cluster-name", "shop", *FAST)) for node in nodes]
+    for value, (node, options) in enumerate(steps):
+        await node.kill()
+        node.options = options
+        await node.start()
+        assert (await node.set(value)).status == 200
+        await at_once(*(each.holds(value) for each in nodes))
+    assert (await nodes[0].members())["n2"]["tags"]["ov-cluster"] == "shop"

@@ -11,7 +11,7 @@ from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch
-from onevalue.replication.rumours import Announced, decode_event, slices
+from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
 from onevalue.replication.statements import Statement
 from onevalue.store.json_parts import with_part
 from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
@@ -263,3 +263,17 @@ class MissingBaseTests(SynchronousTestCase):
         deliver(node, third, second)
         sent = [(rumour.raw, list(rumour.direct), rumour.is_gossiped) for _, rumour in node.rumours]
         assert sent == [(third.raw, rest, False), (second.raw, rest, False), (third.raw, [], True)]
+
+    def test_relayed_patches_respect_the_rate_limit(self) -> None:
+        """Copies beyond the burst leave later, in order."""
+        writer, _ = pair()
+        events = [write(writer, limit(number + 1)) for number in range(PATCHES_KEPT_MAX)]
+        everybody = members(1600)
+        head, *rest = slices(everybody)[3]
+        node = Node(head.name, initial=FIRST)
+        node.meet(*[each for each in everybody if each != head])
+        deliver(node, *events)
+        assert sum(len(rumour.direct) for _, rumour in node.rumours) == DIRECT_COPIES_BURST
+        node.run(1.0)
+        sent = [(rumour.raw, each) for _, rumour in node.rumours for each in rumour.direct]
+        assert sent == [(event.raw, each) for event in events for each in rest]

@@ -1,0 +1,54 @@
+"""One key of a large document reaches real nodes in a patch event, and nodes of release 0.2 fetch it."""
+
+from pathlib import Path
+
+import pytest
+
+from onevalue.simulation.key_change import flag_document
+from onevalue.store.json_values import canonical
+from tests.support.harness import House, Node
+from tests.support.releases import code_of
+from tests.support.waiting import ensure_deferred, eventually
+
+EVENTS_ONLY = ("--members-to-notify", "0")
+
+
+async def has_counter(node: Node, number: int) -> None:
+    """Wait until the key `counter` has this value."""
+
+    async def check() -> bool:
+        return (await node.call("GET", "/v1/value.json?pointer=/counter")).text == str(number)
+
+    await eventually(check, 10, f"{node.name} has counter {number}")
+
+
+async def fetches(node: Node) -> int:
+    """Return how often a node has tried to fetch a state."""
+    return int((await node.call("GET", "/v1/status")).json()["spread"]["fetches"])
+
+
+@pytest.mark.without("value-dir")
+@ensure_deferred
+async def test_only_old_nodes_fetch_the_document(house: House, tmp_path: Path) -> None:
+    """With a deep context, also during a rollout, and beside an old node."""
+    writer, reader = await house.cluster(2, options=EVENTS_ONLY)
+    document = flag_document(20_000)
+    assert (await writer.call("PUT", "/v1/value", data=canonical(document))).status == 200
+    await has_counter(reader, 0)
+    stage = canonical({"id": "r1", "on": [writer.name], "next": {**document, "release": "v2"}})
+    assert (await writer.call("PUT", "/v1/rollout?ack=all", data=stage)).status == 200
+    assert (await writer.call("PATCH", "/v1/value?ack=all", data=b'{"counter":1}')).status == 200
+    before = await fetches(reader)
+
+    assert (await writer.call("PATCH", "/v1/value?author=ann&message=INC-412", data=b'{"counter":2}')).status == 200
+    await has_counter(reader, 2)
+    assert (await reader.value())["message"] == "INC-412"
+    assert (await writer.call("GET", "/v1/value.json?pointer=/release")).text == '"v2"'
+
+    environ = {"PYTHONPATH": code_of("acaf664", tmp_path)}
+    old = await house.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
+    await writer.sees({"old": "alive"})
+    assert (await writer.call("PATCH", "/v1/value", data=b'{"counter":3}')).status == 200
+    for node in reader, old:
+        await has_counter(node, 3)
+    assert (await fetches(reader), await fetches(old) > 0) == (before, True)
