@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from onevalue.store.causal import CausalContext
 from onevalue.store.json_parts import Path
-from onevalue.store.registers import changed_registers, is_within, json_at, register_of
+from onevalue.store.registers import changed_registers, is_within, json_at, overlay, register_of
 from onevalue.store.stamps import NO_STAMP, Conflict, Stamp
 from onevalue.store.state import State, context_of
 
@@ -34,7 +34,8 @@ def last_write(state: State, path: Path) -> Stamp:
     """Return the stamp of the write that a key's visible value comes from."""
     context = context_of(state)
     overrides = [each.stamp for each in context.overrides if is_within(path, {each.path})]
-    return _newest(overrides) if overrides else context.stamp(register_of(state.value, path, deep=context.is_deep))
+    register = register_of(overlay(state.value, context.hidden), path, deep=context.is_deep)
+    return _newest(overrides) if overrides else context.stamp(register)
 
 
 def credits_between(old: State, new: State) -> dict[Path, Stamp]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from onevalue.store.causal import CONFLICT_SIZE_MAX, CausalContext
 from onevalue.store.json_parts import Path
-from onevalue.store.registers import OBJECT, changed_registers, is_within, json_at, register_text
+from onevalue.store.registers import ABSENT, OBJECT, changed_registers, is_within, json_at, register_text, value_at
 from onevalue.store.stamps import NO_STAMP, Conflict, Override, Stamp
 from onevalue.store.state import State, context_of
 
@@ -38,18 +38,14 @@ def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Confl
     return (_conflict(*each[:3]) for each in overrides if json_at(merged.value, each.path) != each.text)
 
 
-def remaining_conflicts(one: CausalContext, other: CausalContext, merged: State) -> frozenset[Conflict]:
+def remaining_conflicts(one: State, other: State, merged: State) -> frozenset[Conflict]:
     """Return the conflicts of both sides, except those that the other side has resolved or whose value is back."""
     found: dict[tuple[Path, object], Conflict] = {}
     for side, rest in ((one, other), (other, one)):
-        for each in side.conflicts:
-            key = each.path, each.stamp.key
-            is_open = (
-                _is_listed(each.path, each.stamp, rest)
-                or not rest.has_seen(each.stamp)
-                or _still_holds(rest, each, side)
-            )
-            if is_open and json_at(merged.value, each.path) != each.text:
+        for each in context_of(side).conflicts:
+            key, context = (each.path, each.stamp.key), context_of(rest)
+            is_open = _is_listed(each.path, each.stamp, context) or not context.has_seen(each.stamp)
+            if (is_open or _still_holds(rest, each)) and json_at(merged.value, each.path) != each.text:
                 found[key] = max(each, found.get(key, each), key=lambda conflict: conflict.stamp.author)
     return frozenset(found.values())
 
@@ -60,7 +56,7 @@ def may_have_lost_unlisted(small: State, big: State, merged: State, *, trust_old
     That happens beyond the limits on conflicts, stamps and writers, and when a state wins as a whole.
     """
     one, other = context_of(small), context_of(big)
-    if not remaining_conflicts(one, other, merged) <= context_of(merged).conflicts:
+    if not remaining_conflicts(small, big, merged) <= context_of(merged).conflicts:
         return True
     heads = [writer for writer, last in one.versions.items() if last == small.generation]
     if heads and all(other.versions.get(writer, 0) >= small.generation for writer in heads) and other.contains(one):
@@ -93,15 +89,14 @@ def _is_listed(path: Path, stamp: Stamp, context: CausalContext) -> bool:
     )
 
 
-def _still_holds(context: CausalContext, conflict: Conflict, reporter: CausalContext) -> bool:
+def _still_holds(side: State, conflict: Conflict) -> bool:
     """Return whether a side still has the overwritten change, so that it cannot have resolved the conflict."""
-    path, key = conflict.path, conflict.stamp.key
+    context, path, key = context_of(side), conflict.path, conflict.stamp.key
     if context.stamp(path).key == key or any((each.path, each.stamp.key) == (path, key) for each in context.overrides):
         return True
-    # The conflict may stand for keys inside a replaced object. Stamps of removed keys outlive that replacement.
-    inside = (*context.stamps.items(), *context.inherited.items())
-    has_stamp = any(stamp.key == key and each[: len(path)] == path for each, stamp in inside)
-    return context.is_deep and conflict.text is None and has_stamp and not context.has_seen(reporter.stamp(path))
+    is_object = context.is_deep and conflict.text is None
+    inside = changed_registers(ABSENT, value_at(side.value, path), path) if is_object else ()
+    return any(context.stamp(each).key == key for each in inside)
 
 
 def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_floor: bool) -> bool:
@@ -110,16 +105,20 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
     # A pruning floor proves nothing, except for writes so old that both sides have pruned them.
     floor = rest.versions_floor if trust_floor else min(rest.versions_floor, context.versions_floor)
 
-    def is_unknown(writer: str, generation: int) -> bool:
-        return generation > max(floor, rest.versions.get(writer, 0))
+    def is_unknown(stamp: Stamp, floor: int = floor) -> bool:
+        return stamp.generation > max(floor, rest.versions.get(stamp.writer, 0))
 
-    for each in context.overrides:
-        has_ended = each.stamp.generation <= max(rest.versions.get(each.stamp.writer, 0), floor if trust_floor else 0)
-        is_gone = each.timer not in result.timers and json_at(merged.value, each.path) != each.text
-        if is_gone and not has_ended and not _is_listed(each.path, each.stamp, result):
-            return True
-    pruned = ((writer, min(last, context.stamps_floor)) for writer, last in context.versions.items())
-    has_pruned_news = any(is_unknown(*each) for each in pruned)
+    def is_gone(path: Path, text: bytes | None, stamp: Stamp) -> bool:
+        return json_at(merged.value, path) != text and not _is_listed(path, stamp, result)
+
+    # A floor makes an override look ended, and a conflict resolved.
+    ended = (each for each in context.overrides if each.timer not in result.timers)
+    if any(is_gone(*each[:3]) and is_unknown(each.stamp, floor if trust_floor else 0) for each in ended):
+        return True
+    if any(is_gone(*each) and is_unknown(each.stamp) for each in context.conflicts):
+        return True
+    pruned = (Stamp(0.0, min(last, context.stamps_floor), writer) for writer, last in context.versions.items())
+    has_pruned_news = any(map(is_unknown, pruned))
     order = (lambda stamp: (stamp.generation, stamp.key)) if context.is_deep else (lambda stamp: stamp.key)
     oldest = min(context.stamps.values(), key=order, default=NO_STAMP)
     for path in changed_registers(side.value, merged.value, deep=context.is_deep):
@@ -128,10 +127,10 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
         if (stamp := context.recorded(path)) is not None:
             # Below both floors, a difference is only explained by a newer write of the other side.
             has_diverged = not trust_floor and max(stamp.generation, (rest.recorded(path) or stamp).generation) <= floor
-            if (has_diverged or is_unknown(stamp.writer, stamp.generation)) and not _is_listed(path, stamp, result):
+            if (has_diverged or is_unknown(stamp)) and not _is_listed(path, stamp, result):
                 return True
         # Its stamp was pruned. Trust the result only if the other side knew even the oldest remaining stamp, and has
         # a stamp that explains the difference.
-        elif has_pruned_news and (is_unknown(oldest.writer, oldest.generation) or rest.recorded(path) is None):
+        elif has_pruned_news and (is_unknown(oldest) or rest.recorded(path) is None):
             return True
     return False

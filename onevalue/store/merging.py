@@ -131,7 +131,7 @@ def _combined(small: State, big: State, *, is_converted: bool) -> State:
             other,
             versions_floor=max(one.versions_floor, other.versions_floor),  # else old messages would come back to life
             cluster=_older_cluster(one, other),
-            conflicts=remaining_conflicts(one, other, _permanent(big)),
+            conflicts=remaining_conflicts(_permanent(small), _permanent(big), _permanent(big)),
         )
         return _with_context(big, context)
     merged = _merged(small, big)
@@ -199,7 +199,7 @@ def _merged(small: State, big: State) -> State:
         stamps=stamps,
         stamps_floor=max(one.stamps_floor, other.stamps_floor),
         cluster=_older_cluster(one, other),
-        conflicts=remaining_conflicts(one, other, permanent).union(
+        conflicts=remaining_conflicts(ours, theirs, permanent).union(
             new_conflicts(ours, other, permanent),
             new_conflicts(theirs, one, permanent),
             conflicts_of(losers, permanent),

@@ -16,7 +16,6 @@ from tests.simulation.merging.model import (
     is_inside,
     overlaps,
     permanent_of,
-    registers_of,
 )
 
 Dot = tuple[int, str]
@@ -77,21 +76,21 @@ def _check_not_overwritten(write: Write, path: Path, known: Sequence[Write]) -> 
     rivals = [each for each in known if overlaps(path, each.changes) and not write.knew(each)]
     if len(rivals) == 1 and (rival := rivals[0]).is_beside(write) and rival.time > write.time:
         is_contested = any(each.is_beside(rival) and overlaps(path, each.changes) for each in known)
-        if rival.changes.get(path, OBJECT) != OBJECT and not is_contested and not rival.is_two_level:
+        if rival.changes.get(path, OBJECT) != OBJECT and not (
+            is_contested or rival.is_two_level or is_inside(path, rival.changes)
+        ):
             raise BrokenError(f"the override of {path} by {write} hides the later {rival}")
 
 
 def _check_loss(state: State, write: Write, path: Path, text: str, known: Sequence[Write]) -> None:
     """An override that nobody ended may only lose against a concurrent write, and then it must be reported."""
-    flag = _register(write.value, path)
+    flag = _flag_around(path, known)
     rivals = [each for each in known if each is not write and not write.knew(each)]
     is_later = any(path in each.changes and each.time >= write.time for each in rivals)
     is_around = any(is_inside(path, each.changes) or (flag != path and overlaps(flag, each.leaves)) for each in rivals)
     if not (is_later or is_around):
         raise BrokenError(f"the override of {path} by {write} ended early in {state.tag}")
-    is_resolved = any(
-        each.knew(write) and overlaps(_register(each.value, flag), [*each.changes, *each.leaves]) for each in known
-    )
+    is_resolved = any(each.knew(write) and overlaps(flag, [*each.changes, *each.leaves]) for each in known)
     # It is no conflict while the permanent value is the same. That may have been overwritten since.
     was_same = any(fields_of(each.value).get(path, ABSENT) == text for each in known if overlaps(path, each.changes))
     if not (
@@ -116,6 +115,13 @@ def _check_visible(state: State, held: Mapping[tuple[Write, Path], str]) -> None
             raise BrokenError(f"{path} is {visible.get(path)} in {state.tag}, and its newest override is {newest}")
 
 
-def _register(value: object, path: Path) -> Path:
-    registers = registers_of(value, deep=True)
-    return next((path[:end] for end in range(len(path)) if registers.get(path[:end], "") not in {OBJECT, ABSENT}), path)
+def _flag_around(path: Path, known: Sequence[Write]) -> Path:
+    """Return the key around `path` that some write has made a flag; else `path`."""
+    flags = {
+        each[:-1]
+        for write in known
+        for value in (write.base, write.value)
+        for each in fields_of(value)
+        if each[2:][-1:] == ("variants",)
+    }
+    return next((path[:end] for end in range(len(path)) if path[:end] in flags), path)

@@ -215,6 +215,7 @@ class Cluster:
                 self.do(node, node.end)
                 self.settle()
             self.referee.after_all(node.current.state.whole)
+        self.events = [each for each in self.events if not each[0].ignores_deep]  # it may have dropped these writes
         for _ in range(2):
             # The context of a node that drops deep ones is incomplete, so its writes count as concurrent.
             node = self.rng.choice([each for each in self.nodes if not each.ignores_deep])
@@ -290,7 +291,7 @@ class Cluster:
         """Start a node with what another one tells, which may lack own writes that the rest of the cluster has."""
         others = [each for each in self.nodes if each is not node and not each.old]
         near = [each for each in others if each.up and self._sides[each.name] == self._sides[node.name]]
-        if near and any(node.disk.truth <= each.disk.truth for each in others):
+        if near and not node.ignores_deep and any(node.disk.truth <= each.disk.truth for each in others):
             node.disk, node.promised = near[0].current, frozenset()
 
 
