@@ -13,6 +13,7 @@ from twisted.logger import formatEvent, globalLogBeginner
 from onevalue.simulation.command import quiet
 from tests.simulation.run import Run, Verdict
 from tests.simulation.scenario import draw
+from tests.support.releases import NO_HISTORY, TWO_LEVEL, is_importable
 
 FRESH_SEEDS = 10**9
 """A campaign begins at a random seed below this, unless the first is given."""
@@ -41,6 +42,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
     Returns:
         The verdicts with complaints.
     """
+    _note_missing_release(seeds, out)
     failed, settled, steps, began = [], [], 0, time.monotonic()
     told = began
     with get_context("spawn").Pool(jobs, prepare) as pool:
@@ -70,6 +72,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
 
 def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
     """Run one seed, and write each line of the nodes' logs with its virtual time. For `rollouts` see `draw`."""
+    _note_missing_release([seed], out)
     run = Run(draw(seed, rollouts=rollouts))
 
     def write(event: Mapping[str, Any]) -> None:
@@ -84,6 +87,11 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
     print(f"digest {verdict.digest:08x}, {verdict.steps} steps, {verdict.writes} writes", file=out)
     print(verdict.complaint or f"no complaint; all agreed {verdict.settled_s:g} s after the last fault", file=out)
     return verdict
+
+
+def _note_missing_release(seeds: Sequence[int], out: TextIO) -> None:
+    if any(draw(seed).old for seed in seeds) and not is_importable(TWO_LEVEL):
+        print(f"note: hosts that should start on release {TWO_LEVEL} run today's code: {NO_HISTORY}", file=out)
 
 
 def prepare() -> None:

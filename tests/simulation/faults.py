@@ -10,7 +10,6 @@ from random import Random
 from onevalue.common.types import Generation
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.simulation.cluster import Cluster, Host
-from onevalue.store.state import State
 from tests.simulation.referee import Referee
 from tests.simulation.scenario import NETWORK_FAULTS, Scenario
 
@@ -275,5 +274,6 @@ class Faults:
         node = self._any_host().node
         if node is not None and not node.parts.spread.learning:
             leap = GENERATION_LEAP_MAX if self._rng.random() < 0.5 else self._rng.randrange(1, GENERATION_LEAP_MAX)
-            state = State(Generation(node.current.generation + leap), self._rng.randrange(10))
+            state_class = type(node.current)  # that of the node's release
+            state = state_class(Generation(node.current.generation + leap), self._rng.randrange(10))
             node.clock.callLater(0, node.parts.spread.receive_original, state, node.clock.seconds())

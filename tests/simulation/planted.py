@@ -215,8 +215,8 @@ def planted(name: str) -> Iterator[None]:
 
 
 def scenario_of(name: str, seed: int) -> Scenario:
-    """Return the scenario of a seed in which this bug is looked for."""
-    return replace(draw(seed, rollouts=name in OF_ROLLOUTS), **NARROWED.get(name, {}))
+    """Return the scenario of a seed in which this bug is looked for. Old nodes would not have the bug."""
+    return replace(draw(seed, rollouts=name in OF_ROLLOUTS), old=0.0, **NARROWED.get(name, {}))
 
 
 def play(name: str, seed: int) -> Verdict:

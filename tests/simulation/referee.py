@@ -190,7 +190,8 @@ class Referee:
         """Return why the nodes do not know each other, as a sentence; None if each knows which nodes run, and where."""
         running = {host.name: host.address for host in self._cluster.hosts if host.node is not None}
         for node in self._cluster.nodes:
-            alive = {each.name: each.address for each in node.embedded.service.members() if each.status is Status.ALIVE}
+            members = node.embedded.service.members()  # those of an old release have its own `Status`
+            alive = {each.name: each.address for each in members if each.status.value == Status.ALIVE.value}
             if alive != running:
                 return f"{node.name} {_difference(alive, running)}"
         return None

@@ -5,6 +5,7 @@ Then the faults stop, and within SETTLE_S all nodes must agree.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import Any
 
@@ -14,7 +15,8 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
 from onevalue.replication.statements import STATE_SENT_SIZE_MAX
-from onevalue.simulation.cluster import Cluster, Host, SimNode
+from onevalue.simulation.cluster import Host, SimNode
+from onevalue.store.json_parts import Path
 from onevalue.store.json_values import Value
 from onevalue.store.state import State
 from onevalue.store.store import Condition
@@ -23,6 +25,7 @@ from tests.simulation.parts import Parts
 from tests.simulation.referee import Complaint, Referee
 from tests.simulation.rollouts import Rollouts
 from tests.simulation.scenario import Scenario
+from tests.simulation.upgrade import UpgradingCluster
 
 SETTLE_S: Mapping[str, float] = {"local": 150.0, "lan": 150.0, "wan": 400.0}
 """Virtual seconds after the last fault within which all nodes must agree, by profile."""
@@ -87,7 +90,7 @@ class Run:
         self._settled_s: float | None = None
         self._writes = 0
         self._rng = Random(f"{scenario.seed} run")
-        self.cluster = Cluster(scenario.seed, scenario.nodes, scenario.link, scenario.settings, self._starting)
+        self.cluster = UpgradingCluster(scenario, self._starting)
         self._referee = Referee(self.cluster, fault_free=scenario.fault_free)
         self._faults = Faults(scenario, self.cluster, self._referee, self._start, self._say)
         self._rollouts = Rollouts(scenario, self.cluster, self._referee, self._say)
@@ -126,11 +129,14 @@ class Run:
         for host in self.cluster.hosts:
             clock.call(self._rng.uniform(0, STARTS_S), None, self._start, host)
         clock.call(STARTS_S, None, self._faults.begin)
+        if scenario.old:
+            clock.call(STARTS_S, None, self.cluster.begin_upgrade, self._start, self._say)
         self._write_later()
         self._rollouts.begin()
         self._pass(scenario.faults_s)
         self._writing = False
         self._rollouts.stop()
+        self.cluster.stop_upgrade()
         self._faults.stop()
         self._referee.calm()
         stopped = clock.now
@@ -200,21 +206,21 @@ class Run:
             value = [value, LARGE]
         if self.scenario.rollouts:
             value = {"value": value}
-        number, part = self._parts.next_change(host)
+        path, number = self._parts.next_change(node)
         needed = self._of_writes.randrange(1, 4) if self._of_writes.random() < self.scenario.confirmed else 0
 
         def acknowledged(state: State) -> None:
             self._writes += 1
             self._referee.acknowledged(node, host, state, known)
             if self.scenario.parts:
-                self._parts.acknowledged(host, number, state)
+                self._parts.acknowledged(host, path, number, state)
             if needed:
                 self._confirm(node, state, needed)
 
         # As from a client: in a turn of its own.
         condition = Condition.of(node.current.tag) if conditional else None
         if self.scenario.parts:
-            node.clock.callLater(0, self._change, node, part, condition, acknowledged)
+            node.clock.callLater(0, self._change, node, path, number, condition, acknowledged)
         else:
             node.clock.callLater(0, self._call, node, value, condition, acknowledged)
 
@@ -231,13 +237,12 @@ class Run:
     def _change(
         self,
         node: SimNode,
-        part: Mapping[str, Value],
+        path: Path,
+        number: int,
         condition: Condition | None,
         acknowledged: Callable[[State], None],
     ) -> None:
-        def compute(value: Value) -> Value:
-            return {**(value if isinstance(value, dict) else {}), **part}
-
+        compute = partial(self._parts.changed, node, path=path, number=number)
         writing = Deferred.fromCoroutine(node.parts.writer.change(compute, condition))
         writing.addCallbacks(acknowledged, lambda failure: failure.trap(WriteRefusedError) and None)
 

@@ -31,6 +31,9 @@ ROLLOUTS = 0.25
 PARTS = 0.5
 """Share of the others in which clients change parts."""
 
+UPGRADES = range(70, 100)
+"""Seeds with these last two digits have a rolling upgrade, unless they have rollouts."""
+
 NODES_MIN, NODES_MAX = 5, 30
 
 KEY = bytes(range(32))
@@ -57,6 +60,8 @@ class Scenario:
         faults_s: how long there are faults.
         rollouts: whether values are rolled out in stages. Then clients write objects.
         parts: whether clients change a part each, and never the whole value.
+        old: share of the hosts that start on release acaf664.
+        upgrade_s: they are upgraded within this time. Those whose turn comes after `faults_s` stay old.
     """
 
     seed: int
@@ -75,11 +80,13 @@ class Scenario:
     faults_s: float
     rollouts: bool
     parts: bool
+    old: float = 0.0
+    upgrade_s: float = 0.0
 
     @property
     def fault_free(self) -> bool:
         """Whether nothing is done to the network and the nodes."""
-        return not self.faults and not self.link.loss and not self.link.spikes
+        return not self.faults and not self.old and not self.link.loss and not self.link.spikes
 
     @property
     def settings(self) -> Settings:
@@ -128,6 +135,11 @@ def draw(seed: int, *, rollouts: bool = False) -> Scenario:
         rollouts=rollouts,
         parts=not rollouts and Random(f"{seed} parts").random() < PARTS,
     )
+    if seed % 100 in UPGRADES and not rollouts:
+        of_upgrade = Random(f"{seed} old hosts")
+        upgrade_s = scenario.faults_s * of_upgrade.choice((0.3, 0.6, 0.6, 1.5))
+        parts = scenario.parts or of_upgrade.random() < PARTS  # only writes of single keys show a faulty merge
+        scenario = replace(scenario, old=of_upgrade.choice((0.1, 0.5, 1.0)), upgrade_s=upgrade_s, parts=parts)
     if scenario.parts:  # what an original program pushes is a whole value
         scenario = replace(scenario, faults=tuple(kind for kind in scenario.faults if kind != "leap"))
     # Every plain write ends a rollout.

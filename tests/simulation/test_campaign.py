@@ -8,9 +8,13 @@ import sys
 
 import pytest
 
+from onevalue.store.state import context_of
 from tests.simulation.__main__ import main
 from tests.simulation.campaign import campaign, play
+from tests.simulation.run import Run
 from tests.simulation.scenario import FAULTS, draw
+from tests.simulation.upgrade import converted, is_old
+from tests.support.releases import NO_HISTORY, TWO_LEVEL, is_importable
 
 SMOKE_SEEDS = (2, 4, 14, 16)
 """Short runs that cover rollouts, encryption, large values and writes of single keys."""
@@ -29,6 +33,18 @@ def test_nothing_is_complained_about(seed: int) -> None:
     assert verdict.settled_s is not None
 
 
+@pytest.mark.parametrize(("seed", "is_finished"), [(93, True), (295, False)])
+def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> None:
+    """Contexts become deep after the last upgrade, and stay two-level while an old node remains."""
+    if not is_importable(TWO_LEVEL):
+        pytest.skip(NO_HISTORY)
+    run = Run(draw(seed))
+    assert run.play().complaint is None, f"python -m tests.simulation --seed {seed}"
+    assert run.cluster.old_generation > 0
+    assert any(map(is_old, run.cluster.nodes)) != is_finished
+    assert {context_of(converted(node.current)).is_deep for node in run.cluster.nodes} == {is_finished}
+
+
 def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:
     """Draw plain and encrypted clusters, small and large ones, near and far."""
     scenarios = [draw(seed) for seed in range(200)]
@@ -37,6 +53,7 @@ def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:
     assert {each.profile for each in scenarios} == {"lan", "local", "wan"}
     assert {each.encrypted for each in scenarios} == {each.heads for each in scenarios} == {True, False}
     assert 30 < sum(each.rollouts for each in scenarios) < 70
+    assert 30 < sum(each.old > 0 for each in scenarios) < 70
     assert (min(each.nodes for each in scenarios), max(each.nodes for each in scenarios)) == (5, 30)
 
 

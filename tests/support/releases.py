@@ -1,22 +1,65 @@
 """The code of earlier releases, for nodes that share a cluster with those of today."""
 
+import atexit
+import re
+import shutil
 import subprocess
+import sys
+import tempfile
+from functools import cache
+from importlib import import_module
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 ROOT = Path(__file__).parents[2]
 WITHOUT_ROLLOUTS = "0c9fe4b"
+TWO_LEVEL = "acaf664"
+"""The release that merges only two levels of keys."""
+
 RELEASES = (WITHOUT_ROLLOUTS, "992de76")
+
+NO_HISTORY = "this is no clone with the whole history, or there is no git"
+
+_RENAMED = re.compile(r'(?<=from )onevalue\b(?!\.gossip\.wire|\.common\.errors)|(?<=import_module\(f")onevalue\b')
+"""Imports that get the new package name. The simulated network and the checkers need one set of classes for gossip
+messages and errors, so those are today's."""
 
 
 def code_of(release: str, parent: Path) -> str:
-    """Return a new folder with the code of a release. Skip the test if this is no clone with the whole history."""
+    """Return a new directory with the code of a release. Skip the test if git does not have the release."""
+    if not _extract(release, parent / release):
+        pytest.skip(NO_HISTORY)
+    return str(parent / release)
+
+
+def module_of(release: str, name: str) -> Any:
+    """Import a module of a release, such as `store.state`, beside today's. Skip the test if git does not have it."""
+    if not is_importable(release):
+        pytest.skip(NO_HISTORY)
+    return import_module(f"onevalue_{release}.{name}")
+
+
+@cache
+def is_importable(release: str) -> bool:
+    """Put a release on `sys.path` as the package `onevalue_RELEASE`. Return False if git does not have it."""
+    directory = Path(tempfile.mkdtemp(prefix="onevalue-release-"))
+    atexit.register(shutil.rmtree, directory)
+    if not _extract(release, directory / release):
+        return False
+    for path in (directory / release / "onevalue").rename(directory / f"onevalue_{release}").rglob("*.py"):
+        path.write_text(_RENAMED.sub(f"onevalue_{release}", path.read_text(encoding="utf-8")), encoding="utf-8")
+    sys.path.append(str(directory))
+    return True
+
+
+def _extract(release: str, directory: Path) -> bool:
     command = ["git", "archive", release, "onevalue", "twisted"]
-    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if archive.returncode:
-        pytest.skip("this is no clone with the whole history, or there is no git")
-    folder = parent / release
-    folder.mkdir()
-    subprocess.run(["tar", "x"], cwd=folder, input=archive.stdout, check=True)
-    return str(folder)
+    try:
+        archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
+    except (OSError, subprocess.CalledProcessError):
+        return False
+    directory.mkdir()
+    subprocess.run(["tar", "x"], cwd=directory, input=archive.stdout, check=True)
+    return True
