@@ -112,7 +112,8 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
         return json_at(merged.value, path) != text and not _is_listed(path, stamp, result)
 
     # A floor makes an override look ended, and a conflict resolved.
-    ended = (each for each in context.overrides if each.timer not in result.timers)
+    kept = {(each.path, each.timer) for each in result.overrides}
+    ended = (each for each in context.overrides if (each.path, each.timer) not in kept)
     if any(is_gone(*each[:3]) and is_unknown(each.stamp, floor if trust_floor else 0) for each in ended):
         return True
     if any(is_gone(*each) and is_unknown(each.stamp) for each in context.conflicts):

@@ -61,7 +61,7 @@ class Node:
         merged: how often it has merged.
         doubted: writes that it had, or got, when it could not tell what is lost.
         promised: writes that it has acknowledged.
-        dropped: writes that one of its merges skipped, each time with the result.
+        dropped: writes that one of its merges skipped, each time with the result and the floor that both sides had.
     """
 
     name: str
@@ -78,7 +78,7 @@ class Node:
     starts: int = 0
     doubted: frozenset[int] = frozenset()
     promised: frozenset[int] = frozenset()
-    dropped: list[tuple[frozenset[int], State]] = field(default_factory=list)
+    dropped: list[tuple[frozenset[int], State, int]] = field(default_factory=list)
     disk: Held = field(init=False)
 
     def __post_init__(self) -> None:
@@ -110,7 +110,8 @@ class Node:
         ):
             self.doubted |= before.truth | held.truth
         if dropped := (before.truth | held.truth) - after.truth:
-            self.dropped.append((dropped, after.state))
+            floor = min(context_of(each.state).versions_floor for each in (before, held))
+            self.dropped.append((dropped, after.state, floor))
         self.merged += after.state.tag not in {before.state.tag, held.state.tag}
         self.bases.note(with_context(held.state), after.state)
         if self.unsent is None:

@@ -58,9 +58,9 @@ def check_state(state: State, known: Sequence[Write]) -> None:
             raise BrokenError(f"the override of {path} by {dot} has ended, and is back in {state.tag}")
     for dot, write in writes.items():
         for path, text in write.leaves.items():
-            if (dot, path) in held:
+            if held.get((dot, path), OBJECT) != OBJECT:
                 _check_not_overwritten(write, path, known)
-            elif (write.number, path) not in ended:
+            elif (dot, path) not in held and (write.number, path) not in ended:
                 _check_loss(state, write, path, text, known)
     _check_visible(state, {(writes[dot], path): text for (dot, path), text in held.items()})
 

@@ -1,8 +1,11 @@
 """The checker of merging nodes: it knows which writes led to each state, and checks every step.
 
 It accepts a loss without a conflict only where a node has reported a possible loss, which must not happen within the
-bounds. It does not check a key that had a TTL in a two-level context after the conversion, or the keys that an old node
-wrote after a deep context reached it: docs/guarantees.md excludes those.
+bounds, and in the cases that docs/guarantees.md excludes:
+
+- a key that had a TTL in a two-level context, after the conversion;
+- a write of a node that cannot merge;
+- a write that both sides of a merge have pruned from their version vectors.
 """
 
 import json
@@ -162,8 +165,9 @@ class Referee:
         excused = self._converted_ttls().union(*(node.doubted for node in nodes))
         excused |= {write.number for write in self._writes if write.writer in [node.name for node in nodes]}  # old ones
         accounted = {each.number for each in self._writes if self._is_accounted_for(each, last.state)}
-        for dropped, state in (each for node in nodes for each in node.dropped):
+        for dropped, state, floor in (each for node in nodes for each in node.dropped):
             accounted |= {number for number in dropped if self._is_accounted_for(self._writes[number], state)}
+            accounted |= {number for number in dropped if self._writes[number].generation <= floor}
         excused |= accounted
         if gone := frozenset[int]().union(*(node.promised for node in nodes)) - last.truth - excused:
             raise BrokenError(f"write {min(gone)} is gone, and no node says that it cannot tell")

@@ -74,7 +74,7 @@ def _outranks(other: Write, start: Write) -> bool:
 def _check_survivor(value: Any, stages: Sequence[Any], others: Sequence[Write], known: Sequence[Write]) -> None:
     if missing := {host for each in stages for host in rollout_in(each)["on"]} - set(rollout_in(value)["on"]):
         raise BrokenError(f"a merge has taken the new value away from {sorted(missing)}")
-    intended = {path for each in stages for path in _patch(each)}
+    intended = {path for each in stages for path in (*_patch(each), *_owned(each))}
     if stray := [path for path in _patch(value) if not overlaps(path, intended)]:
         raise BrokenError(f"canaries miss a change of {stray} in {value}")
     has_expiry = any(each.is_way_back for each in known)  # it may change which keys are owned
