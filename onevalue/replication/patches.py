@@ -12,19 +12,21 @@ A receiver verifies the result against the tag in the event, so a wrong patch or
 """
 
 from collections import deque
-from dataclasses import replace
 from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.replication.bases import Bases, Basis
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value, is_same
+from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, is_same
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
 PATCHES_KEPT_MAX = 8
 """Patches that a node keeps while their base is missing, because the events of a burst can arrive out of order."""
+
+SPLICED_KEYS_MAX = 32
+"""Keys or elements of a container that `patched_json` encodes. For more, encoding the document once is cheaper."""
 
 
 @frozen
@@ -58,9 +60,10 @@ class Patched:
     def applied_to(self, base: State) -> State | None:
         """Return the resulting state, without a context; None if the patch does not produce the announced tag."""
         try:
-            state = replace(self.header, whole=apply_patch(base.whole, self.patch))
+            value = apply_patch(base.whole, self.patch)
         except RemoteProtocolError:
             return None
+        state = self.header.with_value(value, patched_json(base.text, base.whole, value, self.patch))
         return state if state.tag == self.tag and len(state.text) <= VALUE_SIZE_MAX else None
 
 
@@ -151,6 +154,28 @@ def apply_patch(old: Value, patch: Value) -> Value:
             return patch
         case _:
             raise RemoteProtocolError("the patch does not match its base")
+
+
+def patched_json(text: bytes, old: Value, new: Value, patch: Value) -> bytes | None:
+    """Return the canonical JSON of `new` by editing `text`, which contains that of `old`; None if that is not possible.
+
+    Encoding a large document costs more than all other handling of a patch. If the patch has a single path, the old
+    `"key":value` of each step occurs in `text`. Where it occurs only once, that must be the place to edit.
+    """
+    if not (isinstance(patch, dict) and len(patch) == 1 and isinstance(old, dict) and isinstance(new, dict)):
+        return None
+    [(key, inner)] = patch.items()
+    if key not in old or key not in new:
+        return None
+    before = old[key]
+    if (edited := patched_json(text, before, new[key], inner)) is not None:
+        return edited
+    if isinstance(before, dict | list) and len(before) > SPLICED_KEYS_MAX:
+        return None
+    prefix = canonical(key) + b":"
+    fragment = prefix + canonical(before)
+    is_unique = text.find(fragment) == text.rfind(fragment)
+    return text.replace(fragment, prefix + canonical(new[key])) if is_unique else None
 
 
 def _common_prefix(one: list[Value], other: list[Value]) -> int:

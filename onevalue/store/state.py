@@ -241,6 +241,13 @@ class State:
         object.__setattr__(state, "__dict__", kept)
         return state
 
+    def with_value(self, whole: Value, text: bytes | None) -> "State":
+        """Return the state with another value. `text` is its canonical JSON, if the caller already has that."""
+        state = replace(self, whole=whole)
+        if text is not None:
+            state.__dict__["text"] = text
+        return state
+
     def to_json(self) -> dict[str, Value]:
         """Return the state as a JSON object."""
         return {"value": self.whole, **self.facts()}

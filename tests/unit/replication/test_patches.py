@@ -10,7 +10,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
-from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch
+from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch, patched_json
 from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
 from onevalue.replication.statements import Statement
 from onevalue.store.json_parts import with_part
@@ -103,6 +103,18 @@ class FormatTests(SynchronousTestCase):
             before = canonical(old)
             assert canonical(apply_patch(old, json.loads(canonical(make_patch(old, new))))) == canonical(new)
             assert canonical(old) == before
+
+    def test_edited_json_is_canonical(self) -> None:
+        """Even though the same keys and values occur in many places."""
+        rng, edited = Random(2), 0
+        for _ in range(3000):
+            old, key = {name: random_value(rng, 2) for name in "abc"}, rng.choice("abc")
+            path = (key, rng.choice("abc")) if isinstance(old[key], dict) else (key,)
+            new = with_part(old, path, random_value(rng, 1))
+            text = patched_json(canonical(old), old, new, make_patch(old, new))
+            assert text in {None, canonical(new)}
+            edited += text is not None
+        assert 2000 < edited < 3000
 
     def test_wire_format(self) -> None:
         """Other releases must read it."""
