@@ -87,7 +87,7 @@ async def lists(member: Finder | SerfAgent, name: str, address: str) -> None:
 @ensure_deferred
 async def test_all_members_follow_a_host_that_gets_another_address(house: House, network: Network) -> None:
     """Nodes of today and of earlier releases, and a Serf agent: each lists it at its new address, and alive."""
-    hosts = [await network.host() for _ in range(5)]
+    hosts = [await network.host() for _ in range(3 + len(RELEASES))]
     moving, other, *olds, last = hosts
     join = [other.address]
     mover, today = finder(house, moving, "mover", join), finder(house, other, "today", join)

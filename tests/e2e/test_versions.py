@@ -21,7 +21,8 @@ async def test_nodes_of_both_versions_share_a_cluster(house: House, before: str)
     """Writes cross in both directions, with and without author and message, and can be taken back."""
     hosts = [free_address(), free_address()]
     old = await house.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
-    new = await house.node("new", host=hosts[1], join=hosts).start()
+    # Nodes with equal digests exchange states only in every tenth round.
+    new = await house.node("new", host=hosts[1], join=hosts, options=["--broadcast-interval", "0.2"]).start()
     for node in (old, new):
         await node.sees({"old": "alive", "new": "alive"})
     assert await version(old) != await version(new)

@@ -18,7 +18,7 @@ WITHOUT_ROLLOUTS = "0c9fe4b"
 TWO_LEVEL = "acaf664"
 """The release that merges only two levels of keys."""
 
-RELEASES = (WITHOUT_ROLLOUTS, "992de76")
+RELEASES = (WITHOUT_ROLLOUTS, "992de76", TWO_LEVEL)
 
 NO_HISTORY = "this is no clone with the whole history, or there is no git"
 
