@@ -4,8 +4,8 @@ A write takes four steps:
 
 1. If its value is not too large (drafts.py), it waits until the disk is free (waiting_writes.py). All writes that wait
    share the next commit (group commit).
-2. When the commit begins, the writer judges them in order: condition, schema, generation. Each starts from the state
-   that the one before makes.
+2. When the commit begins, the writer validates them in order (validation.py): condition, generation, schema, limits.
+   Each starts from the state that the one before produces.
 3. `Journal.commit` (journal.py) makes them durable; `sqlite_file.commit` is the line that waits for the disk.
 4. `Store.merge` makes the last one visible, and observers of the store send it to other nodes. Then the clients get
    their answers.
@@ -15,7 +15,6 @@ A state from another node does not disturb a commit: what the clients wrote is m
 
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
-from dataclasses import replace
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
@@ -39,17 +38,15 @@ from onevalue.store.drafts import Drafts
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import Path
 from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry, apply_write
+from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
 from onevalue.store.merging import leads_to
-from onevalue.store.overrides import check_flags, check_limits, ttl_note
-from onevalue.store.rebasing import carry_over
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
 from onevalue.store.stamps import Timer
-from onevalue.store.state import GENERATION_MAX, MESSAGE_SIZE_MAX, State, context_of, shortened
+from onevalue.store.state import GENERATION_MAX, State, context_of
 from onevalue.store.store import Condition, Source, Store
-from onevalue.store.temporary import check_two_level_limits
 from onevalue.store.timer_changes import TimerChange, timer_changes
+from onevalue.store.validation import schema_checked, with_checked_context, with_rollout
 from onevalue.store.waiting_writes import WaitingWrite, WaitingWrites
 
 ACKNOWLEDGED = "acknowledged"
@@ -69,9 +66,6 @@ RESULTS: dict[type[WriteRefusedError], str] = {
     ExhaustedError: "exhausted",
 }
 """The names that metrics give to refused writes."""
-
-IGNORED = "(schema ignored)"
-"""The end of the message of a state that was written although the schema refuses its value."""
 
 
 class Voters(Protocol):
@@ -310,22 +304,15 @@ class Writer:
         return await voters.write(draft, condition)
 
     def _with_rollout(self, base: State, draft: State, intent: Intent) -> State:
-        def fits_schema(value: Value) -> bool:
-            return self.schema is None or self.schema.refusal(value) is None
-
-        draft, note = carry_over(base, draft, intent, self.drafts.size_max, fits_schema)
-        return draft.changed(message=_with_note(draft.message, note)) if note else draft
+        return with_rollout(base, draft, intent, self.drafts.size_max, self.schema)
 
     def _credited(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
-        """Return a draft as a write of this node. Raise SchemaError if the schema refuses it; with `force`, say so."""
-        if self.schema is not None and (refusal := self.schema.refusal(draft.whole)) is not None:
-            if not force:
-                raise SchemaError(refusal)
-            message = _with_note(message, IGNORED)
+        """Return a draft as a write of this node. Raise as `schema_checked`."""
         origin, time = self._spread.name, self._wall_clock()
-        return draft.changed(
+        draft = draft.changed(
             generation=Generation(generation), origin=origin, time=time, author=author, message=message
         )
+        return schema_checked(draft, self.schema, force=force)
 
     # Whether writes are taken -----------------------------------------------------------------------------------------
 
@@ -440,20 +427,9 @@ class Writer:
         draft = self._credited(write.make(base), write.author, write.message, base.generation + 1, force=write.force)
         if write.dismisses is not None:
             base = base.changed(context=context_of(base).dismissed(write.dismisses))
-        intent = write.intent
-        draft = self._with_rollout(base, draft, intent)
-        if intent.for_s:
-            draft = draft.changed(message=_with_note(draft.message, ttl_note(intent.for_s)))
-        if not context_of(base).is_deep and intent.expires is None and self.merges_by_key():
-            intent = replace(intent, deepens=True)
-        made = apply_write(base, draft, self._store.writer, intent)
-        if context_of(made).is_deep:
-            check_limits(made, adds_timer=intent.for_s > 0)
-            if not write.force:
-                check_flags(base, made)
-        elif intent.for_s:
-            check_two_level_limits(base, made)
-        return made
+        draft = self._with_rollout(base, draft, write.intent)
+        deepen = not context_of(base).is_deep and self.merges_by_key()
+        return with_checked_context(base, draft, self._store.writer, write.intent, deepen=deepen, force=write.force)
 
     def _end(self, write: WaitingWrite, outcome: State | Exception, trouble: JournalError | None) -> None:
         """Tell a client how its write has ended; or make a change anew if an older version has won whole against it."""
@@ -494,8 +470,3 @@ class Writer:
 
     def _log_bug(self, failure: Failure) -> None:
         self._log.failure("A fault in the writer", failure=failure)
-
-
-def _with_note(message: str, note: str) -> str:
-    """Return a message with a note at its end."""
-    return f"{shortened(message, MESSAGE_SIZE_MAX - len(note) - 1)} {note}".strip()

@@ -74,7 +74,7 @@ PURE = (
     *("replication.rumours", "replication.fetching", "replication.acknowledgements", "replication.original_program"),
     *("replication.statements", "replication.signing", "replication.hosts", "replication.health"),
     *("replication.comparing", "store.registers", "store.stamps", "store.causal_parser", "store.overrides"),
-    *("store.local_writes", "store.upgrade", "store.conflicts", "store.attribution"),
+    *("store.local_writes", "store.upgrade", "store.conflicts", "store.attribution", "store.validation"),
     "replication.patches",
     "replication.cluster_name",
     "replication.unrelated",

@@ -7,11 +7,10 @@ from onevalue.common.types import Generation
 from onevalue.replication.bases import Bases, Basis
 from onevalue.store import merging
 from onevalue.store.json_values import VALUE_SIZE_MAX, Value
-from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.overrides import check_flags, check_limits
-from onevalue.store.rebasing import carry_over
+from onevalue.store.local_writes import Intent
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.store import writer_of
+from onevalue.store.validation import with_checked_context, with_rollout
 
 
 @dataclass(frozen=True)
@@ -136,15 +135,11 @@ class Node:
         if self.old:
             return made
         if not self.ignores_deep:
-            made, _ = carry_over(base, made, intent, VALUE_SIZE_MAX, lambda _: True)
-        made = apply_write(base, made, self.writer, replace(intent, deepens=self.deepens and not intent.expires))
+            made = with_rollout(base, made, intent, VALUE_SIZE_MAX, None)
         try:
-            if context_of(made).is_deep:
-                check_limits(made, adds_timer=intent.for_s > 0)
-                check_flags(base, made)
+            return with_checked_context(base, made, self.writer, intent, deepen=self.deepens, force=False)
         except (TooLargeError, ConflictError):
             return None
-        return made
 
     def begin(self, held: Held) -> None:
         """Begin to commit a write."""

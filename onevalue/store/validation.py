@@ -1,0 +1,67 @@
+"""Validate a client's write against the state before it, and produce the next state. The writer commits that."""
+
+from dataclasses import replace
+
+from onevalue.common.errors import SchemaError
+from onevalue.store.json_values import Value
+from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.overrides import check_flags, check_limits, ttl_note
+from onevalue.store.rebasing import carry_over
+from onevalue.store.schema import Schema
+from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
+from onevalue.store.temporary import check_two_level_limits
+
+IGNORED = "(schema ignored)"
+"""The end of the message of a state that was written although the schema refuses its value."""
+
+
+def schema_checked(draft: State, schema: Schema | None, *, force: bool) -> State:
+    """Return a draft if the schema allows it. Otherwise raise SchemaError or, with `force`, note it in the message."""
+    if schema is None or (refusal := schema.refusal(draft.whole)) is None:
+        return draft
+    if not force:
+        raise SchemaError(refusal)
+    return _with_note(draft, IGNORED)
+
+
+def with_rollout(base: State, draft: State, intent: Intent, size_max: int, schema: Schema | None) -> State:
+    """Return a draft with the running rollout rebased onto it, or with a note if size or schema end that."""
+
+    def fits_schema(value: Value) -> bool:
+        return schema is None or schema.refusal(value) is None
+
+    draft, note = carry_over(base, draft, intent, size_max, fits_schema)
+    return _with_note(draft, note) if note else draft
+
+
+def with_checked_context(base: State, draft: State, writer: str, intent: Intent, *, deepen: bool, force: bool) -> State:
+    """Return a draft with its causal context.
+
+    Args:
+        base: the state before the write.
+        draft: with its generation and time.
+        writer: see Stamp.
+        intent: of the write.
+        deepen: convert a two-level context, unless the write is an expiry, which was computed from that context.
+        force: accept a flag that is only valid while an override lasts.
+
+    Raises:
+        TooLargeError: the overrides would exceed a limit.
+        ConflictError: a flag would be invalid after an expiry.
+    """
+    if intent.for_s:
+        draft = _with_note(draft, ttl_note(intent.for_s))
+    if deepen and intent.expires is None:
+        intent = replace(intent, deepens=True)
+    made = apply_write(base, draft, writer, intent)
+    if context_of(made).is_deep:
+        check_limits(made, adds_timer=intent.for_s > 0)
+        if not force:
+            check_flags(base, made)
+    elif intent.for_s:
+        check_two_level_limits(base, made)
+    return made
+
+
+def _with_note(draft: State, note: str) -> State:
+    return draft.changed(message=f"{shortened(draft.message, MESSAGE_SIZE_MAX - len(note) - 1)} {note}".strip())
