@@ -7,7 +7,16 @@ from collections.abc import Iterable, Iterator
 
 from onevalue.store.causal import CONFLICT_SIZE_MAX, CausalContext
 from onevalue.store.json_parts import Path
-from onevalue.store.registers import ABSENT, OBJECT, changed_registers, is_within, json_at, register_text, value_at
+from onevalue.store.registers import (
+    ABSENT,
+    EMPTY_OBJECT,
+    OBJECT,
+    changed_registers,
+    is_within,
+    json_at,
+    register_text,
+    value_at,
+)
 from onevalue.store.stamps import NO_STAMP, Conflict, Override, Stamp
 from onevalue.store.state import State, context_of
 
@@ -35,6 +44,7 @@ def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[C
 
 def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Conflict]:
     """Yield a conflict for each of these overwritten overrides, unless the permanent value is the same."""
+    overrides = (each for each in overrides if each.text != EMPTY_OBJECT)  # an object as such is never a conflict
     return (_conflict(*each[:3]) for each in overrides if json_at(merged.value, each.path) != each.text)
 
 

@@ -2,14 +2,13 @@
 // writes only if that state is still current; if another change comes, the lines are compared anew.
 
 import { button, byId, element, enable, enabled, say } from "./dom.js";
+import { Editor, LINES_MAX } from "./editor.js";
 import { compared, faultOf, indented, member, merged, next, parsed, plain, withPart } from "./json.js";
 import { Refusal, ask, token } from "./requests.js";
 import { timerChange } from "./temporary.js";
 import { clock } from "./words.js";
 
 const LOOK_TIME_MS = 800; // whoever pressed twice has not looked
-const TYPING_PAUSE_MS = 300; // then the node says what is wrong
-const LINES_MAX = 25; // that are seen at once; in more there is something to find
 const CONTEXT = 2; // lines around a change
 const TAGS = { "-": "del", "+": "ins", " ": "span" };
 const AUTHOR = "onevalue.author";
@@ -36,23 +35,7 @@ export class Writing {
       if (this.step === "edit") this.review();
       else this.write();
     });
-    this.text.addEventListener("input", () => this.judge());
-    this.text.addEventListener("keydown", (event) => {
-      if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) byId("writing-form").requestSubmit();
-    });
-    this.find = byId("find");
-    this.find.addEventListener("input", () => this.show(0));
-    this.find.addEventListener("keydown", (event) => {
-      if (event.key !== "Enter") return;
-      event.preventDefault(); // which would go on to what changes
-      this.show(this.text.selectionEnd);
-      this.text.focus();
-    });
-    byId("as-text").addEventListener("click", () => {
-      this.text.value = JSON.stringify(this.text.value.trim());
-      this.judge();
-      this.text.focus();
-    });
+    this.editor = new Editor(this);
     byId("writing-back").addEventListener("click", () => this.enter("edit"));
     byId("writing-cancel").addEventListener("click", () => this.dialog.close());
   }
@@ -68,23 +51,9 @@ export class Writing {
     this.text.setSelectionRange(0, 0);
     this.text.scrollTop = 0;
     this.text.wrap = /^[{[]/.test(this.base.text) ? "off" : "soft"; // a text is one long line
-    this.find.value = byId("search").value;
+    this.editor.find.value = byId("search").value;
     this.enter("edit");
-    this.show(0);
-  }
-
-  /** Select the next place with the words to find, and bring it into view. */
-  show(from) {
-    const words = this.find.value.trim().toLowerCase();
-    const text = this.text.value.toLowerCase();
-    const at = [text.indexOf(words, from), text.indexOf(words)].find((each) => each >= 0);
-    if (words === "" || at === undefined) return;
-    // Of a member that was found by its name, select the value: that is what people want to change.
-    const [, name, value] = /^([^\n]*?": )([^\n{[]+?),?(?:\n|$)/.exec(this.text.value.slice(at)) ?? [];
-    const start = at + (name?.length ?? 0);
-    this.text.setSelectionRange(start, start + (value ?? words).length);
-    const above = text.slice(0, at).split("\n").length - LINES_MAX / 3;
-    this.text.scrollTop = above * parseFloat(getComputedStyle(this.text).lineHeight);
+    this.editor.show(0);
   }
 
   /** Open it with a part as a lost change had it; without a value, the part goes. */
@@ -208,38 +177,16 @@ export class Writing {
     byId("candidates").replaceChildren(...rows);
   }
 
-  judge() {
-    const typed = this.text.value.trim();
-    const fault = this.base === null ? "" : faultOf(typed);
-    say("writing-fault", fault);
-    say("writing-place", "");
-    say("as-text", fault !== "" && /^[^{["]/.test(typed) ? "Write it as a text" : "");
-    this.text.setAttribute("aria-invalid", String(fault !== "" && typed !== ""));
-    this.ready();
-    clearTimeout(this.asking);
-    if (fault !== "" && typed !== "") this.asking = setTimeout(() => this.explain(typed), TYPING_PAUSE_MS);
-  }
-
-  /** Have the node say what is wrong, in the words of the command. It writes nothing, as there always is a value. */
-  async explain(typed) {
-    const headers = { "Content-Type": "application/json", "If-None-Match": "*" };
-    const error = await ask("v1/value", { method: "PUT", headers, body: typed }).catch((refusal) => refusal);
-    if (error.status !== 400 || typed !== this.text.value.trim()) return;
-    say("writing-fault", `${error.message}.`);
-    say("writing-place", error.answer.excerpt ?? "");
-    if (/ is no JSON: write [^"]+$/.test(error.message)) say("as-text", ""); // the text "False" counts as true
-  }
-
   // What changes -------------------------------------------------------------------------------------------------
 
   enter(step) {
     this.step = step;
     byId("writing-edit").hidden = step !== "edit";
-    this.find.hidden = step !== "edit" || this.text.value.split("\n").length <= LINES_MAX;
+    this.editor.find.hidden = step !== "edit" || this.text.value.split("\n").length <= LINES_MAX;
     byId("writing-review").hidden = step !== "review";
     byId("writing-back").hidden = step !== "review" || this.undoes !== null;
     (step === "edit" ? this.text : byId("message")).focus();
-    this.judge();
+    this.editor.judge();
   }
 
   review() {

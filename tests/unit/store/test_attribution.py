@@ -5,6 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.replication.undo import Undo
+from onevalue.store.countdown import Countdown
 from onevalue.store.local_writes import apply_write
 from onevalue.store.merging import merge
 from onevalue.store.state import State, with_context
@@ -38,7 +39,9 @@ class NodeTestCase(SynchronousTestCase):
 
     def undo(self, tag=None, before=None):
         """Return what undo proposes. Other nodes respond that the state before their write was `before`."""
-        undo = Undo("n9", {}, self.store, self.journal, lambda *_: succeed(before))
+        undo = Undo(
+            "n9", {}, self.store, self.journal, lambda *_: succeed(before), Countdown(self.store, float, float, "")
+        )
         return self.successResultOf(Deferred.fromCoroutine(undo.propose(tag)))
 
 
