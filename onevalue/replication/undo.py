@@ -14,7 +14,7 @@ from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
 from onevalue.lib.frozen import frozen
 from onevalue.store.attribution import credited_to, overruled
-from onevalue.store.countdown import EXPIRY_MESSAGES, Countdown
+from onevalue.store.countdown import Countdown
 from onevalue.store.journal import Journal
 from onevalue.store.json_parts import (
     MergeConflictError,
@@ -149,11 +149,6 @@ class Undo:
 
     def _reversal(self, current: State, write: State, before: State, history: Sequence[State]) -> Reversal:
         is_layered = changes_overrides(before, write, current)
-        if write.message in EXPIRY_MESSAGES and not is_layered:
-            why = (
-                f"{write.tag} is an expiry whose TTL cannot be recreated; repeat the override with `onevalue set --for`"
-            )
-            raise CannotUndoError(why, history)
         old, new, now = (Layers.of(each) if is_layered else Layers(each.value) for each in (before, write, current))
         try:
             target = _with_shared_objects(old.permanent, new.permanent, now.permanent)

@@ -23,9 +23,6 @@ Remainders = Mapping[str, float]
 REMAINDERS_SENT_MAX = 128
 """Remainders in one sync message, the smallest first. They take at most 4 KiB."""
 
-EXPIRY_MESSAGES = ("override expired", "back, as its time is over")
-"""The message of the write that expires an override, and that of release 0.2."""
-
 ENDED_MAX = 256
 """Timers that have ended and are still counted, because an undo may recreate them. The oldest are dropped."""
 

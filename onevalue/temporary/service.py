@@ -11,7 +11,7 @@ from onevalue.common.members import HTTP_TAG
 from onevalue.common.membership import IMembership
 from onevalue.lib.services import RepeatingService
 from onevalue.lib.turns import cancel
-from onevalue.store.countdown import EXPIRY_MESSAGES, Countdown
+from onevalue.store.countdown import Countdown
 from onevalue.store.journal import Journal
 from onevalue.store.state import context_of
 from onevalue.store.store import Store
@@ -75,7 +75,7 @@ class Expirer(Service):
             self._next_tick = self._reactor.callLater(max(0.0, turn - now), self._tick)
         for timer in expired:
             author = context_of(state).timers[timer].author
-            expiring = self._writer.expire(timer, author=author, message=EXPIRY_MESSAGES[0])
+            expiring = self._writer.expire(timer, author=author, message="override expired")
             Deferred.fromCoroutine(expiring).addErrback(self._log_fault)
 
     def _log_fault(self, failure: Failure) -> None:

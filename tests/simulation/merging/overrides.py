@@ -97,6 +97,7 @@ def _check_loss(state: State, write: Write, path: Path, text: str, known: Sequen
         is_listed(state, write, path)
         or is_resolved
         or was_same
+        or text == OBJECT
         or fields_of(permanent_of(state)).get(path, ABSENT) == text
     ):
         raise BrokenError(f"the override of {path} by {write} was lost silently in {state.tag}")

@@ -207,12 +207,12 @@ class UpgradeTests(TtlTestCase):
         self.ok("set", ".log.level.app=2", "--for", "10m")
         assert "override of .log.level.app made permanent" in self.ok("set", ".log.level.db=2")
 
-    def test_an_expiry_is_not_undone(self) -> None:
-        """Its value would become permanent."""
+    def test_undoing_an_expiry_restores_the_value_without_a_ttl(self) -> None:
+        """As in that release."""
         self.ok("set", '.x="override"', "--for", "10m")
         assert self.after(601) == "original"
-        status, _, err = self.run_("undo", "--yes")
-        assert (status, self.after(0), "repeat the override" in err) == (1, "original", True)
+        self.ok("undo", "--yes")
+        assert self.after(601) == "override"
 
     def test_the_first_write_after_the_upgrade_ends_an_override(self) -> None:
         """Undo recreates it."""

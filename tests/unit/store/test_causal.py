@@ -1,4 +1,4 @@
-"""Test the past of a state: its JSON, its name, and what it forgets."""
+"""Test the causal context: its JSON, its digest and its pruning."""
 
 import json
 from dataclasses import replace
@@ -20,7 +20,7 @@ CONTEXT = CausalContext({"web-1~x7k2": 44}, stamps={("release",): ANN}, cluster=
 
 stamps = st.builds(Stamp, st.floats(0, 2.0**52), st.integers(0, 2**63 - 1), texts, texts)
 paths = st.lists(texts, max_size=2).map(tuple)
-pasts = st.builds(
+contexts = st.builds(
     CausalContext,
     st.dictionaries(texts, st.integers(0, 2**63 - 1), max_size=3),
     st.integers(0, 9),
@@ -41,7 +41,7 @@ class JsonTests(SynchronousTestCase):
         assert canonical(CONTEXT.to_json()) == told.encode()
 
     @LAW
-    @given(pasts)
+    @given(contexts)
     def test_a_round_trip_keeps_all(self, context: CausalContext) -> None:
         """Read what was written."""
         assert context_from_json(parse_json(canonical(context.to_json()))) == context
