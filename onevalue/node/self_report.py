@@ -27,6 +27,7 @@ from onevalue.store.sqlite_file import FILE_NAME
 from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Change, Source, Store
+from onevalue.store.timer_changes import timer_changes
 
 TARGETS_SHOWN_MAX = 20
 """Join addresses that the first line of the log names."""
@@ -137,6 +138,10 @@ class ChangeLines:
     def _changed(self, change: Change) -> None:
         if change.old.text != change.new.text:
             self._lines.info_of(lambda: _line_of(change))
+        elif not change.new.is_merged and (timers := timer_changes(change.old, change.new)):
+            line = "{who} changed the TTL of {key}, generation {generation}: {why}"
+            fields = {"who": _writer_of(change.new), "generation": change.new.generation, "why": change.new.message}
+            self._lines.info(line, key=path_text(timers[0].path), **fields)
         is_reported = context_of(change.new).possibly_lost
         if not is_reported and change.source in _MEETINGS and is_doubtful(change.old, change.got, change.new):
             line = "{tag} met a write of an earlier release, which cannot merge; a concurrent change would be lost"
@@ -198,7 +203,7 @@ def _line_of(change: Change) -> tuple[str, dict[str, object]]:
 
 def _loss_line(each: Overruled) -> tuple[str, dict[str, object]]:
     """Return what says that a change was lost, and how to bring it back, with its fields."""
-    path, text, stamp = each.lost
+    path, text, stamp, for_s = each.lost
     line = "two people changed {part} at the same time: {lost} by {who} is lost, {stands} by {winner} stands."
     fields: dict[str, object] = {
         "part": path_text(path) if path else "the value",
@@ -207,9 +212,10 @@ def _loss_line(each: Overruled) -> tuple[str, dict[str, object]]:
         "stands": each.stands.decode() or "its removal",
         "winner": _named(each.by),
     }
-    if text is None:
+    if not each.repair:
         return f"{line} The history of {{host}} has it", fields | {"host": stamp.host}
-    return f"{line} To bring it back: {{command}}", fields | {"command": command_for(path, text.decode())}
+    command = command_for({key: value.decode() for key, value in each.repair.items()}, for_s)
+    return f"{line} To bring it back: {{command}}", fields | {"command": command}
 
 
 def _named(stamp: Stamp) -> str:

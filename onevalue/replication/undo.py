@@ -179,7 +179,7 @@ class Undo:
         value = restored(now.permanent, texts, deep=context.is_deep)
         # What somebody else had made of a part at the same moment was on all other hosts before this change came.
         for each in reversed(overruled(current)):
-            if each.by.key == newest.key and each.lost.text is not None:
+            if each.by.key == newest.key and each.lost.text is not None and not each.lost.for_s:
                 value = with_json(value, each.lost.path, each.lost.text)
         old = before_newest(before, current, newest, value) if context.is_deep else Layers(value)
         layers = undone(old, now, now, value, self._remaining_s)

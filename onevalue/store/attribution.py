@@ -1,11 +1,12 @@
 """Attribute the changes between states to writes, for the history, the log, the page and undo."""
 
+import json
 from collections.abc import Iterable
 from typing import NamedTuple
 
 from onevalue.store.causal import CausalContext
 from onevalue.store.json_parts import Path
-from onevalue.store.registers import changed_registers, is_within, json_at, overlay, register_of
+from onevalue.store.registers import Patch, changed_registers, diff, is_within, json_at, overlay, register_of, value_at
 from onevalue.store.stamps import NO_STAMP, Conflict, Stamp
 from onevalue.store.state import State, context_of
 
@@ -17,17 +18,23 @@ class Overruled(NamedTuple):
         lost: the overwritten change.
         stands: the canonical JSON of the key's current value; b"" if there is none.
         by: the write that set it.
+        repair: the JSON to set, by path, to restore the change. Empty if its value is unknown, or if that would replace
+            a whole document of keys.
     """
 
     lost: Conflict
     stands: bytes
     by: Stamp
+    repair: Patch
 
 
 def overruled(state: State) -> list[Overruled]:
     """Return the conflicts of a state, the newest first."""
     conflicts = sorted(context_of(state).conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True)
-    return [Overruled(each, json_at(state.value, each.path), last_write(state, each.path)) for each in conflicts]
+    return [
+        Overruled(each, json_at(state.value, each.path), last_write(state, each.path), _repair(state, each))
+        for each in conflicts
+    ]
 
 
 def last_write(state: State, path: Path) -> Stamp:
@@ -106,6 +113,16 @@ def is_credited_to(state: State, stamp: Stamp) -> bool:
         return _has_produced(stamp, state)
     # A merge that was read from the journal may be credited to an older write (`as_news`).
     return (state.origin, state.author) == (stamp.host, stamp.author) and context_of(state).newest == stamp
+
+
+def _repair(state: State, conflict: Conflict) -> Patch:
+    context, path, text = context_of(state), conflict.path, conflict.text
+    if text is None or (not path and isinstance(state.value, dict) and context.is_deep):
+        return {}
+    if text and any(each.path != path and is_within(each.path, {path}) for each in context.overrides):
+        # Assigning the whole object would name, and so end, the overrides inside it.
+        return diff(value_at(overlay(state.value, context.hidden), path), json.loads(text), path)
+    return {path: text}
 
 
 def _override_stamps(context: CausalContext, other: CausalContext) -> dict[Path, Stamp]:

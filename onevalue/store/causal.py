@@ -221,10 +221,7 @@ class CausalContext:
 
     def to_json(self, *, with_authors: bool = True) -> dict[str, Value]:
         """Return the context as a JSON object, without empty fields."""
-        conflicts: list[Value] = [
-            [[*each.path], None if each.text is None else each.text.decode(), _stamp_json(each.stamp, with_authors)]
-            for each in sorted(self.conflicts, key=lambda each: (each.path, each.stamp.key))
-        ]
+        conflicts = sorted(self.conflicts, key=lambda each: (each.path, each.stamp.key))
         fields: dict[str, Value] = {
             "cluster": self.cluster,
             "deep": self.is_deep,
@@ -232,7 +229,7 @@ class CausalContext:
             "hidden": patch_to_json(self.hidden),
             "inherited": stamps_to_json(self.inherited, with_authors=with_authors),
             "latest": None if self.latest is None else _stamp_json(self.latest, with_authors),
-            "lost": conflicts,
+            "lost": [_conflict_json(each, with_authors) for each in conflicts],
             "older": self.stamps_floor,
             "overrides": overrides_to_json(self.overrides, with_authors=with_authors),
             "parts": stamps_to_json(self.stamps, with_authors=with_authors),
@@ -264,6 +261,12 @@ def overrides_to_json(overrides: Iterable[Override], *, with_authors: bool = Tru
         [_stamp_json(stamp, with_authors), until, for_s, patch_to_json(patch)]
         for (stamp, until, for_s), patch in sorted(writes.items())
     ]
+
+
+def _conflict_json(conflict: Conflict, with_author: bool) -> Value:
+    path, text, stamp, for_s = conflict
+    fields: list[Value] = [[*path], None if text is None else text.decode(), _stamp_json(stamp, with_author)]
+    return [*fields, for_s] if for_s else fields
 
 
 def _stamp_json(stamp: Stamp, with_author: bool) -> list[Value]:

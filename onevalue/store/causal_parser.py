@@ -69,10 +69,7 @@ def _context(obj: dict[str, Any]) -> CausalContext:
         versions_floor=_count(obj.get("forgotten", 0)),
         stamps=_stamps(obj.get("parts", ()), depth),
         stamps_floor=_count(obj.get("older", 0)),
-        conflicts=frozenset(
-            Conflict(_path(path, depth), None if text is None else _string(text).encode(), _stamp(*stamp))
-            for path, text, stamp in obj.get("lost", ())
-        ),
+        conflicts=frozenset(_conflict(depth, *each) for each in obj.get("lost", ())),
         cluster=seconds_from_json(two_level.get("cluster", 0.0)),
         temporary=frozenset(_temporary(*each) for each in two_level.get("temporary", ())),
         is_deep=is_deep,
@@ -93,6 +90,11 @@ def _stamps(obj: Any, depth: int) -> dict[Path, Stamp]:
 
 def _stamp(time: object, generation: object, writer: object, author: object = "") -> Stamp:
     return Stamp(seconds_from_json(time), _count(generation), _string(writer), _string(author))
+
+
+def _conflict(depth: int, path: object, text: object, stamp: Any, for_s: object = 0.0) -> Conflict:
+    value = None if text is None else _string(text).encode()
+    return Conflict(_path(path, depth), value, _stamp(*stamp), seconds_from_json(for_s))
 
 
 def _temporary(

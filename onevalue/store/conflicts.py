@@ -44,8 +44,9 @@ def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[C
 
 def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Conflict]:
     """Yield a conflict for each of these overwritten overrides, unless the permanent value is the same."""
-    overrides = (each for each in overrides if each.text != EMPTY_OBJECT)  # an object as such is never a conflict
-    return (_conflict(*each[:3]) for each in overrides if json_at(merged.value, each.path) != each.text)
+    for each in overrides:
+        if each.text not in {EMPTY_OBJECT, json_at(merged.value, each.path)}:  # an object as such is never a conflict
+            yield _conflict(each.path, each.text, each.stamp)._replace(for_s=each.for_s)
 
 
 def remaining_conflicts(one: State, other: State, merged: State) -> frozenset[Conflict]:
@@ -126,7 +127,7 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
     ended = (each for each in context.overrides if (each.path, each.timer) not in kept)
     if any(is_gone(*each[:3]) and is_unknown(each.stamp, floor if trust_floor else 0) for each in ended):
         return True
-    if any(is_gone(*each) and is_unknown(each.stamp) for each in context.conflicts):
+    if any(is_gone(*each[:3]) and is_unknown(each.stamp) for each in context.conflicts):
         return True
     pruned = (Stamp(0.0, min(last, context.stamps_floor), writer) for writer, last in context.versions.items())
     has_pruned_news = any(map(is_unknown, pruned))

@@ -6,7 +6,8 @@ A part has a path, the names that lead to it. People write `.flags.checkout`, pr
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from math import ceil
 from shlex import quote
 from typing import TypeAlias
 
@@ -71,10 +72,10 @@ def path_text(path: Path) -> str:
     return "".join(f".{name}" for name in plain) or "."
 
 
-def command_for(path: Path, text: str) -> str:
-    """Return what to type to set a part to this JSON text, or to remove it if that is ""."""
-    change = text or "null"
-    return f"onevalue set {quote(f'{path_text(path)}={change}' if path else change)}"
+def command_for(texts: Mapping[Path, str], for_s: float = 0.0) -> str:
+    """Return the command that sets keys to these JSON strings, perhaps with a TTL. An empty string removes a key."""
+    words = (quote(f"{path_text(path)}={text or 'null'}" if path else text or "null") for path, text in texts.items())
+    return f"onevalue set {' '.join(words)}" + (f" --for {ceil(for_s)}s" if for_s else "")
 
 
 def path_of_pointer(text: str) -> Path:

@@ -103,9 +103,9 @@ def merge_overrides(one: State, other: State, permanent: Value) -> tuple[Layers,
 
 
 def ttl_note(for_s: float) -> str:
-    """Return the end of the message of a write with a TTL: `(for 1 h)`."""
+    """Describe a TTL for the message of a write: `for 1 h`."""
     length, unit = next((each for each in _UNITS if for_s % each[0] == 0), (1, "s"))
-    return f"(for {for_s / length:g} {unit})"
+    return f"for {for_s / length:g} {unit}"
 
 
 def check_limits(state: State, *, adds_timer: bool) -> None:

@@ -45,11 +45,13 @@ class Conflict(NamedTuple):
         path: of the key.
         text: the canonical JSON of the overwritten value; b"" for a removal, None if it is too long to keep.
         stamp: of the overwritten change.
+        for_s: its TTL; 0 if it was permanent, or in a two-level context.
     """
 
     path: Path
     text: bytes | None
     stamp: Stamp
+    for_s: float = 0.0
 
 
 class Timer(NamedTuple):

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from onevalue.common.errors import SchemaError
+from onevalue.store.json_parts import path_text
 from onevalue.store.json_values import Value
 from onevalue.store.local_writes import Intent, apply_write
 from onevalue.store.overrides import check_flags, check_limits, ttl_note
@@ -10,6 +11,10 @@ from onevalue.store.rebasing import carry_over
 from onevalue.store.schema import Schema
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.temporary import check_two_level_limits
+from onevalue.store.timer_changes import timer_changes
+
+KEY_SHOWN_MAX = 64
+"""Bytes of a key in the message of a write."""
 
 IGNORED = "(schema ignored)"
 """The end of the message of a state that was written although the schema refuses its value."""
@@ -49,8 +54,6 @@ def with_checked_context(base: State, draft: State, writer: str, intent: Intent,
         TooLargeError: the overrides would exceed a limit.
         ConflictError: a flag would be invalid after an expiry.
     """
-    if intent.for_s:
-        draft = _with_note(draft, ttl_note(intent.for_s))
     if deepen and intent.expires is None:
         intent = replace(intent, deepens=True)
     made = apply_write(base, draft, writer, intent)
@@ -60,7 +63,11 @@ def with_checked_context(base: State, draft: State, writer: str, intent: Intent,
             check_flags(base, made)
     elif intent.for_s:
         check_two_level_limits(base, made)
-    return made
+    if made.text == base.text and intent.expires is None and (changes := timer_changes(base, made)):
+        # The history shows no difference, so the message must say what happened.
+        what = "made permanent" if changes[0].new is None else ttl_note(changes[0].new.for_s)
+        return _with_note(made, f"({shortened(path_text(changes[0].path), KEY_SHOWN_MAX)} {what})")
+    return _with_note(made, f"({ttl_note(intent.for_s)})") if intent.for_s else made
 
 
 def _with_note(draft: State, note: str) -> State:

@@ -33,6 +33,10 @@ def lost_told(state: State, *, as_texts: bool = False) -> list[dict[str, object]
             **stamp_told(each.lost.stamp),
             **({"stands": told(each.stands)} if each.stands else {}),
             "by": stamp_told(each.by),
+            **({"for_s": each.lost.for_s} if each.lost.for_s else {}),
+            "restore": [
+                {"names": list(path), **({"value": told(text)} if text else {})} for path, text in each.repair.items()
+            ],
         }
         for each in overruled(state)
     ]

@@ -148,6 +148,11 @@ def lost(value: Part) -> Part:
             {
                 "value": {**value, "description": "the lost value; missing if it was removed, or is long"},
                 "stands": {**value, "description": "what stands now; missing if the part is gone"},
+                "for_s": {**SECONDS, "description": "the TTL that the change had"},
+                "restore": listed(
+                    record({"names": listed(TEXT)}, {"value": {**value, "description": "missing: remove the key"}}),
+                    description="the keys to set to restore the change; empty if that is not possible or not safe",
+                ),
             },
         ),
         description="changes that were lost, as somebody else changed the same part at the same time",
@@ -401,7 +406,7 @@ def _between_nodes() -> Part:
         "Statement": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
         "StatementAnswer": record(
             {**speaker, **outcome},
-            {"durable": FLAG, "before": both(ref("BareState"), {}, {"context": OBJECT}), **timing},
+            {"durable": FLAG, "before": {**OBJECT, **both(ref("BareState"), {}, {"context": OBJECT})}, **timing},
             **held,
         ),
         "Pushed": both(ref("BareState"), outcome),

@@ -16,7 +16,8 @@ __all__ = ["pytestmark"]
 async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser) -> None:
     """Show what was lost, by whom, and what would change; then it is gone from the page."""
     node = await house.node("n1").start()
-    await node.call("PUT", "/v1/value?author=ann", json={"limit": 100, "release": "v1.5"})
+    await node.call("PUT", "/v1/value?author=ann", json={"limit": 100})
+    await node.call("PATCH", "/v1/value?author=ann&for=3600", json={"release": "v1.5"})
     written = (await node.value())["time"]
     mark = [written + 1, 1, "n2~x7k2", "bob", [["release"], ["limit"], []]]
     state = {
@@ -36,10 +37,11 @@ async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser)
     assert violations(browser) == []
     browser.driver.find_element("css selector", "#lost button").send_keys(Keys.ENTER)
     await browser.says("diff", '"release": "v1.5"')
-    assert browser.text("diff") == '  {\n    "limit": 100,\n-   "release": "v1.4"\n+   "release": "v1.5"\n  }'
+    lines = '  {\n    "limit": 100,\n-   "release": "v1.4"\n+   "release": "v1.5"\n  }'
+    assert browser.text("diff") == f"{lines}\nThis change will expire in 60 min."
     await write(browser)
     await browser.says("by", "Changed")
     await browser.says("value", "v1.5")
     assert not browser.shown("lost")
-    assert (await node.value())["message"] == "back to the change by ann"
+    assert (await node.value())["message"] == "back to the change by ann (for 1 h)"
     assert browser.complaints() == []

@@ -1,6 +1,8 @@
 """The live page says which part goes back by itself, when, and to what."""
 
-from tests.e2e.test_page import pytestmark, violations, write
+from selenium.webdriver.common.keys import Keys
+
+from tests.e2e.test_page import pytestmark, violations, wish, write
 from tests.support.browser import Browser
 from tests.support.harness import House
 from tests.support.waiting import ensure_deferred
@@ -29,6 +31,10 @@ async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> N
     await write(browser)
     await browser.says("by", "undo of")
     await browser.says("temporary", "debug goes back to false at")
+    wish(browser, '{"debug": false, "log": {"level": 2}}')
+    await browser.says("diff", "The override of debug will end.")
+    assert "log.level" not in browser.text("diff")
+    browser.press(Keys.ESCAPE)
     await node.call("PATCH", "/v1/value?for=2", json={"debug": None, "log": {"level": 3}})
     await browser.says("value", '"level": 1')
     assert '"debug": false' in browser.text("value")

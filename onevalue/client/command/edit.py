@@ -20,10 +20,21 @@ from onevalue.client.command.sources import value_from
 from onevalue.client.command.text import indented
 from onevalue.client.command.value import part_in
 from onevalue.client.command.verb import CommandError, Exit, UsageError, Verb, add_path
-from onevalue.client.command.writing import add_message_option, carry_out, replacement, warn_of_rollout
+from onevalue.client.command.writing import (
+    ATTEMPTS_MAX,
+    Write,
+    add_message_option,
+    carry_out,
+    is_still_confirmed,
+    replacement,
+    warn_of_rollout,
+)
+from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.store.json_parts import MergeConflictError, PartError, Path, merged, part_of, path_text, with_part
 from onevalue.store.json_values import Value, is_same
+from onevalue.store.registers import diff as diff_of
+from onevalue.store.registers import overlay
 
 WAITS = {
     **dict.fromkeys(("code", "codium", "cursor", "zed", "subl", "atom", "mate", "gedit"), "--wait"),
@@ -46,7 +57,7 @@ Open the value in your editor, show what you changed, ask, and write it.
   onevalue edit .flags -m "INC-412"  one part; -m says why, for `onevalue history`
   EDITOR=nano onevalue edit          in another editor than usual ($VISUAL, $EDITOR, or vi)
 
-If somebody else has written meanwhile, their changes and yours are merged, and you are asked again. An editor with a
+Changes that others make meanwhile are kept. You are asked again if they wrote the same keys. An editor with a
 window of its own must wait until you close the text; `code`, `subl`, `gedit` and others are told so."""
     add_path(parser, "the part to edit, such as .flags")
     add_message_option(parser)
@@ -76,7 +87,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 value = _edited(file, value, path, err)
             if answer == "y":
                 try:
-                    carry_out(write, base, nodes, out, err, as_json=options.json)
+                    _write_beside_others(write, base, nodes, out, err, as_json=options.json)
                 except ConditionFailedError as error:
                     newer = reading_of(error.document.get("current"))
                     value, base = _merged(base.value, value, newer, err), newer
@@ -88,6 +99,20 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                     return Exit.DONE
         err.write("The value is like this already. Nothing was written.\n")
     return Exit.DONE
+
+
+def _write_beside_others(write: Write, base: Reading, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool) -> None:
+    """Write a confirmed change on top of other people's changes to other keys. Raise as `carry_out`."""
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        try:
+            return carry_out(write, base, nodes, out, err, as_json=as_json)
+        except ConditionFailedError as error:
+            newer, confirmed = reading_of(error.document.get("current")), diff_of(base.value, write.makes)
+            value = overlay(newer.value, confirmed)
+            if not (attempts_left and is_still_confirmed(base, write.makes, newer, value)):
+                raise
+            write, base = replacement(value, newer, write.message, force=write.force), newer
+    return None
 
 
 @contextmanager

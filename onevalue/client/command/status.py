@@ -32,6 +32,9 @@ DEPARTED_SHOWN_MAX = 5
 LABEL_WIDTH = 9
 """Characters in front of the text of each line."""
 
+STANDS_SHOWN_MAX = 256
+"""Characters of the value that won a conflict. It may be the whole document."""
+
 
 def add_status_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `status`."""
@@ -162,10 +165,11 @@ def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
         what = change or ("its removal" if each.get("removed") else "a long value")
         by = each.get("by") or {}
         told = f"{cell(path_text(path))}: {cell(what)} by {_who(each)} ({ago(now - when)}), as {_who(by)} changed it to"
-        back = f"onevalue history {path_text(path)}"
-        if change or each.get("removed"):
-            back = command_for(path, change)
-        lines += [f"{told} {cell(stands or 'nothing')} at the same time.", f"To bring it back: {cell(back)}"]
+        keys = each.get("restore", [each] if change or each.get("removed") else [])  # absent before 0.3.0
+        texts = {tuple(map(str, key.get("names") or ())): _json_of(key, "value") for key in keys}
+        back = command_for(texts, each.get("for_s", 0.0)) if texts else f"onevalue history {path_text(path)}"
+        stands = f"{stands[:STANDS_SHOWN_MAX]}..." if len(stands) > STANDS_SHOWN_MAX else stands or "nothing"
+        lines += [f"{told} {cell(stands)} at the same time.", f"To bring it back: {cell(back)}"]
     return lines
 
 
@@ -177,7 +181,7 @@ def _left_off(left_off: Sequence[Document], now: float) -> dict[str, str]:
         if isinstance(when, int | float):
             told = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(each)}"
             why = f": {cell(message)}" if message else ""
-            lines.append(f"{told}{why}. To turn it on: {cell(command_for(path, 'true'))}")
+            lines.append(f"{told}{why}. To turn it on: {cell(command_for({path: 'true'}))}")
     more = len(left_off) - LEFT_OFF_SHOWN_MAX
     return _below_each_other("off", [*lines, f"and {more} more"] if more > 0 else lines)
 

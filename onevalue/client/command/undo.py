@@ -6,14 +6,22 @@ import sys
 from dataclasses import replace
 from typing import TextIO
 
-from onevalue.client.answers import Document, document_of, reading_of
+from onevalue.client.answers import Document, Reading, document_of, reading_of
 from onevalue.client.command.asking import ask
 from onevalue.client.command.changes import brief, credit, diff
 from onevalue.client.command.history import entries_in, past
 from onevalue.client.command.nodes import add_node_options, nodes_of
 from onevalue.client.command.temporary import timer_lines
 from onevalue.client.command.verb import CommandError, Exit, Verb, json_text, tag_or_generation, utc
-from onevalue.client.command.writing import add_message_option, carry_out, replacement, warn_of_rollout
+from onevalue.client.command.writing import (
+    ATTEMPTS_MAX,
+    Write,
+    add_message_option,
+    carry_out,
+    is_still_confirmed,
+    replacement,
+    warn_of_rollout,
+)
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.store.json_values import is_same
@@ -72,16 +80,41 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
     again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
     if not options.yes:
-        if not sys.stdin.isatty():
-            raise CommandError(f"nothing was written, as there is no terminal to ask you. To do it: {again} --yes")
-        if ask("Write this? [y/N]", err) != "y":
-            raise CommandError("nothing was written")
-    try:
-        carry_out(write, current, nodes, out, err, as_json=options.json)
-    except ConditionFailedError as error:
-        why = f"somebody else has just written, so nothing was taken back. Look again: {again}"
-        raise ConditionFailedError(why, error.status, error.document) from None
+        _confirm(again, err)
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        try:
+            carry_out(write, current, nodes, out, err, as_json=options.json)
+            break
+        except ConditionFailedError as error:
+            if not (attempts_left and (renewed := _renewed(nodes, proposal, write))):
+                why = f"someone else has just written, so nothing was undone. Look again: {again}"
+                raise ConditionFailedError(why, error.status, error.document) from None
+            write, current = renewed
     return Exit.DONE
+
+
+def _confirm(command: str, err: TextIO) -> None:
+    if not sys.stdin.isatty():
+        raise CommandError(f"nothing was written, as there is no terminal to ask you. To do it: {command} --yes")
+    if ask("Write this? [y/N]", err) != "y":
+        raise CommandError("nothing was written")
+
+
+def _renewed(nodes: Nodes, confirmed: Document, write: Write) -> tuple[Write, Reading] | None:
+    """Return the same undo on top of the newest state, and that state; None if its effect would be different."""
+    tag = reading_of(confirmed.get("undoes")).tag
+    try:
+        proposal = _proposal(nodes, tag)
+    except RefusedError:
+        return None
+    old, new, value = reading_of(confirmed.get("current")), reading_of(proposal.get("current")), proposal["value"]
+    if not is_still_confirmed(old, write.makes, new, value) or _timers(proposal) != _timers(confirmed):
+        return None
+    return replace(write, sent={"tag": tag} if "timers" in proposal else value, makes=value, if_match=new.tag), new
+
+
+def _timers(proposal: Document) -> list[object]:
+    return [(each.get("path"), each.get("change")) for each in proposal.get("timers", ())]
 
 
 def _proposal(nodes: Nodes, wanted: str | None) -> Document:

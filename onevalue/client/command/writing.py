@@ -24,6 +24,7 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
+from onevalue.store.json_parts import differences
 from onevalue.store.json_values import Value, canonical, is_same
 from onevalue.store.rebasing import ends_rollout
 from onevalue.store.registers import leaves
@@ -31,6 +32,9 @@ from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 
 SILENCE_MAX_S = 2.0
 """If the node has heard no other one for this time, a script hears whether its write reaches anybody."""
+
+ATTEMPTS_MAX = 10
+"""Attempts at a confirmed write while other people write other keys."""
 
 
 def add_message_option(parser: argparse.ArgumentParser) -> None:
@@ -131,6 +135,15 @@ def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
     """
     if sys.stdin.isatty() and warn_of_rollout(write, before, err) and ask("Write? [Y/n]", err) == "n":
         raise CommandError("nothing was written")
+
+
+def is_still_confirmed(old: Reading, confirmed: Value, new: Reading, wanted: Value) -> bool:
+    """Return whether turning `new` into `wanted` is the very change that the user has confirmed for `old`."""
+    stages = [each.state.stage and (each.state.stage.id or each.tag) for each in (old, new)]
+    effects = [
+        dict(differences(base.value, value, in_lists=False)) for base, value in ((old, confirmed), (new, wanted))
+    ]
+    return stages[0] == stages[1] and effects[0] == effects[1]
 
 
 def replacement(value: Value, present: Reading, message: str | None = None, *, force: bool = False) -> Write:

@@ -34,7 +34,7 @@ export class LostView {
     const who = whoOf(each);
     const lost = `Lost: ${path.slice(1) || "the value"}: ${what}, ${ago(Math.max(0, now - time))} by ${who}.`;
     const row = element("li", {}, `${lost} At the same time ${whoOf(by)} ${then}. `);
-    if (value !== undefined || removed) row.append(button("Bring it back", () => this.bringBack(each, who)));
+    if (each.restore.length > 0) row.append(button("Bring it back", () => this.bringBack(each, who)));
     return row;
   }
 }

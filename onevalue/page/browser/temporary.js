@@ -25,7 +25,15 @@ function sentence({ path, back, until, author, origin }, now) {
   return `${path.slice(1) || "The value"} ${then} ${when}, as ${author || origin || "somebody"} wanted.`;
 }
 
-/** Describe an entry of `timers` in the preview of an undo. */
+/** The overrides that end if the document `before` is replaced by `after`, both JSON, as entries of `timers`. */
+export function endedBy(temporary, before, after) {
+  const documents = [before, after].map((text) => JSON.parse(text));
+  const at = (names, document) => JSON.stringify(names.reduce((value, name) => value?.[name], document));
+  const ended = temporary.filter(({ names }) => at(names, documents[0]) !== at(names, documents[1]));
+  return ended.map(({ path }) => ({ path, change: "ended" }));
+}
+
+/** Describe an entry of `timers` in the preview of a write. */
 export function timerChange({ path, change, for_s: forS }) {
   const key = path.slice(1) || "the value";
   if (forS !== undefined) return `The override of ${key} will expire in ${duration(forS)}.`;

@@ -5,8 +5,8 @@ import { button, byId, element, enable, enabled, say } from "./dom.js";
 import { Editor, LINES_MAX } from "./editor.js";
 import { compared, faultOf, indented, member, merged, next, parsed, plain, withPart } from "./json.js";
 import { Refusal, ask, token } from "./requests.js";
-import { timerChange } from "./temporary.js";
-import { clock } from "./words.js";
+import { endedBy, timerChange } from "./temporary.js";
+import { clock, duration } from "./words.js";
 
 const LOOK_TIME_MS = 800; // whoever pressed twice has not looked
 const CONTEXT = 2; // lines around a change
@@ -57,12 +57,13 @@ export class Writing {
   }
 
   /** Open it with a part as a lost change had it; without a value, the part goes. */
-  async bringBack({ names, value }, who) {
+  async bringBack({ restore, for_s: forS }, who) {
     this.open("Bring this change back?", null);
+    this.forS = forS;
     this.enter("edit");
     if (!(await this.load())) return;
     this.source = this.base.text;
-    this.text.value = indented(withPart(parsed(this.base.text), names, value));
+    this.text.value = indented(restore.reduce((tree, key) => withPart(tree, key.names, key.value), parsed(this.source)));
     byId("message").value = `back to the change by ${who}`;
     this.review();
   }
@@ -87,6 +88,7 @@ export class Writing {
     this.base = this.wanted = null; // the state that is compared: {tag, text}; and the JSON to write
     this.busy = this.looking = this.forced = false;
     this.takesBack = false; // what is undone is a rollout
+    this.forS = undefined; // the TTL of a change that is restored
     this.layered = undefined; // the effect of an undo on TTLs, and the request that writes it
     this.text.value = byId("message").value = "";
     byId("token-field").hidden = this.page.access.write;
@@ -206,7 +208,9 @@ export class Writing {
       if (near[at]) return [element(TAGS[sign], { text: `${sign} ${line}\n` })];
       return near[at - 1] || at === 0 ? [element("span", { class: "muted", text: "⋯\n" })] : [];
     });
-    const timers = (this.layered?.timers ?? []).map((each) => `${timerChange(each)}\n`);
+    const changes = this.layered?.timers ?? endedBy(this.page.state.temporary ?? [], this.base.text, wanted);
+    const timers = changes.map((each) => `${timerChange(each)}\n`);
+    if (this.forS !== undefined) timers.push(`This change will expire in ${duration(this.forS)}.\n`);
     this.same = !changed.includes(true) && this.layered === undefined;
     byId("diff").replaceChildren(...(this.same ? ["Nothing would change."] : [...shown, ...timers]));
     this.look();
@@ -344,7 +348,7 @@ export class Writing {
     const author = byId("author").value.trim();
     localStorage.setItem(AUTHOR, author);
     const force = this.forced || this.undoes !== null ? "true" : ""; // no schema refuses a way back
-    const all = { author, message: byId("message").value.trim(), force };
+    const all = { author, message: byId("message").value.trim(), force, for: this.forS ?? "" };
     const about = Object.entries(all).filter(([, text]) => text !== "");
     const query = new URLSearchParams(about);
     const headers = { "Content-Type": "application/json", "If-Match": `"${this.base.tag}"` };

@@ -1,8 +1,10 @@
 """Test what `set` and `undo` do to TTLs, and what they say about it."""
 
 import json
+import shlex
 
 from onevalue.common.types import Generation
+from onevalue.store.json_parts import patched
 from onevalue.store.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
@@ -37,8 +39,43 @@ class TtlTestCase(CommandTestCase):
         return self.run_("get", key)[1].strip().strip('"')
 
 
+class RepairTests(TtlTestCase):
+    """The commands that `status` suggests for conflicts."""
+
+    def overwritten(self, patch: dict, winner: str, for_s: float = 0.0) -> list[str]:
+        """Let an earlier concurrent PATCH lose against an assignment, and return the suggested command."""
+        base = self.node.store.current
+        self.ok("set", winner)
+        draft = State(Generation(base.generation + 1), patched(base.value, patch), "n2", base.time, "cy")
+        self.node.store.merge(apply_write(base, draft, "n2~1", Intent(for_s=for_s)), Source.EVENT)
+        return shlex.split(self.run_("status")[1].partition("To bring it back: onevalue ")[2].splitlines()[0])
+
+    def test_restoring_a_flag_leaves_its_override(self) -> None:
+        self.ok("set", '.f.sale={"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off"}')
+        self.ok("set", '.f.sale.state="DISABLED"', "--for", "10m")
+        self.node.clock.advance(1)
+        self.ok(*self.overwritten({"f": {"sale": {"note": "cy"}}}, '.f.sale.defaultVariant="on"'))
+        fields = [self.after(0, f".f.sale.{name}") for name in ("state", "note", "defaultVariant")]
+        assert (fields, self.run_("status", "--check")[0]) == (["DISABLED", "cy", "off"], 0)
+        assert self.after(600, ".f.sale.state") == "ENABLED"
+
+    def test_an_override_is_restored_with_its_ttl(self) -> None:
+        self.node.clock.advance(1)
+        self.ok(*self.overwritten({"x": "cy"}, '.x="ann"', for_s=600.0))
+        assert [self.after(599), self.after(2)] == ["cy", "ann"]
+
+
 class SetTests(TtlTestCase):
     """`onevalue set`."""
+
+    def test_a_write_that_only_changes_a_ttl_names_its_key_in_the_history(self) -> None:
+        for ttl, message in (
+            (["--for=10m"], "(for 10 min)"),
+            (["--for=1h"], "(.x for 1 h)"),
+            ([], "(.x made permanent)"),
+        ):
+            self.ok("set", '.x="a"', *ttl)
+            assert self.node.store.current.message == message
 
     def test_each_change_of_a_ttl_is_reported(self) -> None:
         """With the new deadline, if there is one."""

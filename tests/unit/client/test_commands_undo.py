@@ -150,13 +150,19 @@ class UndoTests(AskingTestCase):
         err = self.run_("undo", tag, "--yes")[2].splitlines()
         assert err[1:3] == ["This takes back what nobody has changed since:", "  onevalue set .on=false"]
 
-    def test_somebody_who_is_faster_is_not_overwritten(self) -> None:
-        """End with status 3, and say how to look again."""
+    def test_a_concurrent_write_of_the_same_key_is_not_overwritten(self) -> None:
+        """Exit with status 3, and say how to look again."""
         tag = self.node.store.current.tag
-        self.rival = lambda: self.write(".percent=30")
+        self.rival = lambda: self.write(".on=7")
         status, _, err = self.run_("undo", "--yes")
         assert (status, f"Look again: onevalue undo {tag}" in err) == (3, True)
-        assert self.value == {"on": False, "percent": 30}
+        assert self.value["on"] == 7
+
+    def test_a_concurrent_write_of_another_key_is_kept(self) -> None:
+        """The undo still reverts the write that it showed."""
+        self.rival = lambda: self.write(".percent=30")
+        assert self.run_("undo", "--yes")[0] == 0
+        assert self.value == {"on": True, "percent": 30}
 
 
 class EditTests(AskingTestCase):
@@ -219,11 +225,11 @@ class EditTests(AskingTestCase):
         assert self.node.store.current.generation == 2
 
     def test_changes_of_somebody_who_was_faster_are_merged(self) -> None:
-        """Show them, and ask again."""
+        """Do not ask again: under a steady writer no answer would come in time."""
         self.rival = lambda: self.write(".on=true", ".new=1")
-        status, out, err = self.edit("s/10/11/", "y\ny\n")
+        status, out, err = self.edit("s/10/11/", "y\n")
         assert (status, out) == (0, "written\n    .percent: 10 -> 11\n")
-        assert "Somebody was faster" in err
+        assert err.count("Write this?") == 1
         assert self.value == {"on": True, "percent": 11, "new": 1}
 
     def test_a_conflict_is_shown_and_the_user_decides(self) -> None:

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.node.self_report import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLines
 from onevalue.store.json_values import Value
-from onevalue.store.local_writes import apply_write
+from onevalue.store.local_writes import Intent, apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -45,6 +45,13 @@ class ChangeLinesTests(SynchronousTestCase):
         assert self.learn(2, origin="") == "somebody set the value to 2 (was 1), generation 3"
         merge = "somebody on n1 set the value to 3 (was 2) before this node joined, generation 4"
         assert self.learn(3, source=Source.JOIN) == merge
+
+    def test_a_changed_ttl_is_logged(self) -> None:
+        self.learn({"debug": True})
+        extended = State(Generation(2), {"debug": True}, "n1", 5.0, "ann", "INC-412")
+        intent = Intent([("debug",)], 60.0, deepens=True)
+        self.store.merge(apply_write(self.store.current, extended, "n1~1", intent), Source.EVENT)
+        assert self.lines[-1] == "ann on n1 changed the TTL of .debug, generation 2: INC-412"
 
     def test_a_part_of_an_object_is_named(self) -> None:
         """Name the first that changed, and count the others."""

@@ -27,7 +27,12 @@ contexts = st.builds(
     st.dictionaries(paths, stamps, max_size=3),
     st.integers(0, 9),
     st.floats(0, 2.0**52),
-    st.frozensets(st.builds(Conflict, paths, st.none() | st.sampled_from([b"", b"1", b'"x"']), stamps), max_size=3),
+    st.frozensets(
+        st.builds(
+            Conflict, paths, st.none() | st.sampled_from([b"", b"1", b'"x"']), stamps, st.sampled_from([0.0, 60.0])
+        ),
+        max_size=3,
+    ),
 )
 
 

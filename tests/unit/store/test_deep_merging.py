@@ -117,6 +117,7 @@ class RegisterTests(SynchronousTestCase):
             for value in writes:
                 stray = write(stray, value, "new", HOUR)
             assert merge(fleet, stray).value == {**fleet.value, **expected}
+            assert not any(each.repair for each in overruled(merge(fleet, stray))), "it would replace the document"
 
     @LAW
     @given(values, values)
