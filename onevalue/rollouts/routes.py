@@ -71,8 +71,8 @@ class RolloutRoutes:
         """Add the hosts in `on` to the rollout `id`."""
         body = Body(request, ("id", "on"))
         rollout_id, hosts = _valid_id(body.text("id")), self._hosts(body)
-        if not hosts:
-            raise ProblemError(400, "on is missing: the names of the hosts to add")
+        if not (hosts and all(hosts)):
+            raise ProblemError(400, "on must list the names of the hosts to add")
         write = partial(add_hosts, self._context.writer, rollout_id, hosts, condition_of(request))
         return await self._carry_out(request, write)
 

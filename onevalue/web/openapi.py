@@ -121,7 +121,7 @@ def operation(
     described: Part = {"operationId": name, "summary": summary}
     described["parameters"] = [_parameter(each) for each in (*re.findall(r"{(\w+)}", path), *parameters)]
     if body is not None:
-        types = [*([MERGE_PATCH] if method == "PATCH" else []), "application/json"]
+        types = [*([MERGE_PATCH] if (method, path) == ("PATCH", "/v1/value") else []), "application/json"]
         described["requestBody"] = {"required": True, "content": {each: {"schema": ref(body)} for each in types}}
     described["responses"] = {str(status): responses[status] for status in sorted(responses)}
     return method.lower(), path, described if needs_token else {**described, "security": []}
