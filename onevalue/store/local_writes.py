@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from onevalue.lib.frozen import frozen
 from onevalue.store import temporary
@@ -11,7 +11,6 @@ from onevalue.store.json_parts import Path
 from onevalue.store.json_values import Value, is_same
 from onevalue.store.overrides import Layers
 from onevalue.store.registers import (
-    Patch,
     asserted,
     changed_registers,
     diff,
@@ -100,33 +99,47 @@ def after_expiry(state: State, timer: Timer) -> Value:
     return temporary.without(state.value, due, context.conflicts)
 
 
-def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalContext:
-    context, layers = context_of(base), Layers.of(base)
-    stamped: set[Path] = set()
-    overridden: Patch = {}
-    recreated: frozenset[Override] = frozenset()
+class _Effect(NamedTuple):
+    """What a write does to the two layers.
+
+    Attributes:
+        layers: after the write, but without the overrides that it adds.
+        stamped: the registers that it sets permanently.
+        added: the path, content and TTL of each leaf that it overrides.
+    """
+
+    layers: Layers
+    stamped: Collection[Path] = ()
+    added: Collection[tuple[Path, bytes, float]] = ()
+
+
+def _effect(before: Layers, value: Value, intent: Intent) -> _Effect:
     if intent.expires is not None:
-        layers = layers.without(intent.expires)
-    elif intent.restores is not None:
-        stamped.update(changed_registers(layers.permanent, intent.restores.permanent))
-        recreated = intent.restores.overrides - layers.overrides
-        overridden = {each.path: each.text for each in recreated}
-        layers = Layers(intent.restores.permanent, intent.restores.overrides - recreated)
-    elif not (context.overrides or intent.for_s):  # most writes
-        layers = Layers(state.value)
-        stamped.update(changed_registers(base.value, state.value))
-        stamped.update(register_of(state.value, path) for path in asserted(state.value, intent.named))
-    else:
-        before = layers
-        layers, patch = layers.edit(state.value, intent.named)
+        return _Effect(before.without(intent.expires))
+    if (target := intent.restores) is not None:
+        recreated = target.overrides - before.overrides
+        return _Effect(
+            Layers(target.permanent, target.overrides - recreated),
+            changed_registers(before.permanent, target.permanent),
+            [(each.path, each.text, each.for_s) for each in recreated],
+        )
+    if before.overrides or intent.for_s:
+        rest, patch = before.edit(value, intent.named)
         if intent.for_s:
-            overridden = patch
-        else:
-            layers = layers._replace(permanent=overlay(layers.permanent, patch))
-            ended = [each.path for each in before.overrides - layers.overrides]
-            stamped.update(changed_registers(before.permanent, layers.permanent))
-            stamped.update(register_of(layers.permanent, path) for path in (*patch, *ended))
-    written = stamped | {register_of(state.value, path) for path in overridden}
+            return _Effect(rest, added=[(path, text, intent.for_s) for path, text in patch.items()])
+        after = Layers(overlay(rest.permanent, patch), rest.overrides)
+        named = [*patch, *(each.path for each in before.overrides - rest.overrides)]
+    else:  # most writes; this is only faster
+        after, named = Layers(value), asserted(value, intent.named)
+    changed = changed_registers(before.permanent, after.permanent)
+    return _Effect(after, [*changed, *(register_of(after.permanent, path) for path in named)])
+
+
+def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalContext:
+    context = context_of(base)
+    effect = _effect(Layers.of(base), state.value, intent)
+    layers, stamped = effect.layers, set(effect.stamped)
+    written = stamped | {register_of(state.value, path) for path, _, _ in effect.added}
     if not is_same_stage(base.stage, state.stage):
         stamped.update(_stage_change(base, state))
     if intent.at is None:
@@ -136,9 +149,7 @@ def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalCont
         older = [context.stamp(path) for path in stamped | written]
         older += [each.stamp for each in context.overrides - layers.overrides]
         stamp = stamp._replace(time=_after(stamp.time, older))
-    ttls = [(each.path, each.text, each.for_s) for each in recreated]
-    ttls = ttls or [(path, text, intent.for_s) for path, text in overridden.items()]
-    added = {Override(path, text, stamp, state.time + for_s, for_s) for path, text, for_s in ttls}
+    added = {Override(path, text, stamp, state.time + for_s, for_s) for path, text, for_s in effect.added}
     stamps = {**dict.fromkeys(stamped, stamp), **intent.also}
     return replace(
         context,
