@@ -124,12 +124,13 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
 
     # A floor makes an override look ended, and a conflict resolved.
     kept = {(each.path, each.timer) for each in result.overrides}
-    ended = (each for each in context.overrides if (each.path, each.timer) not in kept)
+    ended = (each for each in context.overrides if (each.path, each.timer) not in kept and each.text != EMPTY_OBJECT)
     if any(is_gone(*each[:3]) and is_unknown(each.stamp, floor if trust_floor else 0) for each in ended):
         return True
     if any(is_gone(*each[:3]) and is_unknown(each.stamp) for each in context.conflicts):
         return True
-    pruned = (Stamp(0.0, min(last, context.stamps_floor), writer) for writer, last in context.versions.items())
+    writers = {"": context.versions_floor, **context.versions}  # "" stands for those that were pruned
+    pruned = (Stamp(0.0, min(last, context.stamps_floor), writer) for writer, last in writers.items())
     has_pruned_news = any(map(is_unknown, pruned))
     order = (lambda stamp: (stamp.generation, stamp.key)) if context.is_deep else (lambda stamp: stamp.key)
     oldest = min(context.stamps.values(), key=order, default=NO_STAMP)

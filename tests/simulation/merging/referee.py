@@ -1,9 +1,10 @@
 """The checker of merging nodes: it knows which writes led to each state, and checks every step.
 
 It accepts a loss without a conflict only where a node has reported a possible loss, which must not happen within the
-bounds, and in the cases that docs/guarantees.md excludes:
+bounds, and in the cases that docs/guarantees.md and docs/rollouts.md exclude:
 
 - a key that had a TTL in a two-level context, after the conversion;
+- the end of a rollout under the rules of release 0.2, if a later concurrent stage hides its stamp from a third write;
 - a write of a node that cannot merge;
 - a write that both sides of a merge have pruned from their version vectors.
 """
@@ -207,6 +208,7 @@ class Referee:
             if rollout_in(write.value) and write.value == (line[-1].base if line else state.whole):
                 line.append(write)
         ends = [each for each in known if each.changes.get((ROLLOUT,)) == "None" and each.number not in excused]
+        ends = [end for end in ends if not any(end.is_beside(each) and each.time > end.time for each in line[1:])]
         if any(end.is_beside(line[0]) and end.knew(each) for end in ends for each in line[1:]):
             raise BrokenError(f"a rollout is there that somebody has ended: {state.whole}")
         is_deep = context_of(state).is_deep

@@ -215,7 +215,8 @@ class Cluster:
                 self.do(node, node.end)
                 self.settle()
             self.referee.after_all(node.current.state.whole)
-        self.events = [each for each in self.events if not each[0].ignores_deep]  # it may have dropped these writes
+        if self.kind == "downgrade":
+            self.events.clear()  # a value that won as a whole may have dropped their writes, which would be news again
         for _ in range(2):
             # The context of a node that drops deep ones is incomplete, so its writes count as concurrent.
             node = self.rng.choice([each for each in self.nodes if not each.ignores_deep])
