@@ -129,9 +129,10 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
         return True
     if any(is_gone(*each[:3]) and is_unknown(each.stamp) for each in context.conflicts):
         return True
-    writers = {"": context.versions_floor, **context.versions}  # "" stands for those that were pruned
-    pruned = (Stamp(0.0, min(last, context.stamps_floor), writer) for writer, last in writers.items())
+    pruned = (Stamp(0.0, min(last, context.stamps_floor), writer) for writer, last in context.versions.items())
     has_pruned_news = any(map(is_unknown, pruned))
+    # Without its writer either, nothing shows whether the other side knew of a write whose stamp was pruned.
+    is_blind = not trust_floor and min(context.stamps_floor, context.versions_floor) > 0 and not rest.contains(context)
     order = (lambda stamp: (stamp.generation, stamp.key)) if context.is_deep else (lambda stamp: stamp.key)
     oldest = min(context.stamps.values(), key=order, default=NO_STAMP)
     for path in changed_registers(side.value, merged.value, deep=context.is_deep):
@@ -144,6 +145,6 @@ def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_fl
                 return True
         # Its stamp was pruned. Trust the result only if the other side knew even the oldest remaining stamp, and has
         # a stamp that explains the difference.
-        elif has_pruned_news and (is_unknown(oldest) or rest.recorded(path) is None):
+        elif (has_pruned_news and is_unknown(oldest)) or ((has_pruned_news or is_blind) and not rest.recorded(path)):
             return True
     return False

@@ -189,7 +189,9 @@ class Referee:
             for path, text in write.changes.items()
             if path != (ROLLOUT,)  # a merge may end a rollout; that is no conflict
         ) and all(
-            path in ended | held or text == fields.get(path, ABSENT) or overrides.is_listed(state, write, path)
+            path in ended | held
+            or text in {fields.get(path, ABSENT), OBJECT}
+            or overrides.is_listed(state, write, path)
             for path, text in write.leaves.items()
         )
 
@@ -241,7 +243,11 @@ class Referee:
                 continue
             if not self.whole and not any(write.is_beside(other) for other in [*setting, *around]):
                 raise BrokenError(f"{path}: {write} is gone from {state.tag}, and nobody else has changed the part")
-            is_answered = any(later.knew(write) and overlaps(path, [*later.changes, *later.leaves]) for later in known)
+            twins = [each for each in setting if each.changes[path] == change]  # one conflict stands for all of them
+            writers = [each for each in known if overlaps(path, [*each.changes, *each.leaves])]
+            is_answered = any(
+                later.knew(twin) for later in writers for twin in twins if later not in twins or twin is write
+            )
             is_repeated = any(other.changes[path] == change for other in setting if other not in newest)
             if not (is_answered or is_repeated or _names(state, write, path) or (around and change == ABSENT)):
                 raise BrokenError(f"{path}: {write} was lost in {state.tag}, and nobody says so")

@@ -215,6 +215,9 @@ class Cluster:
                 self.do(node, node.end)
                 self.settle()
             self.referee.after_all(node.current.state.whole)
+        self._write_last()
+
+    def _write_last(self) -> None:
         if self.kind == "downgrade":
             self.events.clear()  # a value that won as a whole may have dropped their writes, which would be news again
         for _ in range(2):
