@@ -69,9 +69,14 @@ def may_have_lost_unlisted(small: State, big: State, merged: State, *, trust_old
     one, other = context_of(small), context_of(big)
     if not remaining_conflicts(small, big, merged) <= context_of(merged).conflicts:
         return True
-    heads = [writer for writer, last in one.versions.items() if last == small.generation]
-    if heads and all(other.versions.get(writer, 0) >= small.generation for writer in heads) and other.contains(one):
-        return False  # the usual case: `small` is an ancestor, and no pruning floor is needed to show it
+    # The usual case: `small` is an ancestor, and no pruning floor is needed to show it. Its newest write proves that,
+    # except for the conflicts and overrides that a merge may have added without a new generation.
+    heads = [Stamp(0.0, last, writer) for writer, last in one.versions.items() if last == small.generation]
+    stamps = (*(each.stamp for each in one.conflicts), *(each.stamp for each in one.overrides))
+    added = [stamp for stamp in stamps if stamp.generation > one.versions_floor]
+    is_seen = all(other.versions.get(stamp.writer, 0) >= stamp.generation for stamp in (*heads, *added))
+    if heads and is_seen and other.contains(one):
+        return False
     return any(
         _is_unaccounted(side, rest, merged, trust_floor=trust_older_releases and not rest.has_pruned_writers)
         for side, rest in ((small, other), (big, one))

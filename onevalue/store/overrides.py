@@ -71,8 +71,8 @@ class Layers(NamedTuple):
             named: leaves that the write sets even if they do not change.
         """
         before = self.visible
-        patch = {path: json_at(document, path) for path in asserted(document, named)}
-        written = {_root_of_change(before, document, path) for path in diff(before, document)} | patch.keys()
+        patch = diff(before, document) | {path: json_at(document, path) for path in asserted(document, named)}
+        written = {_root_of_change(before, document, path) for path in patch}
         rest = self._replace(overrides=frozenset(each for each in self.overrides if not is_within(each.path, written)))
         return rest, patch | diff(rest.visible, document)
 

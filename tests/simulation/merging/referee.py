@@ -100,7 +100,11 @@ class Referee:
         changes = differences(old, new)
         before, after = overrides.held_by(base), overrides.held_by(made)
         ended = [path for dot, path in before if (dot, path) not in after]
-        for path in () if intent.for_s or intent.expires else (*intent.named, *ended):
+        for path in (
+            ()
+            if intent.for_s or intent.expires
+            else (*written, *ended, *(path for path in changed if changed[path] not in {ABSENT, OBJECT}))
+        ):
             flags = (path[:end] for end in range(len(path)) if new.get(path[:end], OBJECT) != OBJECT)
             register = next((each for each in flags if new[each].startswith("{")), path)
             changes[register] = new.get(register, ABSENT)
@@ -278,12 +282,11 @@ def _judge_ways_back(path: Path, text: str, setting: Sequence[Write], newest: Se
     by_hand = [write for write in newest if not write.is_way_back]
     if text == OBJECT or text in {write.changes[path] for write in by_hand}:
         return
-    for way_back in newest:
-        taken_back = [write for write in setting if way_back.knew(write)]
-        if way_back.is_way_back and way_back.changes[path] == text and taken_back:
-            for write in by_hand:
-                if write.changes[path] != OBJECT and all(write.knew(each) for each in taken_back):
-                    raise BrokenError(f"{path} went back to {text} over {write}")
+    expiries = [each for each in newest if each.is_way_back and each.changes[path] == text]
+    taken_back = [write for write in setting if any(each.knew(write) for each in expiries)]
+    for write in by_hand if taken_back else ():
+        if write.changes[path] != OBJECT and all(write.knew(each) for each in taken_back):
+            raise BrokenError(f"{path} went back to {text} over {write}")
 
 
 def _names(state: State, write: Write, path: Path) -> bool:

@@ -63,7 +63,12 @@ def check_state(value: Any, known: Sequence[Write]) -> None:
             owned = set[Path]().union(*map(_owned, stages))
             written = [path for each in known if not start.knew(each) for path in (*each.changes, *each.leaves)]
             is_converted = any(each.is_two_level for each in known if not start.knew(each))
-            if not is_converted and () not in written and not any(overlaps(path, owned) for path in written):
+            if (
+                isinstance(value, dict)
+                and not is_converted
+                and () not in written
+                and not any(overlaps(path, owned) for path in written)
+            ):
                 raise BrokenError(f"the rollout {name} is gone from {value}, and nobody has written {sorted(owned)}")
 
 
