@@ -100,11 +100,9 @@ class Referee:
         changes = differences(old, new)
         before, after = overrides.held_by(base), overrides.held_by(made)
         ended = [path for dot, path in before if (dot, path) not in after]
-        for path in (
-            ()
-            if intent.for_s or intent.expires
-            else (*written, *ended, *(path for path in changed if changed[path] not in {ABSENT, OBJECT}))
-        ):
+        fields = fields_of(made.whole)
+        leaves = (changed.keys() & fields.keys()) - {path[:-1] for path in fields if path}
+        for path in () if intent.for_s or intent.expires else (*written, *ended, *leaves):
             flags = (path[:end] for end in range(len(path)) if new.get(path[:end], OBJECT) != OBJECT)
             register = next((each for each in flags if new[each].startswith("{")), path)
             changes[register] = new.get(register, ABSENT)
@@ -169,24 +167,25 @@ class Referee:
         last = next(node.current for node in nodes if not (node.old or node.ignores_deep))
         excused = self._converted_ttls().union(*(node.doubted for node in nodes))
         excused |= {write.number for write in self._writes if write.writer in [node.name for node in nodes]}  # old ones
-        accounted = {each.number for each in self._writes if self._is_accounted_for(each, last.state)}
+        accounted = {each.number for each in self._writes if self._is_accounted_for(each, last.state, excused)}
         for dropped, state, floor in (each for node in nodes for each in node.dropped):
-            accounted |= {number for number in dropped if self._is_accounted_for(self._writes[number], state)}
+            accounted |= {number for number in dropped if self._is_accounted_for(self._writes[number], state, excused)}
             accounted |= {number for number in dropped if self._writes[number].generation <= floor}
         excused |= accounted
         if gone := frozenset[int]().union(*(node.promised for node in nodes)) - last.truth - excused:
             raise BrokenError(f"write {min(gone)} is gone, and no node says that it cannot tell")
         self._judge(last.state, [self._writes[number] for number in last.truth], excused)
 
-    def _is_accounted_for(self, write: Write, state: State) -> bool:
-        """Return whether each change of a write is in the state, listed as a conflict, or knowingly overwritten."""
+    def _is_accounted_for(self, write: Write, state: State, reported: frozenset[int]) -> bool:
+        """Return whether each change of a write, or an identical one, is there, reported, or knowingly overwritten."""
         now, fields = registers_of(permanent_of(state), deep=self.deep), fields_of(permanent_of(state))
         ended = {path for later in self._writes for number, path in later.ends if number == write.number}
         held = {path for dot, path in overrides.held_by(state) if dot == (write.generation, write.writer)}
 
         def is_overwritten(path: Path) -> bool:
             twins = [each for each in self._writes if each.changes.get(path) == write.changes[path]]
-            return any(path in later.changes and later.knew(twin) for later in self._writes for twin in twins)
+            is_known = any(path in later.changes and later.knew(twin) for later in self._writes for twin in twins)
+            return is_known or any(twin.number in reported for twin in twins)
 
         return all(
             text in {now.get(path, ABSENT), OBJECT} or _names(state, write, path) or is_overwritten(path)
