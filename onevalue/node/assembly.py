@@ -189,7 +189,8 @@ def assemble(config: NodeConfig, world: World, engine: IEngine, targets: Sequenc
         soon=partial(reactor.callLater, 0),
         value_size_max=config.value_size_max,
     )
-    writer.merges_by_key = lambda: all_merge_by_key(engine.members(), engine.lost())
+    # Peers from the journal have no tags yet. Before the first write, assume that they are not older than this node.
+    writer.merges_by_key = lambda: all_merge_by_key(engine.members(), engine.lost() if store.current.generation else ())
     writer.blocked = FirstJoin(store, engine).not_ready
     applied = Applied(seconds=reactor.seconds, store=store)
     broadcaster = Broadcaster(

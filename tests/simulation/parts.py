@@ -36,7 +36,10 @@ class Parts:
     def changed(self, node: SimNode, value: Value, path: Path, number: int) -> Value:
         """Return the value with a changed switch. Call this when the node carries out the write."""
         if (old := {host.name for host in self._cluster.old_hosts}) and not is_old(node):
-            known = (*node.parts.membership.members(), *node.parts.membership.lost())
+            known = (
+                *node.parts.membership.members(),
+                *(node.parts.membership.lost() if node.current.generation else ()),
+            )
             self._switched_early |= old.isdisjoint(member.name for member in known)
         return overlay(value, {path: canonical(number)})
 

@@ -45,6 +45,11 @@ def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> Non
     assert {context_of(converted(node.current)).is_deep for node in run.cluster.nodes} == {is_finished}
 
 
+def test_first_writes_after_a_restart_merge_by_key() -> None:
+    """A new cluster restarts before its first write, so that its nodes know each other's names but not their tags."""
+    assert play(122534617).complaint is None
+
+
 def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:
     """Draw plain and encrypted clusters, small and large ones, near and far."""
     scenarios = [draw(seed) for seed in range(200)]

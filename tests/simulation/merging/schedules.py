@@ -218,8 +218,9 @@ class Cluster:
         self._write_last()
 
     def _write_last(self) -> None:
-        if self.kind == "downgrade":
-            self.events.clear()  # a value that won as a whole may have dropped their writes, which would be news again
+        if not self.referee.exact:  # a value that won as a whole may have dropped a write, which would be news again
+            kept = frozenset[int].intersection(*(node.current.truth for node in self.nodes))
+            self.events = [each for each in self.events if each[2].held.truth <= kept]
         for _ in range(2):
             # The context of a node that drops deep ones is incomplete, so its writes count as concurrent.
             node = self.rng.choice([each for each in self.nodes if not each.ignores_deep])
