@@ -63,7 +63,8 @@ export class Writing {
     this.enter("edit");
     if (!(await this.load())) return;
     this.source = this.base.text;
-    this.text.value = indented(restore.reduce((tree, key) => withPart(tree, key.names, key.value), parsed(this.source)));
+    const restored = restore.reduce((tree, { names, value }) => withPart(tree, names, value), parsed(this.source));
+    this.text.value = indented(restored);
     byId("message").value = `back to the change by ${who}`;
     this.review();
   }
