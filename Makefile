@@ -32,8 +32,9 @@ test-all: $(VENV)/installed-test ## all remaining tests: simulations, failures, 
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m alone tests/e2e $(ARGS)
 
+unit: TESTS = tests.unit
 unit: $(VENV)/installed-test ## the unit tests by trial
-	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp tests.unit
+	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp $(TESTS)
 
 lint: $(VENV)/installed-lint $(VENV)/installed-test ## style, types
 	$(BIN)/ruff check .

@@ -12,6 +12,9 @@ from onevalue.gossip.wire.serf_messages import decode_tags
 DECODED_MAX: Final = 64
 """Sets of tags whose decoded form is cached. Most members of a cluster have the same tags."""
 
+SAMPLED_MAX: Final = 2048
+"""Entries by which a push/pull is judged as a whole, in one turn of the reactor. Each is still checked when merged."""
+
 _tags_in = lru_cache(DECODED_MAX)(decode_tags)
 
 
@@ -40,7 +43,8 @@ class Screening:
         """Return why a whole push/pull must be ignored; None if it may be merged."""
         if self.filter is None:
             return None
-        live = (each for each in entries if each.status in {NodeStatus.ALIVE, NodeStatus.SUSPECT})
+        sample = entries[:: 1 + len(entries) // SAMPLED_MAX]
+        live = (each for each in sample if each.status in {NodeStatus.ALIVE, NodeStatus.SUSPECT})
         return self.filter.refuse_members([_candidate(e.name, e.addr, e.meta) for e in live if is_addr(e.addr)])
 
 

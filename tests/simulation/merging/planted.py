@@ -94,12 +94,12 @@ BUGS: dict[str, Bug] = {
     "repeating an override does not extend it": Bug(overrides, "asserted", lambda *_: []),
     "an expiry is a write of its keys": Bug(local_writes, "_deep", _stamping_expiry),
     "an ended override returns in a merge": Bug(merging, "merge_overrides", _all_overrides),
-    "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False),
+    "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False, is_quick=False),
     "every concurrent override loses": Bug(overrides, "_is_overwritten", lambda *_: True),
     "a merge may make a flag invalid": Bug(overrides, "_is_broken", lambda *_: False, is_quick=False),
     "a two-level TTL is forgotten": Bug(merging, "still_there", lambda *_: frozenset(), is_quick=False),
     "the conversion drops second-level stamps": Bug(
-        CausalContext, "recorded", lambda self, path: self.stamps.get(path)
+        CausalContext, "recorded", lambda self, path: self.stamps.get(path), is_quick=False
     ),
 }
 
