@@ -13,7 +13,7 @@ DECODED_MAX: Final = 64
 """Sets of tags whose decoded form is cached. Most members of a cluster have the same tags."""
 
 SAMPLED_MAX: Final = 2048
-"""Entries by which a push/pull is judged as a whole, in one turn of the reactor. Each is still checked when merged."""
+"""Entries sampled to accept or refuse a whole push/pull, in one reactor turn. Each is still checked when merged."""
 
 _tags_in = lru_cache(DECODED_MAX)(decode_tags)
 
