@@ -49,7 +49,7 @@ promises: $(VENV)/installed-test ## record what programs may rely on from now on
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
 
 figures: $(VENV)/installed-plot ## figures of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
-	$(BIN)/python -m tests.figures $(ARGS)
+	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
 bench: $(VENV)/installed-bench $(VENV)/installed-test ## figures of docs/benchmarks.md
 	$(BIN)/python tools/bench.py $(ARGS)

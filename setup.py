@@ -38,8 +38,8 @@ setup(
     # silently, and an __init__.py under twisted/ would overwrite Twisted's own.
     package_dir={"": "."},
     packages=[*find_packages(str(HERE), include=["onevalue*"]), "twisted.plugins"],
-    package_data={"onevalue": ["py.typed"], "onevalue.page": ["browser/*"]},
-    entry_points={"console_scripts": ["onevalue=onevalue.client.command.main:main"]},
+    package_data={"onevalue": ["py.typed"], "onevalue.features.page": ["browser/*"]},
+    entry_points={"console_scripts": ["onevalue=onevalue.cli.main:main"]},
     install_requires=[
         "twisted[tls]>=24.11",
         "pyopenssl>=24",

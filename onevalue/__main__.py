@@ -2,7 +2,7 @@
 
 import sys
 
-from onevalue.client.command.main import main
+from onevalue.cli.main import main
 
 if __name__ == "__main__":
     sys.exit(main())

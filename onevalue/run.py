@@ -17,7 +17,7 @@ from twisted.logger import (
 )
 from twisted.python.usage import UsageError
 
-from onevalue.client.command.verb import Exit
+from onevalue.cli.verb import Exit
 from onevalue.node.options import Options
 from onevalue.node.process import stop
 from onevalue.tap import makeService

@@ -18,15 +18,16 @@ from twisted.logger import Logger
 
 from onevalue.common.errors import ConfigError, JournalError
 from onevalue.common.key_text import fingerprint
+from onevalue.common.problems import Trouble
 from onevalue.common.secret_files import KeyFile, TokenFile
+from onevalue.common.types import Reactor
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.lib.types import Reactor
 from onevalue.node import process
 from onevalue.node.assembly import Parts, World, assemble, make_engine, make_envelope, make_journal
 from onevalue.node.config import NodeConfig
 from onevalue.node.copied import home_of
 from onevalue.node.early_ports import open_ports_early
-from onevalue.node.http_place import endpoint_of
+from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.option import SchemaFile
 from onevalue.node.options import Options
 from onevalue.node.own_address import own_address
@@ -41,12 +42,11 @@ from onevalue.node.self_report import (
 from onevalue.node.service import Node, make_node
 from onevalue.node.systemd import Manager, Notices, take_manager
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
-from onevalue.replication.guest_calls import CALL_TIME_MAX_S, call_member
-from onevalue.replication.health import Trouble
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, call_member
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.signing import Signer
 from onevalue.web.security import Access, names_of_this_host
-from onevalue.web.server import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED, connections_admitted
+from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED, connections_admitted
 from onevalue.web.service import WebService
 
 __all__ = ["Options", "makeService"]

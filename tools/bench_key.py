@@ -10,8 +10,8 @@ from bench_cluster import Connection, Nodes, cluster, cpu_s, until
 from bench_nodes import NODES, PAUSE_S, spread_ms
 from bench_rows import head, row
 
+from onevalue.document.values import Value, canonical
 from onevalue.simulation.key_change import flag_document
-from onevalue.store.json_values import Value, canonical
 
 DOCUMENT_SIZE = 55_000
 WRITES_PER_ROUND = 10

@@ -82,8 +82,8 @@ def main() -> None:
         (wheel,) = Path(folder).glob("*.whl")
         make_environment(root, wheel)
         for unit in ("onevalue.service", "onevalue.socket"):
-            put(root, f"lib/systemd/system/{unit}", (CLONE / "dist" / unit).read_text())
-        put(root, SETTINGS, (CLONE / "dist" / "debian" / "default").read_text())
+            put(root, f"lib/systemd/system/{unit}", (CLONE / "deploy" / unit).read_text())
+        put(root, SETTINGS, (CLONE / "deploy" / "debian" / "default").read_text())
         put(root, "usr/share/doc/onevalue/copyright", (CLONE / "LICENSE").read_text())
         completion = output(root / HOME / "bin" / "python", root / HOME / "bin" / "onevalue", "completion", "bash")
         put(root, "usr/share/bash-completion/completions/onevalue", completion)
@@ -95,7 +95,7 @@ def main() -> None:
         put(root, "DEBIAN/control", CONTROL.format(version=version, architecture=architecture, size_kib=size_kib))
         put(root, "DEBIAN/conffiles", f"/{SETTINGS}\n")
         for script in ("preinst", "postinst", "prerm", "postrm"):
-            put(root, f"DEBIAN/{script}", (CLONE / "dist" / "debian" / script).read_text(), 0o755)
+            put(root, f"DEBIAN/{script}", (CLONE / "deploy" / "debian" / script).read_text(), 0o755)
         package = CLONE / "build" / f"onevalue_{version}_{architecture}.deb"
         package.parent.mkdir(exist_ok=True)
         output("dpkg-deb", "--root-owner-group", "--build", root, package)

@@ -1,6 +1,6 @@
-"""Build the image of dist/Dockerfile, and start a node of it, without Docker and without a registry of images.
+"""Build the image of deploy/Dockerfile, and start a node of it, without Docker and without a registry of images.
 
-First hold dist/kubernetes.yaml to the schemas of Kubernetes. In place of Python's image, the image is built upon one
+First hold deploy/kubernetes.yaml to the schemas of Kubernetes. In place of Python's image, the image is built upon one
 that debootstrap makes. This needs Linux, root, and the commands `debootstrap`, `buildah`, `ip` and `unshare`: Debian's
 packages debootstrap, buildah, iproute2 and util-linux.
 """
@@ -20,10 +20,10 @@ COMMANDS = ("debootstrap", "buildah", "ip", "unshare")
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 
 KUBERNETES = "1.26"
-"""The oldest one for which dist/kubernetes.yaml is made."""
+"""The oldest one for which deploy/kubernetes.yaml is made."""
 
 DEBIAN, PYTHON = "bookworm", "3.11"
-"""A release of Debian, and its Python, which is also that of dist/Dockerfile."""
+"""A release of Debian, and its Python, which is also that of deploy/Dockerfile."""
 
 AS_IN_PYTHONS_IMAGE = "ln -s /usr/bin/python3 /usr/local/bin/python && rm /usr/lib/python3*/EXTERNALLY-MANAGED"
 """There is a `python`, and a pip that installs for all."""
@@ -44,10 +44,10 @@ def run(*command: str | Path, cwd: Path = CLONE) -> bytes:
 
 
 def check_manifest(packages: Path) -> None:
-    """Let no field of dist/kubernetes.yaml be unknown or missing."""
+    """Let no field of deploy/kubernetes.yaml be unknown or missing."""
     run(*PIP, "install", "--target", packages, "kubernetes-validate")
     check = (sys.executable, "-m", "kubernetes_validate", "--strict", "--kubernetes-version", KUBERNETES)
-    run("env", f"PYTHONPATH={packages}", *check, "dist/kubernetes.yaml")
+    run("env", f"PYTHONPATH={packages}", *check, "deploy/kubernetes.yaml")
 
 
 def unpack_clone(place: Path) -> None:
@@ -80,7 +80,14 @@ def build(place: Path, buildah: tuple[str, ...]) -> str:
     run(*buildah, "config", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)
     run(*buildah, "commit", "--quiet", base, f"docker.io/library/python:{PYTHON}-slim")
     given = (f"--volume={wheels}:/wheels:ro", f"--volume={place / 'pip.conf'}:/etc/pip.conf:ro")
-    how = ("--format=docker", "--isolation=chroot", "--pull-never", *given, "--file=dist/Dockerfile", "--tag=onevalue")
+    how = (
+        "--format=docker",
+        "--isolation=chroot",
+        "--pull-never",
+        *given,
+        "--file=deploy/Dockerfile",
+        "--tag=onevalue",
+    )
     run(*buildah, "build", *how, ".", cwd=source)
     return run(*buildah, "from", "--pull-never", "localhost/onevalue").decode().strip()
 
@@ -111,7 +118,7 @@ def main() -> None:
             run(*buildah, "rm", "--all")  # they have mounts in the folder
     if ".post" not in version:
         sys.exit(f"the image does not know of which commit it is: it says {version}")
-    print(f"dist/Dockerfile gives an image of {version}, and its node works")
+    print(f"deploy/Dockerfile gives an image of {version}, and its node works")
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ PROGRAM = "import onevalue, onevalue.aio; print(onevalue.watch().value)"
 
 FILES_OF_THE_SDIST = (
     *("LICENSE", "Makefile", "tools/demo.py", "docs/systemd.md"),
-    *("dist/Dockerfile", "dist/kubernetes.yaml", "dist/onevalue.service", "dist/onevalue.socket"),
+    *("deploy/Dockerfile", "deploy/kubernetes.yaml", "deploy/onevalue.service", "deploy/onevalue.socket"),
 )
 """What is not installed, and people want all the same."""
 
@@ -41,7 +41,7 @@ def run(python: Path, *words: str, cwd: Path = CLONE, environ: dict[str, str] | 
 
 def check_files(wheel: Path, sdist: Path) -> None:
     """All files of the live page are in both, and the sdist has what people look for in it."""
-    page = [path.relative_to(CLONE).as_posix() for path in sorted((CLONE / "onevalue/page/browser").iterdir())]
+    page = [path.relative_to(CLONE).as_posix() for path in sorted((CLONE / "onevalue/features/page/browser").iterdir())]
     with zipfile.ZipFile(wheel) as packed, tarfile.open(sdist) as source:
         there = [packed.namelist(), [name.partition("/")[2] for name in source.getnames()]]
     missing = [file for file in page if any(file not in names for names in there)]

@@ -14,7 +14,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from onevalue.client.in_memory import Watched
 from onevalue.client.nodes import Nodes, here
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")

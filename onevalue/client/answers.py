@@ -17,9 +17,9 @@ from onevalue.common.errors import (
     RemoteProtocolError,
     UnconfirmedError,
 )
+from onevalue.common.escaping import blanked
 from onevalue.common.types import Generation
-from onevalue.lib.letters import blanked
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import GENERATION_MAX, State
 
 ANSWER_SIZE_MAX = 32 * 1024 * 1024

@@ -40,8 +40,8 @@ from onevalue.common.errors import (
 )
 from onevalue.common.http_client import quiet_pool, read_body
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.lib.types import Rng
-from onevalue.store.json_values import Value
+from onevalue.common.types import Rng
+from onevalue.document.values import Value
 from onevalue.store.state import State
 
 TIMEOUT_S = 10.0

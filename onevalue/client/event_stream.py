@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from onevalue.client.answers import Reading, decode, reading_of
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.lib.types import Rng
+from onevalue.common.types import Rng
 
 SILENCE_MAX_S = 45.0
 """A stream that sends nothing for this long is given up. Nodes send a heartbeat every 15 s."""

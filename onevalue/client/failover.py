@@ -19,7 +19,7 @@ from typing import TypeAlias
 from onevalue.client.answers import Answer, Reading, explanation, problem_of, reading_of
 from onevalue.common.errors import OutcomeOpenError, RemoteProtocolError, UnreachableError
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import State
 
 TAG = re.compile(r"([0-9]{1,19})-[0-9a-f]{16}")

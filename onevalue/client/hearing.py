@@ -10,7 +10,7 @@ from onevalue.client.event_stream import Backoff, Following
 from onevalue.client.http import reason_of
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError, RemoteProtocolError
-from onevalue.lib.types import Rng
+from onevalue.common.types import Rng
 
 EVENTS = "/v1/watch"
 

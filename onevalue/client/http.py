@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 
 from onevalue.client.answers import ANSWER_SIZE_MAX, Answer
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
-from onevalue.lib.text_files import certificates_in
+from onevalue.common.text_files import certificates_in
 
 CHUNK_SIZE = 65536
 PORTS = {"http": 80, "https": 443}

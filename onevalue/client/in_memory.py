@@ -15,7 +15,7 @@ from onevalue.client.event_stream import Following
 from onevalue.client.hearing import Heard, Silence, hear
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import UnreachableError
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 
 _LOG = logging.getLogger("onevalue")
 

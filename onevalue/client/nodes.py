@@ -24,8 +24,8 @@ from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.failover import Outcome, Plan, Request
 from onevalue.client.write_request import text_of, wants_others, write_request
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.lib.option_text import bare, items
-from onevalue.store.json_values import Value, canonical
+from onevalue.common.option_text import bare, items
+from onevalue.document.values import Value, canonical
 from onevalue.store.state import State
 
 if TYPE_CHECKING:

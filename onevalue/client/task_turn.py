@@ -17,7 +17,7 @@ from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from onevalue.lib.types import Rng
+from onevalue.common.types import Rng
 
 LIVE_INTERVAL_S = 5.0
 """Seconds between two reports that a run lives."""

@@ -17,8 +17,8 @@ from twisted.web.iweb import IResponse
 from onevalue.client.answers import Place, Reading
 from onevalue.client.event_stream import SILENCE_MAX_S, Backoff, Following
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.lib.types import Rng
-from onevalue.store.json_values import Value
+from onevalue.common.types import Rng
+from onevalue.document.values import Value
 
 CLOSE_TIME_MAX_S = 2.0
 """Longest wait for the other side after a connection was closed."""

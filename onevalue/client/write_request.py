@@ -5,7 +5,7 @@ from urllib.parse import urlencode
 from onevalue.client.failover import Request
 from onevalue.common.errors import RemoteProtocolError, UnfitValueError
 from onevalue.common.limits import ACK_TIMEOUT_S
-from onevalue.store.json_values import Value, canonical, parse_json
+from onevalue.document.values import Value, canonical, parse_json
 
 
 def write_request(  # noqa: PLR0913  # one for each thing that a write can say

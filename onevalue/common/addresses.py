@@ -16,10 +16,9 @@ from threading import Thread
 from typing import NamedTuple
 
 from onevalue.common.errors import ConfigError
+from onevalue.common.frozen import frozen
 from onevalue.common.members import UNREACHABLE
-from onevalue.common.types import GOSSIP_PORT_DEFAULT
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address, host_port, port_number
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port, port_number
 
 LOOPBACK = "127.0.0.1"
 

@@ -5,8 +5,8 @@ from dataclasses import field
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address
 
 HTTP_TAG = "http"
 """Name of the Serf tag that says where a member serves HTTP: `http:8080`, for example."""

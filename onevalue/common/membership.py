@@ -1,7 +1,7 @@
 """What the rest of the node may ask of its membership engine: who the members are, and to send them something.
 
 There are two engines: the embedded one in gossip/service.py, which is the default, and an external Serf agent in
-serf_agent/engine.py.
+gossip/agent/engine.py.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -21,7 +21,7 @@ from onevalue.common.members import (
     Status,
     UserEvent,
 )
-from onevalue.lib.metrics import Histogram
+from onevalue.common.metrics import Histogram
 
 __all__ = [
     "EngineFigures",

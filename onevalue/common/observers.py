@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 
 from onevalue.common.members import Happening, UserEvent
-from onevalue.lib.turns import Rounds
-from onevalue.lib.types import Reactor
+from onevalue.common.scheduler import Rounds
+from onevalue.common.types import Reactor
 
 HAPPENINGS_PER_TURN = 50
 """Happenings that are reported in one turn of the reactor. Nobody reads more, and each takes time to put in words."""

@@ -19,12 +19,12 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from onevalue.common.data_folder import FILE_MODE, make_folder, unusable
+from onevalue.common.data_directory import FILE_MODE, make_folder, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
-from onevalue.lib.frozen import frozen
-from onevalue.lib.logs import reason, shown
-from onevalue.lib.text_files import text_of
+from onevalue.common.logs import reason, shown
+from onevalue.common.text_files import text_of
 
 T = TypeVar("T")
 

@@ -1,10 +1,11 @@
-"""The counters of OneValue, and its usual ports.
+"""Basic types: counters, addresses, the reactor and the random source.
 
 There are four counters, and mypy keeps them apart: the generation of the value, the incarnation of a member, the
 sequence number of a probe, and the Lamport time of an intent, event or query.
 """
 
-from typing import NewType
+from collections.abc import MutableSequence, Sequence
+from typing import Any, NewType, Protocol, TypeAlias, TypeVar
 
 HTTP_PORT_DEFAULT = 8080
 GOSSIP_PORT_DEFAULT = 7946
@@ -13,3 +14,48 @@ Generation = NewType("Generation", int)  # 0 .. 2**63-1, of the value
 Incarnation = NewType("Incarnation", int)  # 0 .. 2**32-1, of a member
 SequenceNumber = NewType("SequenceNumber", int)  # 0 .. 2**32-1, of a probe
 LamportTime = NewType("LamportTime", int)  # 0 .. 2**64-1, of an intent, event or query
+
+Reactor: TypeAlias = Any  # Twisted's reactor provides many interfaces, and no single type has them all
+
+Address = tuple[str, int]  # numeric host as text (IPv4 or IPv6, never a name), port
+
+PORT_DIGITS_MAX = 5
+
+_T = TypeVar("_T")
+
+
+def port_number(text: str) -> int | None:
+    """Return the port from 0 to 65535 that a text of ASCII digits names; None for any other text."""
+    if not (text.isascii() and text.isdecimal() and len(text) <= PORT_DIGITS_MAX):
+        return None
+    port = int(text)
+    return port if port < 65536 else None
+
+
+def host_port(host: str, port: int) -> str:
+    """Join host and port to one text, with brackets around IPv6."""
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+class Rng(Protocol):
+    """The part of `random.Random` that this package uses. It is always passed in, so that a run can be repeated."""
+
+    def random(self) -> float:
+        """Return a float in [0, 1)."""
+        ...
+
+    def uniform(self, a: float, b: float) -> float:
+        """Return a float between a and b."""
+        ...
+
+    def randrange(self, stop: int, /) -> int:
+        """Return an integer in [0, stop)."""
+        ...
+
+    def sample(self, population: Sequence[_T], k: int) -> list[_T]:
+        """Return k different elements in random order. k is at most the length."""
+        ...
+
+    def shuffle(self, x: MutableSequence[_T]) -> None:
+        """Shuffle x in place."""
+        ...

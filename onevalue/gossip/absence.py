@@ -4,10 +4,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from onevalue.common.addresses import is_loopback, split_host_port
 from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED, Member, Status
-from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port
 from onevalue.gossip.serf.join_addresses import Tried
 from onevalue.gossip.swim.unreadable import ANY_PORT, OTHER_LABEL
-from onevalue.lib.types import Address, host_port
 
 
 def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapping[Address, str]) -> dict[str, str]:

@@ -15,10 +15,9 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.addresses import split_host_port
-from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.common.logs import LimitedLog
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, Reactor
 from onevalue.gossip.serf.join_addresses import Dialler
-from onevalue.lib.logs import LimitedLog
-from onevalue.lib.types import Address, Reactor
 
 RESOLVE_TIME_MAX_S = 5.0
 """Seconds that the lookup of a name may take."""

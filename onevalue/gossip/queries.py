@@ -15,15 +15,15 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import by_fingerprint, fingerprint
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import KeyResult, QueryRequest, QueryResult
+from onevalue.common.types import Reactor
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.keys import KeyAction, add_answer
 from onevalue.gossip.serf.own_queries import Question
 from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
-from onevalue.lib.logs import LimitedLog
-from onevalue.lib.types import Reactor
 
 KEEPING_TIME_MAX_S = 10.0
 """Seconds that writing a keyring to disk may take. After that the change of keys is refused."""

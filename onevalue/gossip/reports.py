@@ -4,16 +4,16 @@ from collections.abc import Iterator, Sequence
 
 from onevalue.common.addresses import source_towards
 from onevalue.common.key_text import fingerprint
+from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.members import EVENT_NAME, Happening
 from onevalue.common.membership import EngineFigures
+from onevalue.common.types import Address, host_port
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.names import Dispute
 from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRefused, Refuted, SuspicionEnded
 from onevalue.gossip.swim.members import to_address
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.lib.logs import LimitedLog, shown
-from onevalue.lib.types import Address, host_port
 
 PAYLOAD_SHOWN_MAX = 128
 """Bytes of a user event's payload that a line shows."""

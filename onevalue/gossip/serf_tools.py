@@ -10,7 +10,9 @@ from contextlib import AbstractContextManager
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import LocalProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.members import HTTP_TAG, Status
+from onevalue.common.types import Address, Reactor
 from onevalue.gossip.joining import Errors, Joiner
 from onevalue.gossip.queries import Inquiries, QueryNews
 from onevalue.gossip.serf import events
@@ -20,8 +22,6 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import Question
 from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, decode_serf
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address, Reactor
 
 __all__ = ["Heard", "Joined", "QueryNews", "SerfSide"]
 

@@ -20,7 +20,9 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from onevalue.common.deadlines import earliest
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import (
     CLUSTER_TAG,
     EVENT_NAME,
@@ -33,6 +35,8 @@ from onevalue.common.members import (
 )
 from onevalue.common.membership import EngineFigures, IEngine
 from onevalue.common.observers import MemberNotifier, Observed, Observers
+from onevalue.common.scheduler import cancel
+from onevalue.common.types import Address, Reactor
 from onevalue.gossip.absence import absent, short
 from onevalue.gossip.joining import Joiner
 from onevalue.gossip.queries import Inquiries, Keep
@@ -46,10 +50,6 @@ from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.deadlines import earliest
-from onevalue.lib.logs import LimitedLog
-from onevalue.lib.turns import cancel
-from onevalue.lib.types import Address, Reactor
 
 LEAVE_TIME_MAX_S = 10.0
 """The ports close after so many seconds at the latest. A leave normally takes up to 7 s."""

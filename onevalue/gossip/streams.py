@@ -16,12 +16,12 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.common.scheduler import Worker
+from onevalue.common.types import Reactor
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder
-from onevalue.lib.frozen import frozen
-from onevalue.lib.turns import Worker
-from onevalue.lib.types import Reactor
 
 REACTOR_DECODE_MAX = 512
 """Bytes of a message up to which it is decoded on the reactor, as pings and acks are. A thread decodes longer ones."""

@@ -18,6 +18,8 @@ from twisted.internet.udp import Port
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.scheduler import Worker
+from onevalue.common.types import Address, Reactor
 from onevalue.gossip.streams import (
     InboundStream,
     MessageReader,
@@ -30,8 +32,6 @@ from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.turns import Worker
-from onevalue.lib.types import Address, Reactor
 
 RECEIVE_BUFFER = 65536
 """Bytes of the largest datagram that is received whole."""

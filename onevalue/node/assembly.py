@@ -13,13 +13,15 @@ from types import ModuleType
 from twisted.internet.endpoints import HostnameEndpoint
 from twisted.logger import Logger
 
-from onevalue.common.data_folder import close_to_writers
+from onevalue.common.data_directory import close_to_writers
 from onevalue.common.errors import ConfigError
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME, HTTP_TAG, all_merge_by_key
 from onevalue.common.membership import IEngine
+from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.common.secret_files import KeyringFile, choose_keys
-from onevalue.common.types import Generation, LamportTime
+from onevalue.common.types import Generation, LamportTime, Reactor, Rng, host_port
 from onevalue.gossip.queries import Keep
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -29,29 +31,26 @@ from onevalue.gossip.streams import TakeCall
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.gossip.transport import Sockets, Transport
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.lib.logs import LimitedLog
-from onevalue.lib.metrics import Histogram, LagFigures
-from onevalue.lib.types import Reactor, Rng, host_port
+from onevalue.health.applied import Applied
+from onevalue.health.fleet import Fleet
+from onevalue.health.inquiry import Inquiry
+from onevalue.health.report import HealthReport
+from onevalue.health.responder import OwnHolding
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.node.copied import CopiedFolder, copied_folder, home_of
 from onevalue.node.self_report import exposure, renamed, warn
 from onevalue.node.separation import Separation
 from onevalue.node.snapshot import Keeper, lost_members, peer_targets, remembered
 from onevalue.replication import Spread
-from onevalue.replication.applied import Applied
 from onevalue.replication.broadcaster import Broadcaster, ExchangeStates
+from onevalue.replication.feature_calls import CallMember
 from onevalue.replication.first_join import FirstJoin
-from onevalue.replication.fleet import Fleet
-from onevalue.replication.guest_calls import CallMember
-from onevalue.replication.health_report import HealthReport
-from onevalue.replication.inquiry import Inquiry
-from onevalue.replication.own_holding import OwnHolding
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
-from onevalue.store.home import Home
-from onevalue.store.journal import Journal, memory_journal, open_journal
-from onevalue.store.records import state_at_start
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.journal import Journal, memory_journal, open_journal
+from onevalue.store.journal.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -63,11 +62,11 @@ KEYRING_NAME = "keyring.json"
 """File in the data folder with the keys of the cluster, once they were changed."""
 
 
-EVERY_NODE = ("temporary", "rollouts", "metrics", "page")
+EVERY_NODE = ("ttl", "rollouts", "metrics", "page")
 """Guests that need no option."""
 
 START_LENGTH = 4
-"""Random characters that tell the starts of a node apart (store/causal.py)."""
+"""Random characters that tell the starts of a node apart (store/crdt/causal.py)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -288,7 +287,7 @@ def guests_of(config: NodeConfig) -> Iterator[ModuleType]:
     of_options = {o.guest: o.name for each, o in OPTIONS.items() if o.guest and getattr(config, each)}
     for guest, name in {**of_options, **dict.fromkeys(EVERY_NODE, "")}.items():
         try:
-            module = import_module(f"onevalue.{guest}.feature")
+            module = import_module(f"onevalue.features.{guest}.feature")
         except ModuleNotFoundError as error:
             raise ConfigError(f"--{name}: {error}. {INSTALL_ALL}") from None
         yield module
@@ -347,7 +346,7 @@ def make_engine(
         )
         embedded = embed(config, world, transport, keep_keys)
         return embedded.service, embedded.targets
-    from onevalue.serf_agent.engine import AgentEngine  # noqa: PLC0415  # few nodes use it, and it takes time to load
+    from onevalue.gossip.agent.engine import AgentEngine  # noqa: PLC0415  # few nodes use it, and it takes time to load
 
     kept = world.journal.contents.clocks
     at = host_port(*config.agent)

@@ -13,16 +13,16 @@ from pathlib import Path
 from twisted.internet.ssl import Certificate
 
 from onevalue.common.addresses import LOOPBACK, HttpPlace, advertised_address, own_address, split_host_port
+from onevalue.common.option_text import BYTES, SECONDS
 from onevalue.common.secret_files import AuthFile, KeyFile, TokenFile, auth_file, key_file, token_file
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Address, host_port
 from onevalue.common.voters import VOTERS_MAX
+from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
-from onevalue.lib.option_text import BYTES, SECONDS
-from onevalue.lib.types import Address, host_port
 from onevalue.node.copy_paths import check_folder, check_path
-from onevalue.node.http_place import everywhere, read_http
+from onevalue.node.http_endpoint import everywhere, read_http
 from onevalue.node.option import (
     Option,
     SchemaFile,
@@ -44,8 +44,7 @@ from onevalue.node.option import (
     yes_or_no,
 )
 from onevalue.replication.certificates import read_authorities
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
-from onevalue.store.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
 
 CLUSTER_SIZE_MAX = 100_000
 
@@ -148,7 +147,7 @@ class NodeConfig:
         VOTERS_MAX,
         verbatim="The list must be the same on all hosts. How to have other voters: docs/strict.md",
         beside_agent=False,
-        guest="voters",
+        guest="consensus",
     )
     forget_voters: bool = option(
         "--forget-voters: make a strict cluster open again, from what this node knows ([strict.md](strict.md)). All"
@@ -156,7 +155,7 @@ class NodeConfig:
         yes_or_no,
         False,
         beside_agent=False,
-        guest="voters",
+        guest="consensus",
     )
     task_voters: tuple[str, ...] = option_list(
         "--task-voters NAME: the nodes that decide who runs a task by `onevalue once`, a comma list of three or five,"
@@ -329,7 +328,7 @@ class NodeConfig:
         _rpc_address,
         None,
         beside_agent=False,
-        guest="rpc",
+        guest="serf_rpc",
     )
     rpc_auth_file: AuthFile | None = option(
         "--rpc-auth-file FILE: its first line is the key that those tools must know. SIGHUP reads the file again",

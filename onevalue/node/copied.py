@@ -8,7 +8,7 @@ A new machine id alone does not make a copy: read-only images get one at each bo
 volume. Such a directory is merged with the cluster's state if both descend from the same first write.
 
 A voter's directory is stricter, as its vote holds promises: it counts only if the other voters confirm that the vote is
-this cluster's (strict/lineage.py).
+this cluster's (features/consensus/lineage.py).
 """
 
 import json
@@ -20,15 +20,15 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from onevalue.common.errors import JournalError
+from onevalue.common.logs import shown
 from onevalue.common.types import Generation
-from onevalue.lib.logs import shown
 from onevalue.node.config import NodeConfig
 from onevalue.replication.broadcaster import ExchangeStates
-from onevalue.replication.statements import Exchange, Statement
-from onevalue.store.home import Home
-from onevalue.store.journal import Journal
-from onevalue.store.merging import BEGINNING_S
-from onevalue.store.records import state_at_start
+from onevalue.replication.sync_messages import Exchange, Statement
+from onevalue.store.crdt.merging import BEGINNING_S
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import state_at_start
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source, Store
 

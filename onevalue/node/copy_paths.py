@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from onevalue.common.errors import ConfigError
-from onevalue.lib.logs import reason
+from onevalue.common.logs import reason
 from onevalue.node.option import Option
 
 

@@ -2,7 +2,7 @@
 
 The node can read only the copies that systemd makes of the `LoadCredential=` files. systemd 252 refreshes them before
 each `ExecReload=` command but the first; it does not document this, and other versions differ. So the unit
-(dist/onevalue.service) runs this module twice, as root, before it sends SIGHUP:
+(deploy/onevalue.service) runs this module twice, as root, before it sends SIGHUP:
 
     systemctl cat UNIT | python -m onevalue.node.credentials before|after UNIT CREDENTIALS_DIRECTORY
 
@@ -16,7 +16,7 @@ from pathlib import Path
 
 from onevalue.common.errors import ConfigError
 from onevalue.common.secret_files import named, parse_tokens
-from onevalue.lib.text_files import text_of
+from onevalue.common.text_files import text_of
 
 TOKENS = "onevalue.tokens"
 """The one credential that every node re-reads at SIGHUP."""

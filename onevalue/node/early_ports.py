@@ -13,7 +13,7 @@ from twisted.internet import tcp, udp
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
 
-from onevalue.lib.types import Reactor, host_port
+from onevalue.common.types import Reactor, host_port
 
 _IP_FREEBIND = 15
 """The number of this option of Linux, which serves IPv6 too. Python before 3.14 has no name for it."""

@@ -13,14 +13,14 @@ from typing import Any, Generic, TypeVar
 
 from onevalue.common.addresses import is_numeric, split_host_port
 from onevalue.common.errors import ConfigError, RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.members import HTTP_TAG
+from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in
 from onevalue.common.secret_files import SecretFile, named
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
-from onevalue.lib.frozen import frozen
-from onevalue.lib.option_text import QUOTES, bare, in_units, items, variable_in
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.store.schema import SCHEMA_SIZE_MAX, Schema
 
 T = TypeVar("T")
@@ -234,7 +234,7 @@ def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile
 def file_unless_none(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T] | None]:
     """Return what `file_of` returns, but take a file with only the word `none` for no file.
 
-    The service reads that word where /etc has no such file: systemd cannot leave options out (dist/onevalue.service).
+    The service reads that word where /etc has no such file: systemd cannot leave options out (deploy/onevalue.service).
     """
 
     def read(text: str) -> SecretFile[T] | None:

@@ -15,11 +15,10 @@ from twisted.logger import Logger
 
 from onevalue.common.addresses import has_address, is_loopback, is_numeric, source_towards, split_host_port
 from onevalue.common.membership import IEngine
-from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, Reactor
 from onevalue.gossip.joining import Resolver
 from onevalue.gossip.service import GossipService
-from onevalue.lib.services import RepeatingService
-from onevalue.lib.types import Address, Reactor
 from onevalue.node.config import NodeConfig
 
 LOOK_INTERVAL_S = 2.0

@@ -26,9 +26,9 @@ from twisted.python import log
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConfigError
-from onevalue.lib.metrics import Histogram, LagFigures
-from onevalue.lib.services import RepeatingService
-from onevalue.lib.types import Reactor
+from onevalue.common.metrics import Histogram, LagFigures
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import Reactor
 
 SWITCH_INTERVAL_S = 0.0005
 """Time that a computing thread may keep the reactor waiting. Python's default is ten times as long.

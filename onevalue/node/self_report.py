@@ -10,21 +10,21 @@ from twisted.logger import Logger
 
 from onevalue import __version__
 from onevalue.common.addresses import is_loopback
-from onevalue.common.data_folder import left_beside
+from onevalue.common.data_directory import left_beside
+from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import host_port
+from onevalue.document.paths import PartError, Path, changed_paths, command_for, part_of, path_text
+from onevalue.document.values import Value, canonical
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.lib.logs import LimitedLog, shown
-from onevalue.lib.services import RepeatingService
-from onevalue.lib.types import host_port
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import default_name
-from onevalue.store.attribution import Overruled, credits_between, is_credited_to, overruled
-from onevalue.store.json_parts import PartError, Path, changed_paths, command_for, part_of, path_text
-from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import is_doubtful
+from onevalue.store.crdt.attribution import Overruled, credits_between, is_credited_to, overruled
+from onevalue.store.crdt.merging import is_doubtful
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.journal.sqlite_file import FILE_NAME
 from onevalue.store.reports import EVERYWHERE, step_between
-from onevalue.store.sqlite_file import FILE_NAME
-from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Change, Source, Store
 from onevalue.store.timer_changes import timer_changes

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 from twisted.logger import Logger
 
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import OTHER_CLUSTER
 from onevalue.common.membership import IEngine
-from onevalue.lib.logs import LimitedLog
+from onevalue.common.problems import Trouble
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.health import Trouble
 from onevalue.replication.unrelated import UnrelatedHistories
-from onevalue.store.home import Home
-from onevalue.store.journal import Journal
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 
 

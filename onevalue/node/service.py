@@ -13,12 +13,12 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.frozen import frozen
+from onevalue.common.services import ListeningService
 from onevalue.gossip.service import LEAVE_TIME_MAX_S
-from onevalue.lib.frozen import frozen
-from onevalue.lib.services import ListeningService
 from onevalue.node.assembly import Parts, World
 from onevalue.node.systemd import Notices
-from onevalue.store.journal import CLOSE_TIMEOUT_S
+from onevalue.store.journal.journal import CLOSE_TIMEOUT_S
 
 STOP_TIME_MAX_S = 1.0
 """Time that a part may take to stop beyond its own budget. Then the next part stops all the same."""

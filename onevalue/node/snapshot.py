@@ -13,13 +13,12 @@ from twisted.internet.interfaces import IReactorTime
 from onevalue.common.addresses import split_host_port
 from onevalue.common.members import HTTP_TAG, UNREACHABLE
 from onevalue.common.membership import IMembership, Member, Status
-from onevalue.common.types import GOSSIP_PORT_DEFAULT
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port
 from onevalue.gossip.serf.members import SerfMember, missing_member
 from onevalue.gossip.swim.members import to_bytes
-from onevalue.lib.services import RepeatingService
-from onevalue.lib.types import Address, host_port
-from onevalue.store.journal import Journal
-from onevalue.store.records import PEERS_MAX, LamportClocks, Peer
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import PEERS_MAX, LamportClocks, Peer
 from onevalue.store.store import Change, Source, Store
 
 CLOCKS_INTERVAL_S = 0.5

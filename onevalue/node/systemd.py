@@ -13,9 +13,9 @@ from contextlib import contextmanager
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
-from onevalue.lib.frozen import frozen
-from onevalue.lib.logs import shown
-from onevalue.lib.services import RepeatingService
+from onevalue.common.frozen import frozen
+from onevalue.common.logs import shown
+from onevalue.common.services import RepeatingService
 from onevalue.node.assembly import Parts
 
 READY_TIME_MAX_S = 30.0

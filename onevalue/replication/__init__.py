@@ -2,6 +2,6 @@
 
 from onevalue.replication.core import Spread
 from onevalue.replication.rumours import Rumour
-from onevalue.replication.statements import PushOutcome
+from onevalue.replication.sync_messages import PushOutcome
 
 __all__ = ["PushOutcome", "Rumour", "Spread"]

@@ -9,12 +9,11 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from onevalue.common.errors import BusyError
-from onevalue.common.types import Generation
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Rng
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
-from onevalue.replication.statements import Statement
-from onevalue.store.merging import contains, stands
+from onevalue.replication.sync_messages import Statement
+from onevalue.store.crdt.merging import contains, stands
 from onevalue.store.state import State
 
 CONFIRMATIONS_MAX = 256

@@ -16,11 +16,11 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, RemoteProtocolError, UndecipherableError, WriteRefusedError
+from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
-from onevalue.lib.logs import LimitedLog, shown
 from onevalue.replication import Rumour, Spread
 from onevalue.replication.peers import Contact
-from onevalue.replication.statements import Exchange, Statement
+from onevalue.replication.sync_messages import Exchange, Statement
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source
 from onevalue.store.writer import Writer

@@ -19,8 +19,8 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.errors import ConfigError, UndecipherableError
-from onevalue.lib.logs import reason
-from onevalue.lib.text_files import certificates_in
+from onevalue.common.logs import reason
+from onevalue.common.text_files import certificates_in
 
 CA_FILE_SIZE_MAX = 1 << 20
 """Largest file of certificates, in bytes."""

@@ -12,6 +12,7 @@ own. Checking all three means that a Serf agent, which relays everything, cannot
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
+from onevalue.common.escaping import harmless
 from onevalue.common.members import (
     CLUSTER_TAG,
     HTTP_TAG,
@@ -22,9 +23,8 @@ from onevalue.common.members import (
     Status,
     all_merge_by_key,
 )
-from onevalue.lib.letters import harmless
-from onevalue.replication.health import NAMED_MAX, Trouble
-from onevalue.store.json_values import tag_of
+from onevalue.common.problems import NAMED_MAX, Trouble
+from onevalue.document.values import tag_of
 from onevalue.store.state import shortened
 
 LENIENT = "/any"

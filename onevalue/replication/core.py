@@ -14,26 +14,25 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import inf
 
+from onevalue.common.deadlines import earliest
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Member, UserEvent
-from onevalue.common.types import Generation
+from onevalue.common.signals import Signal
+from onevalue.common.types import Generation, Rng
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.lib.deadlines import earliest
-from onevalue.lib.signals import Signal
-from onevalue.lib.types import Rng
 from onevalue.replication.acknowledgements import Confirmed, Confirming
 from onevalue.replication.admission import refuse_pulled, refuse_pushed
-from onevalue.replication.agenda import Agenda
-from onevalue.replication.bases import Bases
 from onevalue.replication.bootstrap import Learning
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.comparing import Comparing, mark_of
+from onevalue.replication.delta_bases import Bases
 from onevalue.replication.fetching import Fetching, Missed
 from onevalue.replication.original_program import TieWatch
 from onevalue.replication.patches import IncomingPatches, Outcome, Patched
 from onevalue.replication.peers import Contact, Contacts, Holdings
+from onevalue.replication.pending_exchanges import Agenda
 from onevalue.replication.rumours import Announced, OutgoingRumour, Rumour, Told, decode_event
-from onevalue.replication.statements import NO_TAG, Exchange, PushOutcome, Statement, stating
+from onevalue.replication.sync_messages import NO_TAG, Exchange, PushOutcome, Statement, stating
 from onevalue.store.state import ERA_SIZE, State, context_of, with_context
 from onevalue.store.store import Change, Source, Store
 

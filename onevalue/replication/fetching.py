@@ -12,9 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
 
-from onevalue.common.types import Generation
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Rng
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Source

@@ -29,13 +29,13 @@ from zope.interface import implementer
 
 from onevalue.common.errors import RemoteProtocolError, UndecipherableError
 from onevalue.common.http_client import quiet_pool, read_body
+from onevalue.common.logs import shown
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, Envelope
-from onevalue.lib.logs import shown
 from onevalue.replication import Spread
 from onevalue.replication.certificates import Authorities
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.statements import (
+from onevalue.replication.sync_messages import (
     STATEMENT_SIZE_MAX,
     Exchange,
     Statement,
@@ -45,8 +45,8 @@ from onevalue.replication.statements import (
     stating,
 )
 from onevalue.replication.undo import layered_line, state_before
-from onevalue.store.journal import Journal
-from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
 
 

@@ -15,10 +15,10 @@ from collections import deque
 from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
-from onevalue.lib.frozen import frozen
-from onevalue.replication.bases import Bases, Basis
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value, canonical, is_same
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
+from onevalue.replication.delta_bases import Bases, Basis
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 

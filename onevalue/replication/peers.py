@@ -13,9 +13,8 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from onevalue.common.members import CALLS_TAG, HTTP_TAG, Member
-from onevalue.common.types import HTTP_PORT_DEFAULT
+from onevalue.common.types import HTTP_PORT_DEFAULT, Rng, port_number
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.lib.types import Rng, port_number
 from onevalue.store.state import State, generation_of
 
 PLAIN_TRIALS_PER_ROUND = 1

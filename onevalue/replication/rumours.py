@@ -18,18 +18,17 @@ from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 
+from onevalue.common.deadlines import earliest
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.members import OTHER_CLUSTER, Member
-from onevalue.common.types import Generation
+from onevalue.common.types import Generation, Rng
+from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.lib.deadlines import earliest
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Rng
-from onevalue.replication.bases import Bases, Basis, basis_from_json, basis_texts
 from onevalue.replication.cluster_name import ClusterName
+from onevalue.replication.delta_bases import Bases, Basis, basis_from_json, basis_texts
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
-from onevalue.replication.statements import load_json
-from onevalue.store.json_values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
+from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
 
 EVENT_SIZE_MAX = 512

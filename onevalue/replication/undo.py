@@ -11,12 +11,9 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
+from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
-from onevalue.lib.frozen import frozen
-from onevalue.store.attribution import credited_to, overruled
-from onevalue.store.countdown import Countdown
-from onevalue.store.journal import Journal
-from onevalue.store.json_parts import (
+from onevalue.document.paths import (
     MergeConflictError,
     PartError,
     Path,
@@ -27,14 +24,17 @@ from onevalue.store.json_parts import (
     text_at,
     with_json,
 )
-from onevalue.store.json_values import Value, is_same
-from onevalue.store.overrides import Layers
-from onevalue.store.records import HISTORY_MAX_LIMIT, HistoryEntry
-from onevalue.store.registers import changed_registers, is_within, register_text, restored
+from onevalue.document.values import Value, is_same
+from onevalue.store.countdown import Countdown
+from onevalue.store.crdt.attribution import credited_to, overruled
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.registers import changed_registers, is_within, register_text, restored
+from onevalue.store.crdt.undo_layers import before_newest, changes_overrides, undone
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.stage import STAGE_PATH, is_same_stage
 from onevalue.store.state import ERA_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
-from onevalue.store.undo_layers import before_newest, changes_overrides, undone
 
 CANDIDATES_MAX = 10
 """States that an error offers instead."""

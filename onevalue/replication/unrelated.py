@@ -7,10 +7,10 @@ notices; the others see the problem in its health report.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
+from onevalue.common.escaping import harmless
 from onevalue.common.members import Member
-from onevalue.lib.letters import harmless
-from onevalue.replication.health import Trouble
-from onevalue.store.causal import CausalContext
+from onevalue.common.problems import Trouble
+from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Store
 

@@ -26,16 +26,16 @@ from onevalue.node.assembly import Embedded, Parts, World, assemble, embed
 from onevalue.node.config import NodeConfig
 from onevalue.node.service import Node, make_node
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
-from onevalue.replication.guest_calls import CALL_TIME_MAX_S, did_nothing
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
 from onevalue.replication.http_exchange import answer_statement, understand_answer
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.statements import Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, Statement, encode_statement
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import Endpoint, HttpAnswer, Link, Network
-from onevalue.store.home import Home
-from onevalue.store.journal import Journal, memory_journal
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.journal import Journal, memory_journal
 from onevalue.store.state import State
 from onevalue.web.feature import calls_of
 
@@ -277,7 +277,7 @@ def _call_member(
     once: bool,  # noqa: ARG001  # here each call has a connection of its own
     path: str = "/strict",
 ) -> Deferred[bytes]:
-    """Do as `replication.guest_calls.call_member` does, on the simulated network."""
+    """Do as `replication.feature_calls.call_member` does, on the simulated network."""
 
     def answered(answer: HttpAnswer) -> bytes:
         if did_nothing(answer[0]):

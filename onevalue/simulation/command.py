@@ -13,14 +13,14 @@ from typing import TextIO
 
 from twisted.logger import globalLogBeginner
 
-from onevalue.client.command.verb import Verb
-from onevalue.lib.garbage import uncollected
+from onevalue.cli.verb import Verb
+from onevalue.common.garbage import uncollected
+from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.node.config import PROFILES
 from onevalue.simulation.cluster import Settings
 from onevalue.simulation.key_change import WRITES, compare
 from onevalue.simulation.network import LATENCIES
 from onevalue.simulation.planning import CRASH_AT, WRITE_AT, Outcome, Plan, simulate
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT
 
 NODES_MAX = 10_000
 

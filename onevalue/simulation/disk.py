@@ -9,9 +9,9 @@ from typing import TypeVar
 from twisted.internet.defer import Deferred, fail, succeed
 
 from onevalue.simulation.clock import NodeClock
-from onevalue.store.journal import Journal
-from onevalue.store.records import EMPTY, Contents, Transaction
-from onevalue.store.sqlite_file import InDoubtCommitError
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import EMPTY, Contents, Transaction
+from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.state import State
 
 T = TypeVar("T")
@@ -74,7 +74,7 @@ class Disk:
             clock.callLater(self._rng.uniform(0, self.write_s), done)
 
     def write(self, transaction: Transaction) -> None:
-        """Do as `store.sqlite_file` does with a transaction, but keep no history. Raise its errors while the disk is
+        """Do as `store.journal.sqlite_file` does with a transaction, but keep no history. Raise its errors while the disk is
         broken.
         """
         if self.broken is not None:

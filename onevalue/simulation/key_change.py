@@ -6,10 +6,10 @@ from math import inf
 from random import Random
 from statistics import median
 
+from onevalue.document.values import Value, canonical
 from onevalue.simulation.cluster import Cluster, known_to_all
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.simulation.planning import Plan
-from onevalue.store.json_values import Value, canonical
 
 WRITES = 5
 """Writes of each kind. The time to the last node is the tail of the network's delays, so one sample says little."""

@@ -16,13 +16,13 @@ from twisted.internet.error import CannotListenError, ConnectionRefusedError  # 
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address
 from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.transport import Receiver
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import StreamDecoder
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
 from onevalue.simulation.clock import Clock, NodeClock
 
 IP_AND_UDP_HEADERS = 28

@@ -12,8 +12,8 @@ from contextlib import suppress
 from math import ceil
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.store.causal_parser import seconds_from_json
-from onevalue.store.stamps import Timer
+from onevalue.store.crdt.causal_parser import seconds_from_json
+from onevalue.store.crdt.stamps import Timer
 from onevalue.store.state import context_of
 from onevalue.store.store import Store
 

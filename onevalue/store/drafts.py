@@ -4,7 +4,7 @@ A draft is a state whose generation is still open. It keeps its canonical JSON, 
 """
 
 from onevalue.common.types import Generation
-from onevalue.store.json_values import (
+from onevalue.document.values import (
     VALUE_SIZE_DEFAULT,
     VALUE_SIZE_MAX,
     Value,

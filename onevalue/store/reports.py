@@ -1,8 +1,8 @@
 """What programs report of the value that they read, and what a write does to a stage."""
 
-from onevalue.lib.frozen import frozen
-from onevalue.store.json_values import Value
-from onevalue.store.rebasing import is_promoted
+from onevalue.common.frozen import frozen
+from onevalue.document.values import Value
+from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.stage import is_same_stage
 from onevalue.store.state import State, shortened
 

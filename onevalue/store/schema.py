@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 from onevalue.common.errors import ConfigError, RemoteProtocolError
 from onevalue.common.packages import INSTALL_ALL
-from onevalue.store.json_parts import Path, path_text
-from onevalue.store.json_values import VALUE_DEPTH_MAX, Value, canonical, parse_json, tag_of
+from onevalue.document.paths import Path, path_text
+from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json, tag_of
 from onevalue.store.stage import plain, stage_of
 
 if TYPE_CHECKING:
@@ -99,7 +99,7 @@ class Schema:
         self._parts: ValidatorMap | dict[str, Validator] = {}
         with suppress(jsonschema_rs.ValidationError):  # a reference may lead to what has moved
             self._parts = jsonschema_rs.validator_map_for(_without_lists_of_faults(document), **settings)
-        from onevalue.store.schema_words import idle_words  # noqa: PLC0415  # few nodes have a schema
+        from onevalue.document.schema_keywords import idle_words  # noqa: PLC0415  # few nodes have a schema
 
         self.warnings = [f"{path or 'the schema'}: {_cut(each, FAULT_LENGTH_MAX)}" for each in idle_words(document)]
         title = document.get("title") if isinstance(document, dict) else None
@@ -212,7 +212,7 @@ def _fault_of_schema(error: "ValidationError") -> str:
     """Return why the library does not take a schema, to continue a sentence that begins with the path."""
     path = tuple(map(str, error.instance_path))
     if path[-1:] == ("type",) and error.kind.name == "anyOf":
-        from onevalue.store.schema_words import no_type  # noqa: PLC0415  # few schemas are wrong
+        from onevalue.document.schema_keywords import no_type  # noqa: PLC0415  # few schemas are wrong
 
         return f"is no JSON Schema: {path_text(path)}: {no_type(error.instance)}"
     if error.message.startswith("Unknown meta-schema"):

@@ -16,10 +16,10 @@ invalidates `from`, which ends the rollout.
 from collections.abc import Mapping
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
-from onevalue.lib.frozen import frozen
-from onevalue.store.json_parts import Path
-from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
-from onevalue.store.stamps import NO_STAMP, Stamp
+from onevalue.common.frozen import frozen
+from onevalue.document.paths import Path
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
+from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"
 """Name of the member that describes a rollout. Programs never read it."""
@@ -50,7 +50,7 @@ class Stage:
 
     @property
     def next_tag(self) -> str:
-        """The tag of `next` (`json_values.tag_of`), by which programs name the value that they have applied."""
+        """The tag of `next` (`document.values.tag_of`), by which programs name the value that they have applied."""
         return tag_of(canonical(dict(self.next)))
 
     @property

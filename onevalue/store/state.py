@@ -9,11 +9,9 @@ from dataclasses import dataclass, replace
 from typing import TypedDict, TypeGuard, Unpack
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import derived
 from onevalue.common.types import Generation
-from onevalue.lib.frozen import derived
-from onevalue.store.causal import CausalContext
-from onevalue.store.causal_parser import context_from_json
-from onevalue.store.json_values import (
+from onevalue.document.values import (
     VALUE_DEPTH_MAX,
     VALUE_SIZE_MAX,
     Value,
@@ -24,6 +22,8 @@ from onevalue.store.json_values import (
     object_text,
     tag_of,
 )
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.stage import Stage, plain, stage_of
 
 GENERATION_MAX = Generation(2**63 - 1)
@@ -79,7 +79,7 @@ class State:
 
     Attributes:
         generation: number of writes that led to this state, 0 .. 2**63-1.
-        whole: any JSON value within the bounds of json_values.py, with the stage that is under way.
+        whole: any JSON value within the bounds of document/values.py, with the stage that is under way.
         origin: name of the node that took the write, "" if unknown.
         time: seconds since 1970 by the wall clock of the origin, 0.0 if unknown.
         author: who wrote the value, "" if unknown.
@@ -279,7 +279,7 @@ def state_from_json(obj: object) -> State:
     """Read the JSON object of a state that another node sent.
 
     Args:
-        obj: from `json_values.parse_json`.
+        obj: from `document.values.parse_json`.
 
     Raises:
         RemoteProtocolError: `obj` is no object, or a field is missing, has the wrong type or is out of range.

@@ -9,9 +9,9 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Self
 
-from onevalue.lib.frozen import frozen
-from onevalue.lib.signals import OnError, Signal, reraise
-from onevalue.store.merging import merge
+from onevalue.common.frozen import frozen
+from onevalue.common.signals import OnError, Signal, reraise
+from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
 
 

@@ -2,11 +2,11 @@
 
 from typing import NamedTuple
 
-from onevalue.store.json_parts import Path
-from onevalue.store.registers import json_at
-from onevalue.store.stamps import Timer
+from onevalue.document.paths import Path
+from onevalue.store.crdt.registers import json_at
+from onevalue.store.crdt.stamps import Timer
+from onevalue.store.crdt.upgrade import deepened
 from onevalue.store.state import State, context_of
-from onevalue.store.upgrade import deepened
 
 
 class TimerChange(NamedTuple):

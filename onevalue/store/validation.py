@@ -3,14 +3,14 @@
 from dataclasses import replace
 
 from onevalue.common.errors import SchemaError
-from onevalue.store.json_parts import path_text
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.overrides import check_flags, check_limits, ttl_note
-from onevalue.store.rebasing import carry_over
+from onevalue.document.paths import path_text
+from onevalue.document.values import Value
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.crdt.overrides import check_flags, check_limits, ttl_note
+from onevalue.store.crdt.rebasing import carry_over
+from onevalue.store.crdt.two_level_ttls import check_two_level_limits
 from onevalue.store.schema import Schema
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
-from onevalue.store.temporary import check_two_level_limits
 from onevalue.store.timer_changes import timer_changes
 
 KEY_SHOWN_MAX = 64

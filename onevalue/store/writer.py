@@ -34,20 +34,20 @@ from onevalue.common.errors import (
 )
 from onevalue.common.types import Generation
 from onevalue.common.voters import NO_WRITES
+from onevalue.document.paths import Path
+from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
+from onevalue.store.crdt.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
+from onevalue.store.crdt.merging import leads_to
+from onevalue.store.crdt.stamps import Timer
 from onevalue.store.drafts import Drafts
-from onevalue.store.journal import Journal
-from onevalue.store.json_parts import Path
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
-from onevalue.store.merging import leads_to
+from onevalue.store.journal.journal import Journal
 from onevalue.store.schema import Schema
 from onevalue.store.stage import refuse_reserved
-from onevalue.store.stamps import Timer
 from onevalue.store.state import GENERATION_MAX, State, context_of
 from onevalue.store.store import Condition, Source, Store
 from onevalue.store.timer_changes import TimerChange, timer_changes
 from onevalue.store.validation import schema_checked, with_checked_context, with_rollout
-from onevalue.store.waiting_writes import WaitingWrite, WaitingWrites
+from onevalue.store.write_queue import WaitingWrite, WaitingWrites
 
 ACKNOWLEDGED = "acknowledged"
 
@@ -69,7 +69,7 @@ RESULTS: dict[type[WriteRefusedError], str] = {
 
 
 class Voters(Protocol):
-    """The part of `strict.decider.Decider` that the writer uses."""
+    """The part of `features.consensus.decider.Decider` that the writer uses."""
 
     @property
     def not_ready(self) -> str | None:

@@ -9,17 +9,17 @@ from twisted.internet.interfaces import IReactorTime
 
 from onevalue import __version__
 from onevalue.common.membership import IMembership
-from onevalue.lib.metrics import LagFigures
+from onevalue.common.metrics import LagFigures
+from onevalue.document.values import VALUE_SIZE_DEFAULT
+from onevalue.health.applied import Applied
+from onevalue.health.fleet import Fleet
+from onevalue.health.inquiry import Inquiry
+from onevalue.health.report import HealthReport
 from onevalue.replication import Spread
-from onevalue.replication.applied import Applied
-from onevalue.replication.fleet import Fleet
-from onevalue.replication.health_report import HealthReport
-from onevalue.replication.inquiry import Inquiry
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
-from onevalue.store.journal import Journal
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT
+from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 from onevalue.web.feature import Feature

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
 
-from onevalue.web.limited_request import LimitedRequest
+from onevalue.web.server.request import LimitedRequest
 
 RETRY_MS = 2000
 """Milliseconds after which a client that has lost its stream connects again."""

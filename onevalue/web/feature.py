@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Any, Protocol
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, succeed
 
-from onevalue.lib.metrics import ClientFigures
-from onevalue.store.json_values import Value
+from onevalue.common.metrics import ClientFigures
+from onevalue.document.values import Value
 
 if TYPE_CHECKING:
     from klein import Klein
 
     from onevalue.web.context import Context
     from onevalue.web.counters import LastChangingWrite, Served, Traffic
-    from onevalue.web.left_off_told import LeftOff
-    from onevalue.web.openapi import Operation
-    from onevalue.web.openapi_schemas import Part
+    from onevalue.web.openapi.document import Operation
+    from onevalue.web.openapi.schemas import Part
+    from onevalue.web.views.stale_switches import LeftOff
     from onevalue.web.watch import Watchers
     from onevalue.web.writes import Writes
 

@@ -12,7 +12,7 @@ from unicodedata import category
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, RemoteProtocolError
-from onevalue.store.json_values import VALUE_SIZE_MAX, parse_value
+from onevalue.document.values import VALUE_SIZE_MAX, parse_value
 from onevalue.web.responses import ProblemError
 
 # Parameters in the query of the URL ---------------------------------------------------------------------------------

@@ -30,7 +30,7 @@ from onevalue.common.errors import (
     SchemaError,
     TooLargeError,
 )
-from onevalue.lib.logs import LimitedLog
+from onevalue.common.logs import LimitedLog
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic

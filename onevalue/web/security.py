@@ -26,8 +26,8 @@ from twisted.web.iweb import IRequest
 from twisted.web.resource import IResource, Resource
 
 from onevalue.common.addresses import ADDRESSES_JUDGED_MAX, HttpPlace, is_loopback
+from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right, Tokens, agree, digest_of
-from onevalue.lib.logs import LimitedLog
 from onevalue.web.counters import Traffic
 from onevalue.web.responses import ProblemError, answer_problem
 

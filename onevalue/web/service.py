@@ -16,28 +16,28 @@ from twisted.internet.interfaces import IAddress, IListeningPort, IReactorTime, 
 from twisted.logger import Logger
 from twisted.protocols.tls import TLSMemoryBIOFactory
 
-from onevalue.lib.services import ListeningService
-from onevalue.lib.types import host_port
-from onevalue.web.answer_cache import AnswerCache, ShownContact
-from onevalue.web.call_routes import CallRoutes
-from onevalue.web.cluster_routes import ClusterRoutes
-from onevalue.web.conflict_routes import ConflictRoutes
-from onevalue.web.connection import LimitedChannel
+from onevalue.common.services import ListeningService
+from onevalue.common.types import host_port
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.feature import HttpParts
-from onevalue.web.fleet_routes import FleetRoutes
-from onevalue.web.guest_routes import GuestRoutes
-from onevalue.web.left_off_told import LeftOff
-from onevalue.web.limited_request import LimitedRequest
-from onevalue.web.openapi import OpenApiRoutes
-from onevalue.web.original_routes import OriginalRoutes
+from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.responses import ErrorLog, answer_errors
+from onevalue.web.routes.cluster import ClusterRoutes
+from onevalue.web.routes.conflicts import ConflictRoutes
+from onevalue.web.routes.feature_calls import GuestRoutes
+from onevalue.web.routes.fleet import FleetRoutes
+from onevalue.web.routes.node_calls import CallRoutes
+from onevalue.web.routes.original import OriginalRoutes
+from onevalue.web.routes.status import StatusRoutes
+from onevalue.web.routes.undo import UndoRoutes
+from onevalue.web.routes.value import HistoryRoutes, ValueRoutes
 from onevalue.web.security import Guard, HostCheck, OpenToSites, refuse_cross_site
-from onevalue.web.server import CONNECTIONS_MAX, LimitedSite, callers_admitted
-from onevalue.web.status_routes import StatusRoutes
-from onevalue.web.undo_routes import UndoRoutes
-from onevalue.web.value_routes import HistoryRoutes, ValueRoutes
+from onevalue.web.server.connection import LimitedChannel
+from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
+from onevalue.web.server.request import LimitedRequest
+from onevalue.web.server.response_cache import AnswerCache, ShownContact
+from onevalue.web.views.stale_switches import LeftOff
 from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
 

@@ -15,14 +15,14 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.lib.turns import Rounds, cancel
+from onevalue.common.scheduler import Rounds, cancel
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
 from onevalue.web.event_stream import EventStream, Topic, event, set_headers
-from onevalue.web.limited_request import LimitedRequest
 from onevalue.web.requests import is_true
 from onevalue.web.responses import ProblemError, state_text
+from onevalue.web.server.request import LimitedRequest
 
 WATCHERS_PERCENT_MAX = 80
 """Percent of the connections that may watch or wait; more get 503. The rest stay free for other requests."""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable
 
 from twisted.web.iweb import IRequest
 
+from onevalue.common.frozen import frozen
 from onevalue.common.limits import (
     ACK_TIMEOUT_MAX_S,
     ACK_TIMEOUT_MIN_S,
@@ -18,7 +19,6 @@ from onevalue.common.limits import (
     FOR_MIN_S,
 )
 from onevalue.common.members import Member, older_members
-from onevalue.lib.frozen import frozen
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, author_named
 from onevalue.store.store import Condition
 from onevalue.web.requests import is_true, note, seconds, tags_of, word_or_integer

@@ -7,13 +7,13 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import BusyError
+from onevalue.document.values import Value
 from onevalue.replication.acknowledgements import Confirmed
-from onevalue.store.json_values import Value
-from onevalue.store.merging import stands
+from onevalue.store.crdt.merging import stands
 from onevalue.store.state import State
 from onevalue.web.context import Context
 from onevalue.web.responses import ProblemError, answer_json_bytes, state_text
-from onevalue.web.temporary_told import serialize_timer_changes
+from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import Quorum, credit_of, quorum_of
 
 Write = Callable[..., Deferred[State] | Coroutine[Any, Any, State]]

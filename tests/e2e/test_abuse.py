@@ -14,9 +14,9 @@ from onevalue.gossip.wire.serf_messages import JoinIntent, LeaveIntent, UserEven
 from onevalue.replication.core import PULL_PAUSE_S
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import GENERATION_MAX, State
-from onevalue.web.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
-from onevalue.web.limited_request import BODY_SIZE_MAX
-from onevalue.web.server import SWEEP_INTERVAL_S
+from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
+from onevalue.web.server.factory import SWEEP_INTERVAL_S
+from onevalue.web.server.request import BODY_SIZE_MAX
 from tests.support.harness import GOSSIP_PORT, HTTP_PORT, House, Node
 from tests.support.raw import Raw, connect, exchange, processor_s, send_datagrams
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started

@@ -78,9 +78,9 @@ async def test_output_that_cannot_be_written_is_told(house: House) -> None:
 
 @ensure_deferred
 async def test_a_proxy_in_the_environment_is_not_asked(house: House) -> None:
-    """By the command, and by the health check of dist/Dockerfile: it would not know 127.0.0.1."""
+    """By the command, and by the health check of deploy/Dockerfile: it would not know 127.0.0.1."""
     node = await house.node("n").start()
-    [line] = re.findall(r"^    CMD (.*)$", (ROOT / "dist" / "Dockerfile").read_text(), re.MULTILINE)
+    [line] = re.findall(r"^    CMD (.*)$", (ROOT / "deploy" / "Dockerfile").read_text(), re.MULTILINE)
     check = [word.replace("http://127.0.0.1:8080", node.url) for word in json.loads(line)]
     environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "http_proxy": NOBODY}
     for words in (["-m", "onevalue", "get"], check[1:]):

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from onevalue.document.values import canonical
 from onevalue.simulation.key_change import flag_document
-from onevalue.store.json_values import canonical
 from tests.support.harness import House, Node
 from tests.support.releases import code_of
 from tests.support.waiting import ensure_deferred, eventually

@@ -101,7 +101,7 @@ async def all_see_the_switch(house: House, node: Node, programs: Sequence[Proces
     """Close the checkout at a node, and demand that all programs see it in time."""
     try:
         await at_once(*(sees(each, "true") for each in programs))
-        command = [sys.executable, "-m", "onevalue.client.command.main", "set", ".checkout=false", "--json"]
+        command = [sys.executable, "-m", "onevalue.cli.main", "set", ".checkout=false", "--json"]
         switch = program(house, node, "onevalue set", command, **environ)
         assert await switch.ended() == 0, switch.output
         written_s = json.loads(switch.output)["time"]

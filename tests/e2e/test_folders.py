@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from onevalue.store.json_parts import part_of
+from onevalue.document.paths import part_of
 from tests.support.harness import House
 from tests.support.waiting import ensure_deferred
 

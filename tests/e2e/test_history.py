@@ -12,7 +12,7 @@ import pytest
 from onevalue.common.key_text import decode_key
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.replication.signing import Signer
-from onevalue.replication.statements import Statement, encode_statement
+from onevalue.replication.sync_messages import Statement, encode_statement
 from onevalue.store.state import State, state_from_json
 from tests.e2e.test_cluster import all_hold_one_state
 from tests.e2e.test_encryption import key_file, new_key

@@ -1,4 +1,4 @@
-"""The pods of dist/kubernetes.yaml as processes: with its variables, and a name that leads to all of them."""
+"""The pods of deploy/kubernetes.yaml as processes: with its variables, and a name that leads to all of them."""
 
 import os
 import shutil
@@ -16,7 +16,9 @@ from tests.support.waiting import at_once, ensure_deferred, eventually
 
 ROOT = Path(__file__).parents[2]
 DAEMON_SET = next(
-    each for each in yaml.safe_load_all((ROOT / "dist" / "kubernetes.yaml").read_text()) if each["kind"] == "DaemonSet"
+    each
+    for each in yaml.safe_load_all((ROOT / "deploy" / "kubernetes.yaml").read_text())
+    if each["kind"] == "DaemonSet"
 )
 POD = DAEMON_SET["spec"]["template"]["spec"]
 TOKEN = "a-token-of-the-cluster"

@@ -12,7 +12,7 @@ from tests.support.other_systems import as_on
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
-COMMAND = "import sys\nfrom onevalue.client.command.main import main\nsys.exit(main())"
+COMMAND = "import sys\nfrom onevalue.cli.main import main\nsys.exit(main())"
 
 CLIENTS = """
 import asyncio, onevalue

@@ -15,8 +15,8 @@ from twisted.internet.threads import deferToThread
 
 from onevalue import __version__
 from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG
-from onevalue.serf_agent import rpc
-from onevalue.serf_agent.rpc import encode_request
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.rpc import encode_request
 from tests.support.harness import HTTP_PORT, RPC_PORT, SERF, House, Node, SerfAgent, free_address, serf
 from tests.support.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause

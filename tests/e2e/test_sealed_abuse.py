@@ -18,7 +18,7 @@ from onevalue.gossip.wire.packets import encode_compressed, encode_message, enco
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.gossip.wire.streams import STREAM_SIZE_MAX, StreamDecoder, encode_stream
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.statements import Statement, encode_answer
+from onevalue.replication.sync_messages import Statement, encode_answer
 from onevalue.store.state import State
 from tests.support.harness import GOSSIP_PORT, HTTP_PORT, House, Node, free_address
 from tests.support.raw import exchange, send_datagrams

@@ -19,6 +19,7 @@ from typing import Any, Self
 import pytest
 
 from onevalue.common.types import Generation, Incarnation, LamportTime, SequenceNumber
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value, canonical
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
 from onevalue.gossip.wire.memberlist_messages import (
@@ -44,8 +45,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import PUSH_PULL_NODES_MAX, STREAM_SIZE_MAX, encode_stream
-from onevalue.replication.statements import Statement, encode_statement
-from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value, canonical
+from onevalue.replication.sync_messages import Statement, encode_statement
 from onevalue.store.state import State
 from tests.support.harness import GOSSIP_PORT, House, Node
 from tests.support.prober import HTTP, UDP, Sample, read_samples

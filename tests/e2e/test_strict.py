@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from tests.support.command_process import ROOT
 from tests.support.harness import House, Node, free_address
 from tests.support.processes import Process

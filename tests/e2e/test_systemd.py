@@ -14,7 +14,7 @@ import pytest
 from tests.support.harness import House, Node
 from tests.support.waiting import ensure_deferred, eventually, pause
 
-DIST = Path(__file__).parents[2] / "dist"
+DEPLOY = Path(__file__).parents[2] / "deploy"
 SECURITY_MAX = 1.5
 WATCHDOG_S = 1.0
 AS_MAIN_PROCESS = ["/bin/sh", "-c", 'WATCHDOG_PID=$$; export WATCHDOG_PID; exec "$@"', "sh"]
@@ -178,7 +178,7 @@ def analyze(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 def test_the_unit_leaves_little_to_the_service() -> None:
     """`systemd-analyze security` is content."""
-    shown = analyze("security", "--offline=true", "--no-pager", str(DIST / "onevalue.service")).stdout
+    shown = analyze("security", "--offline=true", "--no-pager", str(DEPLOY / "onevalue.service")).stdout
     found = re.search(r"Overall exposure level for onevalue.service: ([0-9.]+)", shown)
     assert found is not None, shown
     assert float(found[1]) <= SECURITY_MAX, shown
@@ -186,12 +186,12 @@ def test_the_unit_leaves_little_to_the_service() -> None:
 
 def test_the_service_is_tried_for_ever() -> None:
     """A start that fails takes a second: systemd's own limit of five in ten seconds would end it for good."""
-    assert "\nStartLimitIntervalSec=0\n" in (DIST / "onevalue.service").read_text().partition("[Service]")[0]
+    assert "\nStartLimitIntervalSec=0\n" in (DEPLOY / "onevalue.service").read_text().partition("[Service]")[0]
 
 
 def test_the_service_starts_without_a_key_and_tokens() -> None:
     """Where a file is missing, something must stand in for it: without, systemd does not start the service."""
-    unit = (DIST / "onevalue.service").read_text()
+    unit = (DEPLOY / "onevalue.service").read_text()
     files = re.findall(r"^LoadCredential=(.+?):/etc/", unit, re.MULTILINE)
     assert files == ["onevalue.key", "onevalue.tokens"]
     assert re.findall(r"^SetCredential=(.+):none$", unit, re.MULTILINE) == files
@@ -199,6 +199,6 @@ def test_the_service_starts_without_a_key_and_tokens() -> None:
 
 def test_the_units_are_understood() -> None:
     """Every line of them; only what they start need not be here."""
-    shown = analyze("verify", str(DIST / "onevalue.service"), str(DIST / "onevalue.socket")).stderr
+    shown = analyze("verify", str(DEPLOY / "onevalue.service"), str(DEPLOY / "onevalue.socket")).stderr
     ours = [line for line in shown.splitlines() if "onevalue" in line and "/opt/onevalue/bin/onevalue" not in line]
     assert ours == []

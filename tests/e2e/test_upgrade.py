@@ -12,8 +12,8 @@ from twisted.internet.error import ConnectError
 from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 
 from onevalue.common.members import VERSION_TAG
-from onevalue.store.json_parts import Path
-from onevalue.store.registers import value_at
+from onevalue.document.paths import Path
+from onevalue.store.crdt.registers import value_at
 from tests.support.harness import House, Node
 from tests.support.releases import TWO_LEVEL, code_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started

@@ -121,7 +121,7 @@ async def test_watch_ends_a_run_with_all_that_it_has_started(house: House, signa
 
 SLOW_DISK = """
 import os, time
-import onevalue.files.value_file as value_file
+import onevalue.features.files.value_file as value_file
 
 value_file.HEARD_WITHIN_S = 60.0
 fsync = os.fsync

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.common.members import Status
-from onevalue.common.types import LamportTime
+from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf.common import QUEUE_MAX as SERF_QUEUE_MAX
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import KeyringChange, LeaveDone, QueryReceived
@@ -28,7 +28,6 @@ from onevalue.gossip.wire.memberlist_messages import PushPull, StreamMessage
 from onevalue.gossip.wire.packets import PACKET_PARTS_MAX, decode_packet
 from onevalue.gossip.wire.serf_messages import EventSlot, SerfState
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder, encode_stream
-from onevalue.lib.types import Address
 from tests.fuzz import seeds
 from tests.fuzz.targets import Target
 from tests.support.serf_net import make_serf

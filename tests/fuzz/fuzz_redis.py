@@ -4,7 +4,7 @@ Two nodes get the same input, one as a whole and one in small pieces. What must 
 hold the same value, no request is a fault of the node, and nothing is left of a client that has gone.
 """
 
-from onevalue.redis.commands import COMMANDS
+from onevalue.features.redis.commands import COMMANDS
 from tests.fuzz.targets import Target
 from tests.support.redis_node import TurnReactor, connect, make_service, request
 from tests.support.web_node import WebNode

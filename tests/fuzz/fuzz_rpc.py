@@ -8,8 +8,8 @@ import json
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.gossip.agent import rpc
 from onevalue.gossip.wire.msgpack_dialect import Splitter
-from onevalue.serf_agent import rpc
 from tests.fuzz import seeds
 from tests.fuzz.targets import Target
 from tests.support.wire_vectors import DATA

@@ -33,13 +33,13 @@ from onevalue.client.task_turn import (
     Wait,
 )
 from onevalue.common.errors import NotReadyError
-from onevalue.replication.guest_calls import CALL_TIME_MAX_S, did_nothing
+from onevalue.features.tasks.register import RefusedTaskError, Request
+from onevalue.features.tasks.service import Tasks
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import LATENCIES, HttpAnswer, Link
-from onevalue.tasks.register import RefusedTaskError, Request
-from onevalue.tasks.service import Tasks
 from tests.simulation.run import own_fault
 from tests.simulation.seeds import parser_for, play_all
 

@@ -4,11 +4,11 @@ Every acknowledged change must therefore be in the final value, whatever the par
 exceptions are the limits that docs/guarantees.md states for an upgrade.
 """
 
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, canonical
 from onevalue.simulation.cluster import Host, SimNode
-from onevalue.store.json_parts import Path
-from onevalue.store.json_values import Value, canonical
-from onevalue.store.merging import BEGINNING_S
-from onevalue.store.registers import overlay, value_at
+from onevalue.store.crdt.merging import BEGINNING_S
+from onevalue.store.crdt.registers import overlay, value_at
 from onevalue.store.state import State, context_of
 from tests.simulation.upgrade import UpgradingCluster, converted, is_old
 

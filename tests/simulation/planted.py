@@ -18,25 +18,26 @@ from unittest.mock import patch
 from twisted.internet.defer import succeed
 
 from onevalue.common.types import Incarnation, LamportTime
+from onevalue.features.rollouts import plan, service
+from onevalue.features.rollouts.service import RolloutReturn
+from onevalue.features.rollouts.stages import end_rollout
 from onevalue.gossip.serf import members as serf_members
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.serf.reconnect import Healing
 from onevalue.gossip.swim import states as swim_states
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.health.node_status import Holding
 from onevalue.node.snapshot import Keeper
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.replication.bootstrap import Learning
 from onevalue.replication.core import Spread
 from onevalue.replication.peers import Contacts
-from onevalue.replication.statements import Statement
-from onevalue.rollouts import plan, service
-from onevalue.rollouts.service import RolloutReturn
-from onevalue.rollouts.stages import end_rollout
+from onevalue.replication.sync_messages import Statement
 from onevalue.simulation.clock import NodeClock
-from onevalue.store import merging, rebasing, store
-from onevalue.store.holding import Holding
-from onevalue.store.journal import Journal
+from onevalue.store import store
+from onevalue.store.crdt import merging, rebasing
+from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer

@@ -5,10 +5,10 @@ It looks at a node when its value changes, and not after each step. So it costs 
 
 from collections.abc import Callable, Collection, Mapping
 
-from onevalue.rollouts.plan import TAKEN_BACK
+from onevalue.document.paths import changed_paths
+from onevalue.document.values import Value
+from onevalue.features.rollouts.plan import TAKEN_BACK
 from onevalue.simulation.cluster import Cluster, SimNode
-from onevalue.store.json_parts import changed_paths
-from onevalue.store.json_values import Value
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from onevalue.store.store import Change, Source

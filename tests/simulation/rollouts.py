@@ -10,9 +10,10 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, OneValueError, WriteRefusedError
 from onevalue.common.members import EVENT_NAME, QueryRequest, Status
-from onevalue.lib.turns import cancel
-from onevalue.rollouts.hosts import QUERY_TIME_S
-from onevalue.rollouts.plan import (
+from onevalue.common.scheduler import cancel
+from onevalue.document.values import Value, canonical, tag_of
+from onevalue.features.rollouts.hosts import QUERY_TIME_S
+from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
     TAKEN_BACK,
     Ask,
@@ -26,15 +27,14 @@ from onevalue.rollouts.plan import (
     plan,
     stages_of,
 )
-from onevalue.rollouts.plan import Cluster as Answers
-from onevalue.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
+from onevalue.features.rollouts.plan import Cluster as Answers
+from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
+from onevalue.health.node_status import decode_holding
 from onevalue.simulation.cluster import Cluster, Host, SimNode
-from onevalue.store.holding import decode_holding
-from onevalue.store.journal import RETRY_MAX_S
-from onevalue.store.json_values import Value, canonical, tag_of
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
-from onevalue.store.stamps import Stamp
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from tests.simulation.referee import Complaint, Referee
@@ -100,7 +100,7 @@ class Program:
 
 
 class Commander:
-    """A person who runs `onevalue rollout` on one host: does as `onevalue/rollouts/command.py`, in virtual time.
+    """A person who runs `onevalue rollout` on one host: does as `features/rollouts/command.py`, in virtual time.
 
     Args:
         node: the node of this host. If it crashes, so does the command.

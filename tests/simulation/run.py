@@ -14,10 +14,10 @@ from twisted.logger import LogLevel, globalLogPublisher
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import WriteRefusedError
-from onevalue.replication.statements import STATE_SENT_SIZE_MAX
+from onevalue.document.paths import Path
+from onevalue.document.values import Value
+from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
-from onevalue.store.json_parts import Path
-from onevalue.store.json_values import Value
 from onevalue.store.state import State
 from onevalue.store.store import Condition
 from tests.simulation.faults import Faults

@@ -12,9 +12,9 @@ from random import Random
 
 from twisted.internet.defer import Deferred
 
+from onevalue.features.ttl.schedule import GRACE_S
 from onevalue.simulation.cluster import Cluster
 from onevalue.store.state import context_of
-from onevalue.temporary.schedule import GRACE_S
 from tests.simulation.faults import Faults
 from tests.simulation.referee import Complaint
 from tests.simulation.scenario import draw

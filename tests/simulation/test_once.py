@@ -7,9 +7,9 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.strict.messages import Asked, encode_call
-from onevalue.strict.register import Look
-from onevalue.tasks.register import Document, Request, decide
+from onevalue.features.consensus.messages import Asked, encode_call
+from onevalue.features.consensus.register import Look
+from onevalue.features.tasks.register import Document, Request, decide
 from tests.simulation.once import Game, play
 
 
@@ -27,7 +27,7 @@ def careless(document: Document, request: Request, host: str, now: int) -> Docum
 
 def test_a_second_run_would_be_found() -> None:
     """If the rules had a fault."""
-    with patch("onevalue.tasks.service.decide", careless):
+    with patch("onevalue.features.tasks.service.decide", careless):
         assert "task-0 has run 5 times" in str(play(0, 1)[1])
 
 

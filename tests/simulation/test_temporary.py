@@ -4,8 +4,8 @@ from unittest.mock import patch
 
 import pytest
 
+from onevalue.features.ttl.service import Expirer
 from onevalue.store.countdown import Countdown
-from onevalue.temporary.service import Expirer
 from tests.simulation.temporary import play
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.simulation.disk import Disk
-from onevalue.store.records import Contents, LamportClocks, Peer
+from onevalue.store.journal.records import Contents, LamportClocks, Peer
 from onevalue.store.state import State, state_from_json
 from tests.simulation.scenario import Scenario
 from tests.support.releases import TWO_LEVEL, is_importable, module_of

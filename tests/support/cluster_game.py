@@ -16,11 +16,11 @@ from onevalue.common.errors import (
     WriteRefusedError,
 )
 from onevalue.common.types import Generation
+from onevalue.document.values import Value
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.network import LATENCIES, Link
-from onevalue.store.json_values import Value
 from onevalue.store.state import State
 from onevalue.store.store import Change, Condition
 from tests.simulation.faults import CALM_LOSS_MAX

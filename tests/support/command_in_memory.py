@@ -11,9 +11,9 @@ from unittest.mock import patch
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.cli import main as cli
 from onevalue.client import http as wire
 from onevalue.client.answers import Answer
-from onevalue.client.command import main as cli
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
 from onevalue.common.members import QueryResult
 from onevalue.common.types import Generation

@@ -21,9 +21,7 @@ class Command(Process):
     def __init__(self, url: str, folder: Path, *arguments: str, stdin: bytes = b"", prefix: Sequence[str] = ()) -> None:
         environ = {"PATH": os.environ["PATH"], "HOME": str(folder), "PYTHONPATH": str(ROOT), "ONEVALUE_URL": url}
         self.errors = ""
-        super().__init__(
-            "onevalue", [*prefix, sys.executable, "-m", "onevalue.client.command.main", *arguments], environ, folder
-        )
+        super().__init__("onevalue", [*prefix, sys.executable, "-m", "onevalue.cli.main", *arguments], environ, folder)
         if stdin:
             self.transport.write(stdin)
         self.transport.closeStdin()

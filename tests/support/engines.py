@@ -10,6 +10,7 @@ from twisted.internet.endpoints import TCP4ClientEndpoint
 from onevalue import __version__
 from onevalue.common.addresses import HttpPlace
 from onevalue.common.members import EVENT_NAME, KEYS_TAG, VERSION_TAG, Happening, UserEvent
+from onevalue.gossip.agent.engine import AgentEngine
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.service import GossipService
@@ -17,7 +18,6 @@ from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.serf_agent.engine import AgentEngine
 from tests.support.harness import GOSSIP_PORT, RPC_PORT, House, SerfAgent, free_address
 from tests.support.waiting import reactor
 

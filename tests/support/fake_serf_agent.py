@@ -20,9 +20,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
 from onevalue.common.members import Happening, Status, UserEvent
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.engine import STOP_TIME_MAX_S, AgentEngine
 from onevalue.gossip.wire.msgpack_dialect import Splitter
-from onevalue.serf_agent import rpc
-from onevalue.serf_agent.engine import STOP_TIME_MAX_S, AgentEngine
 from tests.support.memory_reactor import GossipReactor
 
 VERSIONS = (1, 5, 2, 2, 5, 5)

@@ -8,10 +8,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
 from onevalue.common.errors import JournalError
-from onevalue.store.journal import Journal
-from onevalue.store.records import HISTORY_MAX_DEFAULT, Transaction
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, Transaction
+from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.state import State
-from onevalue.store.storage import MemoryStorage
 from onevalue.store.store import Source
 
 

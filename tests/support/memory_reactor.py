@@ -10,7 +10,7 @@ from twisted.internet.protocol import DatagramProtocol
 from twisted.internet.testing import MemoryReactorClock
 from twisted.python.failure import Failure
 
-from onevalue.lib.types import Address
+from onevalue.common.types import Address
 
 
 class UdpPort:

@@ -110,10 +110,10 @@ MODULES = (
     "onevalue.tap",
     "twisted.scripts.twistd",
     # what a node imports for its options
-    "onevalue.files.feature",
-    "onevalue.flags.feature",
-    "onevalue.redis.feature",
-    "onevalue.rpc.feature",
+    "onevalue.features.files.feature",
+    "onevalue.features.flags.feature",
+    "onevalue.features.redis.feature",
+    "onevalue.features.serf_rpc.feature",
     "jsonschema_rs",
 )
 

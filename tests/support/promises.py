@@ -17,13 +17,13 @@ from typing import Any
 
 import onevalue
 from onevalue import client
-from onevalue.client.command import main
-from onevalue.client.command.verb import Exit
+from onevalue.cli import main
+from onevalue.cli.verb import Exit
+from onevalue.features.redis.commands import COMMANDS as REDIS_COMMANDS
+from onevalue.gossip.agent.rpc import REQUESTS as RPC_COMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.options import Options
-from onevalue.redis.commands import COMMANDS as REDIS_COMMANDS
-from onevalue.serf_agent.rpc import REQUESTS as RPC_COMMANDS
-from onevalue.web.openapi_parts import ANYWHERE
+from onevalue.web.openapi.components import ANYWHERE
 
 ROOT = Path(__file__).parents[2]
 PROMISED = ROOT / "tests" / "data" / "promised.txt"

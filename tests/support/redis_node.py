@@ -5,12 +5,12 @@ from collections.abc import Callable
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.scheduler import TELL_PAUSE_PER_WATCHER_S, Turns
 from onevalue.common.secret_files import Tokens
 from onevalue.common.types import Generation
-from onevalue.lib.turns import TELL_PAUSE_PER_WATCHER_S, Turns
-from onevalue.redis.database import Database
-from onevalue.redis.server import Connection, RedisService
-from onevalue.store.journal import Journal
+from onevalue.features.redis.database import Database
+from onevalue.features.redis.server import Connection, RedisService
+from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock

@@ -10,12 +10,12 @@ from random import Random
 
 from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
+from onevalue.document.values import Value
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication import Rumour, Spread
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.statements import Exchange, Statement
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import apply_write
+from onevalue.replication.sync_messages import Exchange, Statement
+from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 

@@ -10,7 +10,11 @@ from twisted.internet.testing import StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
+from onevalue.features.serf_rpc.commands import sections
+from onevalue.features.serf_rpc.server import RpcConnection, RpcService
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.rpc import encode_request
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.service import GossipService
@@ -20,11 +24,6 @@ from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import Alive
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.gossip.wire.serf_messages import encode_tags
-from onevalue.lib.types import Address
-from onevalue.rpc.commands import sections
-from onevalue.rpc.server import RpcConnection, RpcService
-from onevalue.serf_agent import rpc
-from onevalue.serf_agent.rpc import encode_request
 from tests.support.memory_reactor import GossipReactor, Names
 from tests.support.swim_net import VSN
 

@@ -20,7 +20,7 @@ from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
 
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import State
 from tests.support.certificates import Authority
 

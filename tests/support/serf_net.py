@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import TypeVar
 
 from onevalue.common.members import Status
-from onevalue.common.types import Incarnation, LamportTime
+from onevalue.common.types import Address, Incarnation, LamportTime
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import SerfEvent
 from onevalue.gossip.serf.lamport import Clocks
@@ -16,7 +16,6 @@ from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Alive, User
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import SerfMessage, encode_serf, encode_tags
-from onevalue.lib.types import Address
 from tests.support.swim_net import PORT, VSN, Net
 
 STRANGER: Address = ("10.0.9.9", PORT)

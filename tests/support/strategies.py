@@ -7,7 +7,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 
 from onevalue.common.types import Generation
-from onevalue.store.json_values import VALUE_MAX, VALUE_MIN, Value
+from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
 from onevalue.store.state import GENERATION_MAX, State
 
 LAW = settings(database=None, deadline=None, max_examples=200)

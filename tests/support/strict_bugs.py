@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from onevalue.features.consensus import register, rounds
+from onevalue.features.consensus.register import Accept, Answer, Call, Enter, Prepare, Proposal, Vote, Voter
+from onevalue.features.consensus.rounds import Operation, Outcome, Proposer, Round
 from onevalue.store.state import State
-from onevalue.strict import register, rounds
-from onevalue.strict.register import Accept, Answer, Call, Enter, Prepare, Proposal, Vote, Voter
-from onevalue.strict.rounds import Operation, Outcome, Proposer, Round
 from tests.support.strict_game import Game, Node
 
 

@@ -5,12 +5,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.document.values import Value
+from onevalue.features.consensus.decider import Decider
 from onevalue.simulation.cluster import Cluster, Host, Settings
 from onevalue.simulation.network import LATENCIES, Link
-from onevalue.store.json_values import Value
 from onevalue.store.state import State
 from onevalue.store.store import Condition
-from onevalue.strict.decider import Decider
 
 VOTERS = ("n00000", "n00001", "n00002")
 

@@ -9,11 +9,11 @@ from dataclasses import dataclass, field
 from random import Random
 
 from onevalue.common.types import Generation
+from onevalue.features.consensus import register
+from onevalue.features.consensus.register import Accept, Answer, Call, Enter, Era, Vote, Voter
+from onevalue.features.consensus.rounds import Chosen, Operation, Outcome, Proposer, Question, Round
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
-from onevalue.strict import register
-from onevalue.strict.register import Accept, Answer, Call, Enter, Era, Vote, Voter
-from onevalue.strict.rounds import Chosen, Operation, Outcome, Proposer, Question, Round
 
 AnswerRule = Callable[..., tuple[Vote, Answer]]
 

@@ -1,11 +1,10 @@
 """One Swim alone: the test encodes what it hears, decodes what it sends, and moves the time."""
 
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.settings import LAN, SwimSettings
 from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.wire.memberlist_messages import Alive, PacketMessage
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
-from onevalue.lib.types import Address
 from tests.support.swim_net import PORT, VSN, QuietDelegate, make_swim
 
 STRANGER: Address = ("192.0.2.9", 4000)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import Address
 from onevalue.gossip.settings import LAN, SwimSettings
 from onevalue.gossip.swim.core import Swim
 from onevalue.gossip.swim.members import MemberRecord
@@ -16,7 +17,6 @@ from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import NodeStatus, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder
-from onevalue.lib.types import Address
 
 PORT = 7946
 VSN = bytes([1, 5, 2, 2, 5, 5])

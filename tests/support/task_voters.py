@@ -8,10 +8,10 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.error import ConnectError
 from twisted.python.failure import Failure
 
+from onevalue.features.tasks.register import Request, Run
+from onevalue.features.tasks.service import Tasks
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
-from onevalue.tasks.register import Request, Run
-from onevalue.tasks.service import Tasks
 
 T = TypeVar("T")
 

@@ -18,31 +18,31 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from werkzeug.routing import Rule
 
+from onevalue.common.metrics import Histogram, LagFigures
+from onevalue.common.scheduler import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.lib.metrics import Histogram, LagFigures
-from onevalue.lib.turns import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
+from onevalue.health.applied import Applied
+from onevalue.health.fleet import Fleet
+from onevalue.health.inquiry import Inquiry
+from onevalue.health.report import HealthReport
 from onevalue.node.assembly import guests_of
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
 from onevalue.replication import Spread
-from onevalue.replication.applied import Applied
-from onevalue.replication.fleet import Fleet
-from onevalue.replication.health_report import HealthReport
-from onevalue.replication.inquiry import Inquiry
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
-from onevalue.store.journal import Journal
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT
+from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
-from onevalue.web.connection import LimitedChannel
 from onevalue.web.context import Context
 from onevalue.web.security import Access
-from onevalue.web.server import CONNECTIONS_MAX, LimitedSite
+from onevalue.web.server.connection import LimitedChannel
+from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite
 from onevalue.web.service import WebService, make_site
 from tests.support.fakes import FakeMembership, TurnClock, at_once
 from tests.support.journals import MemoryJournal

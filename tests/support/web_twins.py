@@ -12,7 +12,7 @@ from itertools import pairwise
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.connection import IDLE_TIME_MAX_S, LimitedChannel, Phase
+from onevalue.web.server.connection import IDLE_TIME_MAX_S, LimitedChannel, Phase
 from tests.support.fakes import make_member
 from tests.support.web_node import WebNode, Wire
 

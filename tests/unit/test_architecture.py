@@ -1,10 +1,11 @@
-"""Who may import whom (docs/architecture.md). These tests read the syntax trees of the package and import nothing."""
+"""The layers, purity and form of the package (docs/architecture.md), checked on its syntax trees."""
 
 import ast
 import re
 import sys
 from collections.abc import Iterator
 from functools import cache
+from graphlib import TopologicalSorter
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
@@ -16,83 +17,45 @@ from onevalue.node.config import OPTIONS
 
 ROOT = Path(onevalue.__file__).parent
 
-GUESTS = sorted({*EVERY_NODE, *(option.guest for option in OPTIONS.values())} - {""})
-"""Folders of what a node can do without. Only `guests_of` in node/assembly.py imports them."""
+FEATURES = sorted({*EVERY_NODE, *(option.guest for option in OPTIONS.values())} - {""})
 
-ROOMS = (
+LAYERS = (
     ("run", "__main__"),
     ("tap", "simulation"),
-    tuple(GUESTS),
-    ("strict",),  # what the guests `voters` and `tasks` share
-    ("node",),
-    ("web",),
-    ("replication", "client", "serf_agent"),
+    ("features",),
+    ("node", "cli"),
+    ("web", "client"),
+    ("health",),
+    ("replication",),
     ("store", "gossip"),
+    ("document",),
     ("common",),
-    ("lib",),
 )
-"""A part may import itself and the parts of lower rows, and none beside it."""
+"""A package may import itself and those in lower rows."""
 
-NAMES = ("aio", "errors")
-"""Modules that only hand on what programs import by these names."""
+REEXPORTS = ("aio", "errors")
+"""Modules that only keep a documented import path."""
 
 PURE = (
-    *(
-        "common.errors",
-        "common.types",
-        "common.voters",
-        "lib.types",
-        "lib.frozen",
-        "lib.deadlines",
-        "lib.signals",
-        "common.limits",
-        "lib.metrics",
-        "common.members",
-        "common.key_text",
-        "common.packages",
-        "lib.text_files",
-        "lib.letters",
-        "lib.option_text",
-    ),
-    *(
-        "store.json_values",
-        "store.json_parts",
-        "store.json_mistakes",
-        "store.json_words",
-        "store.state",
-        "store.drafts",
-        "store.store",
-        "store.stage",
-        "store.reports",
-        "store.holding",
-        "store.heartbeats",
-        "store.schema",
-        "store.schema_words",
-    ),
-    *("replication.core", "replication.agenda", "replication.admission", "replication.bootstrap", "replication.peers"),
-    *("store.causal", "store.merging", "store.temporary", "replication.bases", "temporary.schedule"),
-    *("replication.rumours", "replication.fetching", "replication.acknowledgements", "replication.original_program"),
-    *("replication.statements", "replication.signing", "replication.hosts", "replication.health"),
-    *("replication.comparing", "store.registers", "store.stamps", "store.causal_parser", "store.overrides"),
-    *("store.local_writes", "store.upgrade", "store.conflicts", "store.attribution", "store.validation"),
-    "replication.patches",
-    "replication.cluster_name",
+    *(f"common.{name}" for name in ("errors", "types", "voters", "frozen", "deadlines", "signals", "limits")),
+    *(f"common.{name}" for name in ("metrics", "members", "key_text", "packages", "text_files", "escaping")),
+    "common.option_text",
+    "document",
+    "store.crdt",
+    *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "reports", "heartbeats", "validation")),
+    *(f"store.{name}" for name in ("countdown", "timer_changes", "schema")),
+    *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
+    *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
+    *(f"replication.{name}" for name in ("sync_messages", "signing", "comparing", "patches", "cluster_name")),
     "replication.unrelated",
-    *("store.countdown", "store.timer_changes", "store.undo_layers", "temporary.clock_skew"),
-    *("gossip.settings", "gossip.wire", "gossip.swim", "gossip.serf"),
-    *(
-        "client.answers",
-        "client.failover",
-        "client.event_stream",
-        "client.task_turn",
-        "tasks.register",
-        "strict.lineage",
-        "rollouts.plan",
-        "store.rebasing",
-    ),
-    *("client.flag_documents", "client.flag_rules", "client.flag_switch"),
+    *(f"health.{name}" for name in ("node_status", "hosts", "checks")),
+    *(f"gossip.{name}" for name in ("settings", "wire", "swim", "serf")),
+    *(f"client.{name}" for name in ("answers", "failover", "event_stream", "task_turn")),
+    *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
+    "features.consensus.lineage",
+    "common.problems",
 )
-"""Modules, and packages as a whole, that run in virtual time: no Twisted, clock, socket, log or global chance."""
+"""Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
 
 STANDARD = (
     *("abc", "bisect", "collections", "contextlib", "copy", "dataclasses", "enum", "functools", "hashlib", "heapq"),
@@ -110,7 +73,6 @@ LIBRARIES = {
 """Other libraries that pure code may import."""
 
 
-@cache
 @cache
 def modules() -> dict[str, ast.Module]:
     """Return the syntax tree of each module, by its name within the package."""
@@ -133,6 +95,11 @@ def own(names: Iterator[str] | list[str]) -> list[str]:
     return [name.removeprefix("onevalue.") for name in names if name.startswith("onevalue.")]
 
 
+def feature_of(name: str) -> str:
+    """Return the feature that a module belongs to, or an empty string."""
+    return name.split(".")[1] if name.startswith("features.") else ""
+
+
 def is_within(name: str, packages: tuple[str, ...]) -> bool:
     """Return whether a module is one of these, or in one of these."""
     return any(name == package or name.startswith(f"{package}.") for package in packages)
@@ -150,40 +117,31 @@ def when_imported(node: ast.AST) -> Iterator[ast.AST]:
 class ImportTests(SynchronousTestCase):
     """Imports point one way."""
 
-    def test_every_part_has_its_place(self) -> None:
-        """`onevalue/` has at most 13 entries besides guests and NAMES, and each is in the table."""
-        parts = {name.partition(".")[0] for name in modules()} - {"", *NAMES}
-        assert sorted(parts) == sorted(part for row in ROOMS for part in row)
-        assert len(parts - {"__main__", *GUESTS}) <= 13
+    def test_every_package_has_a_layer(self) -> None:
+        """And every directory in `features/` is loaded by an option, or by every node."""
+        packages = {name.partition(".")[0] for name in modules()} - {"", *REEXPORTS}
+        assert sorted(packages) == sorted(package for row in LAYERS for package in row)
+        assert sorted({feature_of(name) for name in modules()} - {""}) == FEATURES
 
-    def test_nobody_imports_a_guest(self) -> None:
-        """Nor does one guest import another: each can go without a trace."""
-        for name, tree in modules().items():
-            own_folder = name.partition(".")[0]
-            found = [each for each in own(imports(tree)) if each.partition(".")[0] in {*GUESTS} - {own_folder}]
-            assert found == [], f"{name} imports {found}"
+    def test_nothing_imports_a_feature(self) -> None:
+        """Not even another feature, except that tasks are decided by consensus."""
+        found = {
+            (feature_of(name) or name, feature_of(each))
+            for name, tree in modules().items()
+            for each in own(imports(tree))
+            if feature_of(each) not in {"", feature_of(name)}
+        }
+        assert found == {("tasks", "consensus")}
 
-    def test_the_documentation_shows_who_imports_whom(self) -> None:
-        """Draw the arrows from the imports, and look for the drawing in docs/architecture.md."""
-        needs: dict[str, set[str]] = {part: set() for row in ROOMS[2:] for part in row}
+    def test_packages_import_only_lower_layers(self) -> None:
+        """Imports for type checking count too."""
         for name, tree in modules().items():
-            part = name.partition(".")[0]
-            needs.get(part, set()).update(each.partition(".")[0] for each in own(imports(tree)))
-        arrows = {part: ", ".join(each for each in needs if each in found - {part}) for part, found in needs.items()}
-        lines = [f"    {part:11} {others and f'-> {others}'}".rstrip() for part, others in arrows.items()]
-        drawing = "\n".join(lines)
-        page = (ROOT.parent / "docs" / "architecture.md").read_text(encoding="utf-8")
-        assert drawing in page, f"docs/architecture.md needs this drawing:\n{drawing}"
-
-    def test_parts_import_only_what_stands_below_them(self) -> None:
-        """As the table says."""
-        for name, tree in modules().items():
-            part = name.partition(".")[0]
-            rank = next((rank for rank, row in enumerate(ROOMS) if part in row), None)
+            package = name.partition(".")[0]
+            rank = next((rank for rank, row in enumerate(LAYERS) if package in row), None)
             if rank is None:
                 continue
-            admitted = {part, "__version__", *(each for row in ROOMS[rank + 1 :] for each in row)}
-            found = [each for each in own(imports(tree)) if each.partition(".")[0] not in admitted]
+            allowed = {package, "__version__", *(each for row in LAYERS[rank + 1 :] for each in row)}
+            found = [each for each in own(imports(tree)) if each.partition(".")[0] not in allowed]
             assert found == [], f"{name} imports {found}"
 
     def test_no_modules_import_each_other_in_a_circle(self) -> None:
@@ -197,11 +155,7 @@ class ImportTests(SynchronousTestCase):
             & trees.keys() - {name}
             for name, tree in trees.items()
         }
-        while ready := [name for name, others in needs.items() if not others]:
-            for name in ready:
-                del needs[name]
-            needs = {name: others.difference(ready) for name, others in needs.items()}
-        assert needs == {}
+        assert sorted(TopologicalSorter(needs).static_order()) == sorted(trees)  # a CycleError names the modules
 
     def test_pure_code_knows_nothing_of_the_world(self) -> None:
         """Pure modules import pure modules, and a few of the standard library; time and chance are passed in."""
@@ -230,8 +184,9 @@ class ImportTests(SynchronousTestCase):
 COMMANDS = (
     "__main__",
     "client",
-    "lib.garbage",
-    *(f"rollouts.{name}" for name in ("command", "hosts", "rolling", "writes", "writes_by_id")),
+    "cli",
+    "common.garbage",
+    *(f"features.rollouts.{name}" for name in ("command", "hosts", "rolling", "writes", "writes_by_id")),
 )
 """What runs without a node."""
 

@@ -1,4 +1,4 @@
-"""dist/kubernetes.yaml and dist/Dockerfile name options, ports and routes that there are, and the same user."""
+"""deploy/kubernetes.yaml and deploy/Dockerfile name options, ports and routes that there are, and the same user."""
 
 import re
 from pathlib import Path
@@ -15,8 +15,8 @@ from onevalue.web.security import Guard
 from tests.support.web_node import WebNode
 
 ROOT = Path(__file__).parents[2]
-DOCKERFILE = (ROOT / "dist" / "Dockerfile").read_text("utf-8")
-MANIFEST = (ROOT / "dist" / "kubernetes.yaml").read_text("utf-8")
+DOCKERFILE = (ROOT / "deploy" / "Dockerfile").read_text("utf-8")
+MANIFEST = (ROOT / "deploy" / "kubernetes.yaml").read_text("utf-8")
 PAGE = (ROOT / "docs" / "kubernetes.md").read_text("utf-8")
 PORTS = {
     ("http", HTTP_PORT_DEFAULT, "TCP"),

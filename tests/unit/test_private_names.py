@@ -12,20 +12,20 @@ from twisted.web.client import HTTPConnectionPool
 from twisted.web.http import HTTPChannel, Request
 
 USED: dict[str, tuple[type, str]] = {
-    "web/connection.py": (
+    "web/server/connection.py": (
         HTTPChannel,
         (
             "_buffer _busyReceiving _command _networkProducer _path _receivedHeaderCount _receivedHeaderSize _version "
             "_respondToBadRequestAndDisconnect _waitingForTransport _dataBuffer"
         ),
     ),
-    "web/limited_request.py": (Request, "_disconnected"),
-    "web/answer_cache.py": (HTTPChannel, "_buffer _dataBuffer"),
+    "web/server/request.py": (Request, "_disconnected"),
+    "web/server/response_cache.py": (HTTPChannel, "_buffer _dataBuffer"),
     "common/http_client.py": (HTTPConnectionPool, "_factory _HTTP11ClientFactory"),
-    "lib/sending.py": (Server, "_tempDataBuffer"),
-    "metrics/exposition.py": (ProcessCollector, "_boot_time"),
-    "client/command/main.py": (ArgumentParser, "_negative_number_matcher"),
-    "client/command/completion.py": (ArgumentParser, "_actions"),
+    "common/sending.py": (Server, "_tempDataBuffer"),
+    "features/metrics/exposition.py": (ProcessCollector, "_boot_time"),
+    "cli/main.py": (ArgumentParser, "_negative_number_matcher"),
+    "cli/completion.py": (ArgumentParser, "_actions"),
 }
 """For each module of onevalue the class of the other package, and its private names."""
 

@@ -6,13 +6,13 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.command import cluster, main
-from onevalue.client.command.verb import Verb
+from onevalue.cli import cluster, main
+from onevalue.cli.verb import Verb
 from onevalue.client.nodes import Nodes
 from onevalue.node.config import OPTIONS
 from tests.support import promises
 from tests.support.web_node import WebNode
-from tests.unit.metrics.test_metrics import full_node
+from tests.unit.features.metrics.test_metrics import full_node
 
 
 class GoneTests(SynchronousTestCase):

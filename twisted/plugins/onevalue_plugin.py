@@ -4,7 +4,7 @@ from typing import Any
 
 from twisted.application.service import ServiceMaker
 
-from onevalue.lib.garbage import uncollected
+from onevalue.common.garbage import uncollected
 
 
 class _Node(ServiceMaker):

@@ -7,14 +7,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import field
 from typing import Final
 
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Rng
 from onevalue.gossip.serf.events import SerfEvent
 from onevalue.gossip.serf.members import Roster
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.swim.broadcast_queue import BroadcastQueue
 from onevalue.gossip.swim.core import Swim
 from onevalue.gossip.swim.timers import Timers
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Rng
 
 QUEUE_MAX: Final = 4096
 """Messages in one queue; above it those sent most often are dropped. Serf's MaxQueueDepth."""

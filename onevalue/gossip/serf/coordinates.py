@@ -17,10 +17,10 @@ from operator import add, mul, sub
 from typing import Final
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import Rng
 from onevalue.gossip.swim.events import AckReceived
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.serf_messages import DIMENSIONS, Coordinate, decode_coordinate, encode_coordinate
-from onevalue.lib.types import Rng
 
 ERROR_MAX: Final = 1.5
 """Error of a new coordinate, and the largest one."""

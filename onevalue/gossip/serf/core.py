@@ -18,9 +18,10 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import Final
 
+from onevalue.common.deadlines import earliest
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import Status
-from onevalue.common.types import LamportTime
+from onevalue.common.types import Address, LamportTime, Rng
 from onevalue.gossip.serf.common import Broadcasts, Common
 from onevalue.gossip.serf.coordinates import CoordinateClient
 from onevalue.gossip.serf.events import LeaveDone, SerfEvent
@@ -52,8 +53,6 @@ from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage, UserState
 from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, SerfState, decode_tags, encode_tags
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.deadlines import earliest
-from onevalue.lib.types import Address, Rng
 
 VSN: Final = bytes((1, 5, 2, 2, 5, 5))
 """Protocol versions as Serf agents send them: memberlist 1 to 5, speaks 2; Serf 2 to 5, speaks 5."""

@@ -6,11 +6,11 @@ Some events of SWIM are passed on as they are: see `SerfEvent`.
 from collections import Counter
 from dataclasses import dataclass, field
 
+from onevalue.common.frozen import frozen
 from onevalue.common.members import UserEvent
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRefused, Refuted, SuspicionEnded
 from onevalue.gossip.wire.serf_messages import Query
-from onevalue.lib.frozen import frozen
 
 
 @frozen

@@ -27,9 +27,9 @@ from itertools import islice
 from typing import Final
 
 from onevalue.common.errors import ConfigError
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address, Rng
 from onevalue.gossip.settings import SerfSettings
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address, Rng
 
 TARGETS_MAX: Final = 1024
 """Different join addresses of one node."""

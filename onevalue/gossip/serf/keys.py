@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Final
 
 from onevalue.common.errors import KeyChangeError, RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.key_text import encode_key
 from onevalue.gossip.serf.events import KeyOutcome, KeyringChange, SerfEvent
 from onevalue.gossip.serf.query_answers import Answering, ReceivedQuery
@@ -24,7 +25,6 @@ from onevalue.gossip.wire.internal_queries import (
     decode_key_response,
     encode_key_response,
 )
-from onevalue.lib.frozen import frozen
 
 CHANGES_MAX: Final = 16
 """Changes of the keyring that wait to be saved."""

@@ -12,8 +12,8 @@ from enum import Enum
 from typing import Final, Generic, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.types import LamportTime
-from onevalue.lib.frozen import frozen
 
 LAMPORT_TIME_MAX: Final = LamportTime(2**63 - 1)
 """The largest time: messages with a larger one are malformed, and a clock stops here.

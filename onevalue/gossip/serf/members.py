@@ -18,13 +18,12 @@ from operator import attrgetter
 from types import MappingProxyType
 from typing import Final
 
+from onevalue.common.frozen import frozen
 from onevalue.common.members import Member, Status
-from onevalue.common.types import LamportTime
+from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.swim.members import MEMBERS_MAX, MemberRecord, to_address, to_bytes
 from onevalue.gossip.wire.serf_messages import decode_tags
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
 
 REMEMBERED_MAX: Final = 2 * MEMBERS_MAX
 """Members of any status. `Swim` bounds the alive ones; Serf remembers those that are gone for a day.

@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar
 
+from onevalue.common.types import Address
 from onevalue.gossip.serf.common import Common
 from onevalue.gossip.serf.events import MemberFailed, MemberLeave, SerfEvent
 from onevalue.gossip.serf.reconnect import Healing
 from onevalue.gossip.swim.events import NameConflict
 from onevalue.gossip.swim.members import to_address
-from onevalue.lib.types import Address
 
 CLAIM_PAUSE_S: Final = 2.0
 """Pause between the failure of a member and the join at the other address that claims its name."""

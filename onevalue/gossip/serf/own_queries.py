@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from onevalue.common.errors import BusyError, LocalProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.types import LamportTime
 from onevalue.gossip.serf.common import Common
 from onevalue.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
@@ -13,7 +14,6 @@ from onevalue.gossip.serf.lamport import LamportClock
 from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_filter
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, encode_serf
-from onevalue.lib.frozen import frozen
 
 QUERIES_MAX: Final = 64
 """Queries of clients under way at once."""

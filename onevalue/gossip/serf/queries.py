@@ -9,7 +9,7 @@ from typing import Final
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import PRESENT, Status
-from onevalue.common.types import LamportTime
+from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.common import Common
 from onevalue.gossip.serf.filters import matches
@@ -38,7 +38,6 @@ from onevalue.gossip.wire.internal_queries import (
     encode_key_request,
 )
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse
-from onevalue.lib.types import Address
 
 CONFLICT: Final = "_serf_conflict"
 """Name of the query by which agents have the members vote who owns a name."""

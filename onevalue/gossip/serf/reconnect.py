@@ -11,13 +11,12 @@ from collections.abc import Callable
 from typing import Final
 
 from onevalue.common.members import Status
-from onevalue.common.types import LamportTime
+from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf.common import Common
 from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, SerfEvent
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import PushPullDone
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
-from onevalue.lib.types import Address
 
 REMINDERS_MAX: Final = 8
 """Leaving members that get their leave intent again at one `_reap`."""

@@ -8,7 +8,9 @@ from collections.abc import Callable, Iterable
 from dataclasses import field
 from typing import Final, Protocol
 
-from onevalue.common.types import SequenceNumber
+from onevalue.common.frozen import frozen
+from onevalue.common.metrics import Histogram
+from onevalue.common.types import Address, Rng, SequenceNumber
 from onevalue.gossip.settings import SwimSettings
 from onevalue.gossip.swim.events import SwimEvent
 from onevalue.gossip.swim.members import is_addr, to_address
@@ -17,9 +19,6 @@ from onevalue.gossip.swim.timers import Timers
 from onevalue.gossip.swim.unreadable import Unreadable
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import IndirectPing, MessageId, Ping, UserState
-from onevalue.lib.frozen import frozen
-from onevalue.lib.metrics import Histogram
-from onevalue.lib.types import Address, Rng
 
 COUNTER_NAMES: Final = (
     "malformed",  # messages, packets or streams that could not be read, or make no sense

@@ -17,8 +17,10 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
+from onevalue.common.deadlines import earliest
 from onevalue.common.errors import LocalProtocolError, MislabelledError, RemoteProtocolError, UndecipherableError
-from onevalue.common.types import Incarnation
+from onevalue.common.metrics import Histogram
+from onevalue.common.types import Address, Incarnation, Rng
 from onevalue.gossip.settings import SwimSettings
 from onevalue.gossip.swim.common import Common, Delegate, PacketCounts, Sequencer, reply_address
 from onevalue.gossip.swim.events import PacketRefused, SwimEvent, UserMessage
@@ -51,9 +53,6 @@ from onevalue.gossip.wire.memberlist_messages import (
 from onevalue.gossip.wire.packets import Packet, decode_packet, encode_message
 from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.deadlines import earliest
-from onevalue.lib.metrics import Histogram
-from onevalue.lib.types import Address, Rng
 
 STREAM_USER_SIZE_MAX: Final = 1 << 16
 """Bytes of a user message on a stream; longer ones are refused. Serf sends none there.

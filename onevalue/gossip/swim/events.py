@@ -1,9 +1,9 @@
 """Events of the SWIM core, in the order in which they happened; `Swim.next_event()` returns them."""
 
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import UserState
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
 
 
 @frozen

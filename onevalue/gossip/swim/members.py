@@ -11,10 +11,9 @@ from collections.abc import Callable, Mapping, Sequence
 from ipaddress import ip_address
 from typing import Final
 
-from onevalue.common.types import Incarnation
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address, Incarnation, Rng
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address, Rng
 
 MEMBERS_MAX: Final = 16384
 """Members in any state; further names are refused.

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.swim.common import Common
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.packets import Outbox
@@ -17,7 +17,6 @@ from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.swim.timers import Backlog, Work
 from onevalue.gossip.wire.memberlist_messages import Dead, NodeStatus
 from onevalue.gossip.wire.packets import encode_message
-from onevalue.lib.types import Address
 
 AWAY_S: Final = 0.1
 """Time between the two packets, so that they arrive in this order."""

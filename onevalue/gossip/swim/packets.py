@@ -7,12 +7,12 @@ messages. The size limit includes label and encryption.
 from collections.abc import Sequence
 from typing import Final
 
+from onevalue.common.types import Address
 from onevalue.gossip.swim.common import Common, Delegate
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import COMPOUND_PARTS_MAX, encode_message, encode_packet
-from onevalue.lib.types import Address
 
 COMPOUND_OVERHEAD: Final = 2  # the id byte and the number of parts
 PART_OVERHEAD: Final = 2  # the length of a part

@@ -17,7 +17,8 @@ A nack says that a helper heard this node but not the target. Missing nacks thus
 from dataclasses import dataclass
 from typing import Final
 
-from onevalue.common.types import SequenceNumber
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address, SequenceNumber
 from onevalue.gossip.swim.common import Common, Sequencer, reply_address
 from onevalue.gossip.swim.events import AckReceived
 from onevalue.gossip.swim.members import MemberRecord
@@ -26,8 +27,6 @@ from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.swim.stream_requests import StreamFailed, StreamOutcome, Streams
 from onevalue.gossip.wire.memberlist_messages import Ack, IndirectPing, Nack, NodeStatus, Suspect
 from onevalue.gossip.wire.packets import encode_message
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
 
 _PROTOCOL_WITH_TCP_PINGS: Final = 3
 _PROTOCOL_WITH_NACKS: Final = 4

@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Final
 
 from onevalue.common.members import OTHER_CLUSTER
+from onevalue.common.types import Address
 from onevalue.gossip.swim.common import Common, Delegate
 from onevalue.gossip.swim.events import PushPullDone, UserStateReceived
 from onevalue.gossip.swim.members import MemberRecord
@@ -20,7 +21,6 @@ from onevalue.gossip.swim.stream_requests import StreamFailed, StreamOutcome, St
 from onevalue.gossip.swim.timers import Backlog, Work
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, Err, NodeState, NodeStatus, PushPull, Suspect
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.types import Address
 
 MANY_NODES: Final = 64
 """With more members than this, all who ask at about the same time get the same answer, as it takes long to encode."""

@@ -7,11 +7,11 @@ from collections.abc import Callable
 from typing import Final
 
 from onevalue.common.errors import MislabelledError, RemoteProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Address
 from onevalue.gossip.swim.common import Common
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.frozen import frozen
-from onevalue.lib.types import Address
 
 STREAM_REQUESTS_MAX: Final = 128
 """Requests under way at the same time; a further request fails immediately."""

@@ -7,8 +7,8 @@ should be a member is none.
 from typing import Final
 
 from onevalue.common.errors import MislabelledError, RemoteProtocolError, UndecipherableError
+from onevalue.common.types import Address
 from onevalue.gossip.wire.encryption import NO_KEY, NOT_ENCRYPTED
-from onevalue.lib.types import Address
 
 UNREADABLE_MAX: Final = 256
 """Addresses that are remembered. One more replaces the oldest."""

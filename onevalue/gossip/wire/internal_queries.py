@@ -7,11 +7,11 @@ from collections.abc import Callable, Mapping
 from typing import Annotated, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import Flag, Int64, Name, Struct, UInt8, UInt16
 from onevalue.gossip.wire.serf_messages import SerfMessageId, serf_message_name
-from onevalue.lib.frozen import frozen
 
 KEY_SIZE_MAX = 32
 """Bytes of a key. Real keys have 16, 24 or 32; a request to list keys carries none."""

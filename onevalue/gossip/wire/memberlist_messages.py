@@ -8,11 +8,11 @@ from enum import IntEnum
 from typing import Annotated, Any
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.types import Incarnation, SequenceNumber
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.schema import Addr, Flag, Name, Struct, UInt16
 from onevalue.gossip.wire.serf_messages import SerfState
-from onevalue.lib.frozen import frozen
 
 ERROR_SIZE_MAX = 4096
 """Bytes of the text in an err message."""

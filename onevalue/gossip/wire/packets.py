@@ -12,6 +12,7 @@ from functools import lru_cache
 from typing import Annotated
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import lzw, schema
 from onevalue.gossip.wire.memberlist_messages import (
     MESSAGE_IDS,
@@ -24,7 +25,6 @@ from onevalue.gossip.wire.memberlist_messages import (
 )
 from onevalue.gossip.wire.msgpack_dialect import Reader
 from onevalue.gossip.wire.schema import Struct, UInt8
-from onevalue.lib.frozen import frozen
 
 COMPOUND_PARTS_MAX = 127
 """Messages in a compound that this node builds. Old agents misread more."""

@@ -16,8 +16,8 @@ from dataclasses import replace
 from typing import Annotated, Any, Generic, TypeVar, get_args, get_type_hints
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.gossip.wire.msgpack_dialect import Reader, TruncatedError, pack, text_bytes
-from onevalue.lib.frozen import frozen
 
 NAME_LENGTH_MAX = 512
 """Bytes of a node's name, which must fit a packet beside the node's meta.

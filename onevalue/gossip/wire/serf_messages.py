@@ -13,11 +13,11 @@ from itertools import starmap
 from typing import Annotated, Any, NamedTuple
 
 from onevalue.common.errors import ConfigError, RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.common.types import LamportTime
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import META_SIZE_MAX, Addr, Flag, Int64, Name, Struct, UInt8, UInt16, UInt32
-from onevalue.lib.frozen import frozen
 
 BODY_SIZE_MAX = 1 << 16
 """Bytes of a name or payload in a message."""

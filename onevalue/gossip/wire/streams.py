@@ -12,6 +12,7 @@ from itertools import pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
 from onevalue.common.errors import LocalProtocolError, MislabelledError, RemoteProtocolError
+from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, STREAM_HEAD_SIZE, Envelope, split_label
 from onevalue.gossip.wire.memberlist_messages import (
@@ -28,7 +29,6 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, Scanner, TruncatedError
 from onevalue.gossip.wire.packets import decompress_message, encode_compressed, encode_message
 from onevalue.gossip.wire.schema import Flag, Struct
 from onevalue.gossip.wire.serf_messages import SerfState, decode_serf, encode_serf
-from onevalue.lib.frozen import frozen
 
 STREAM_SIZE_MAX = 8 * 1024 * 1024
 """Bytes of one stream without label and encryption, both as it comes and decompressed.

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from onevalue.store.json_parts import Path
+from onevalue.document.paths import Path
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 

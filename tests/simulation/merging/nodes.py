@@ -4,10 +4,10 @@ from dataclasses import dataclass, field, replace
 
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
-from onevalue.replication.bases import Bases, Basis
-from onevalue.store import merging
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value
-from onevalue.store.local_writes import Intent
+from onevalue.document.values import VALUE_SIZE_MAX, Value
+from onevalue.replication.delta_bases import Bases, Basis
+from onevalue.store.crdt import merging
+from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.state import State, context_of, with_context
 from onevalue.store.store import writer_of
 from onevalue.store.validation import with_checked_context, with_rollout

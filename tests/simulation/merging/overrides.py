@@ -3,8 +3,8 @@
 import json
 from collections.abc import Collection, Mapping, Sequence
 
-from onevalue.store.json_parts import Path
-from onevalue.store.stamps import Timer
+from onevalue.document.paths import Path
+from onevalue.store.crdt.stamps import Timer
 from onevalue.store.state import State, context_of
 from tests.simulation.merging.model import (
     ABSENT,

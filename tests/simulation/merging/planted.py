@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 from typing import Any
 from unittest.mock import patch
 
-from onevalue.replication.bases import Bases, Basis
-from onevalue.store import conflicts, local_writes, merging, overrides, rebasing, registers
-from onevalue.store.causal import CausalContext
-from onevalue.store.local_writes import Intent
-from onevalue.store.overrides import Layers
+from onevalue.replication.delta_bases import Bases, Basis
+from onevalue.store.crdt import conflicts, local_writes, merging, overrides, rebasing, registers
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.local_writes import Intent
+from onevalue.store.crdt.overrides import Layers
 from onevalue.store.state import State, context_of
 from tests.simulation.merging.model import BrokenError
 from tests.simulation.merging.nodes import Node

@@ -13,12 +13,12 @@ import json
 from collections.abc import Collection, Sequence
 from typing import Any
 
-from onevalue.store.attribution import credits_between
-from onevalue.store.json_parts import Path
-from onevalue.store.local_writes import Intent
+from onevalue.document.paths import Path
+from onevalue.store.crdt.attribution import credits_between
+from onevalue.store.crdt.local_writes import Intent
+from onevalue.store.crdt.upgrade import deepened
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State, context_of
-from onevalue.store.upgrade import deepened
 from tests.simulation.merging import overrides, rollouts
 from tests.simulation.merging.model import (
     ABSENT,

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import Any
 
-from onevalue.store.json_parts import Path
-from onevalue.store.local_writes import Intent
+from onevalue.document.paths import Path
+from onevalue.store.crdt.local_writes import Intent
 from tests.simulation.merging.model import (
     OBJECT,
     BrokenError,

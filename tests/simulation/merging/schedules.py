@@ -8,11 +8,11 @@ from typing import Any
 from unittest.mock import patch
 
 from onevalue.common.types import Generation
-from onevalue.store import causal, overrides
-from onevalue.store.json_parts import Path
-from onevalue.store.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
+from onevalue.document.paths import Path
+from onevalue.store.crdt import causal, overrides
+from onevalue.store.crdt.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
+from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import ROLLOUT, Stage, staged
-from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, context_of
 from tests.simulation.merging.model import OBJECT, BrokenError, broken_flags, copied, fields_of, plain, rollout_in
 from tests.simulation.merging.nodes import Event, Held, Node

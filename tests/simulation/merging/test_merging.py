@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from onevalue.common.types import Generation
-from onevalue.replication.bases import KNOWN_MAX
-from onevalue.store.local_writes import Intent
+from onevalue.replication.delta_bases import KNOWN_MAX
+from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
 from tests.simulation.merging.nodes import Node

@@ -10,7 +10,7 @@ from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, proposed_state, read, write
 from onevalue.common.errors import OutcomeOpenError, UnreachableError
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import ERA_SIZE, State
 
 URLS = ["http://a", "http://b", "http://c"]

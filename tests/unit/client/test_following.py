@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, Backoff, Following
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import State
 from tests.support.skips import takes_long
 from tests.support.strategies import LAW, any_states

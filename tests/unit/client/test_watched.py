@@ -11,7 +11,7 @@ from onevalue.client import Client, Reading
 from onevalue.client.api import TIMEOUT_S
 from onevalue.client.event_stream import RETRY_MAX_S, RETRY_MIN_S, SILENCE_MAX_S
 from onevalue.client.watched_value import CLOSE_TIME_MAX_S
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
 from tests.support.scripted_node import Net, event, state_json
 from tests.support.web_node import logged_errors

@@ -19,7 +19,7 @@ from onevalue.common.addresses import (
     split_host_port,
 )
 from onevalue.common.errors import ConfigError
-from onevalue.lib.types import host_port
+from onevalue.common.types import host_port
 
 SOURCE = "192.0.2.77"
 """What the routing table of these tests says."""

@@ -8,7 +8,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.client.http import trusted_in
-from onevalue.lib.text_files import certificates_in
+from onevalue.common.text_files import certificates_in
 from tests.support.certificates import Authority
 
 

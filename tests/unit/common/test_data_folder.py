@@ -7,7 +7,7 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.data_folder import make_folder
+from onevalue.common.data_directory import make_folder
 
 
 class MakeTests(SynchronousTestCase):

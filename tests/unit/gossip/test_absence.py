@@ -5,11 +5,11 @@ from random import Random
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Member, Status
+from onevalue.common.types import Address
 from onevalue.gossip.absence import HAS_LEFT, NOT_FOUND, NOT_JOINED, absent
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.swim.unreadable import ANY_PORT, OTHER_KEY, OTHER_LABEL
-from onevalue.lib.types import Address
 from tests.support.fakes import make_member
 
 OWN: Address = ("10.0.0.1", 7946)

@@ -6,11 +6,11 @@ from twisted.internet.task import Clock
 from twisted.logger import Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.logs import LimitedLog
+from onevalue.common.types import Address
 from onevalue.gossip.joining import Joiner
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.settings import SerfSettings
-from onevalue.lib.logs import LimitedLog
-from onevalue.lib.types import Address
 
 OWN: Address = ("10.0.0.1", 7946)
 RETRY_MAX_S = SerfSettings().join_retry_max_s

@@ -10,12 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import encode_key, fingerprint
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import KeyResult, QueryRequest, QueryResult
 from onevalue.gossip.queries import KEEPING_TIME_MAX_S, Inquiries, Keep
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.lib.logs import LimitedLog
 from tests.support.memory_reactor import GossipReactor
 from tests.support.swim_net import PORT
 

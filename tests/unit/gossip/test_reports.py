@@ -6,6 +6,7 @@ from twisted.internet.task import Clock
 from twisted.logger import Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME, Happening, Status, UserEvent
 from onevalue.common.types import Incarnation, LamportTime
 from onevalue.gossip.reports import PAYLOAD_SHOWN_MAX, happenings, lines_of, write_lines
@@ -14,7 +15,6 @@ from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRefused, Refuted, SuspicionEnded
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
-from onevalue.lib.logs import LimitedLog
 
 RECORD = MemberRecord("n2", bytes([10, 0, 0, 2]), 7946, b"", b"", Incarnation(1), NodeStatus.ALIVE, 0.0)
 

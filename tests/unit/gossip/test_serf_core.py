@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError, LocalProtocolError
 from onevalue.common.members import Status, UserEvent
+from onevalue.common.types import Address
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.common import COUNTER_NAMES
 from onevalue.gossip.serf.core import Serf
@@ -31,7 +32,6 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from onevalue.lib.types import Address
 from tests.support.serf_net import hear, hear_alive, make_serf, member, time_of, told
 from tests.support.swim_net import PORT, decode_stream
 

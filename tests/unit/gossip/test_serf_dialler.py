@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError
+from onevalue.common.types import Address
 from onevalue.gossip.serf.join_addresses import (
     ADDRESSES_PER_TARGET_MAX,
     ATTEMPTS_MAX,
@@ -17,7 +18,6 @@ from onevalue.gossip.serf.join_addresses import (
     Dialler,
 )
 from onevalue.gossip.settings import SerfSettings
-from onevalue.lib.types import Address
 
 OWN: Address = ("10.0.0.1", 7946)
 A: Address = ("10.0.0.2", 7946)

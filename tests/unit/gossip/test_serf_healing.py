@@ -9,7 +9,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -22,7 +22,6 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Pu
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf, encode_tags
 from onevalue.gossip.wire.streams import StreamDecoder
-from onevalue.lib.types import Address
 from tests.support.serf_net import STRANGER, SerfNet, hear_alive, make_serf, member, time_of
 from tests.support.skips import takes_long
 from tests.support.swim_net import PORT, VSN, Engine

@@ -6,7 +6,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.names import ASK_AGAIN_S, CONFLICTS_MAX, INSIST_SOON_S, QUIET_S, TOLD_AGAIN_S
@@ -16,7 +16,6 @@ from onevalue.gossip.wire.internal_queries import decode_conflict_answer
 from onevalue.gossip.wire.memberlist_messages import Dead, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf
-from onevalue.lib.types import Address
 from tests.support.serf_net import SerfNet, hear, hear_alive, make_serf, member, time_of, told
 from tests.support.swim_net import PORT, VSN
 

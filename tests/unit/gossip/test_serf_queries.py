@@ -7,6 +7,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import BusyError, LocalProtocolError
+from onevalue.common.types import Address
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.keys import KeyAction
@@ -27,7 +28,6 @@ from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, SerfMessage, decode_serf, encode_serf
-from onevalue.lib.types import Address
 from tests.support.serf_net import SerfNet, hear, hear_alive, make_serf, time_of, told
 from tests.support.swim_net import PORT
 

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import JoinDone, MemberJoin, SerfEvent, UserEvents
 from onevalue.gossip.serf.incoming import EVENTS_TOLD_MAX
@@ -13,7 +13,6 @@ from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
 from onevalue.gossip.wire.memberlist_messages import NodeState, NodeStatus, PushPull, User
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import EventSlot, Query, SerfState, encode_serf, encode_tags
-from onevalue.lib.types import Address
 from tests.support.serf_net import STRANGER, make_serf, time_of, told
 from tests.support.swim_net import PORT, VSN
 

@@ -22,7 +22,7 @@ from zope.interface.verify import verifyObject
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import Happening, QueryRequest
 from onevalue.common.membership import IMembership
-from onevalue.common.types import Incarnation, SequenceNumber
+from onevalue.common.types import Address, Incarnation, SequenceNumber
 from onevalue.gossip.joining import SETTLING_TIME_MAX_S
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import MemberJoin
@@ -34,7 +34,6 @@ from onevalue.gossip.transport import ACCEPT_QUEUE_MAX, INBOUND_STREAMS_MAX, UDP
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Alive, NodeState, NodeStatus, Ping, PushPull
 from onevalue.gossip.wire.packets import encode_message
-from onevalue.lib.types import Address
 from tests.support.memory_reactor import GossipReactor, Names, UdpPort
 from tests.support.swim_net import VSN
 

@@ -5,7 +5,7 @@ import random
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.service import GossipService
@@ -14,7 +14,6 @@ from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Alive
 from onevalue.gossip.wire.packets import encode_message
-from onevalue.lib.types import Address
 from tests.support.swim_net import VSN
 
 OWN: Address = ("10.0.0.1", 7946)

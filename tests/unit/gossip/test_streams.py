@@ -7,6 +7,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.scheduler import Worker
 from onevalue.common.types import SequenceNumber
 from onevalue.gossip import streams
 from onevalue.gossip.streams import (
@@ -19,7 +20,6 @@ from onevalue.gossip.streams import (
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Ack, Err, Ping, StreamMessage, User
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder, encode_stream
-from onevalue.lib.turns import Worker
 from tests.support.memory_reactor import GossipReactor
 
 TIME_MAX_S = 10.0

@@ -3,6 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import MislabelledError, RemoteProtocolError, UndecipherableError
+from onevalue.common.types import Address
 from onevalue.gossip.swim.unreadable import (
     ANY_PORT,
     OTHER_KEY,
@@ -13,7 +14,6 @@ from onevalue.gossip.swim.unreadable import (
 )
 from onevalue.gossip.wire.encryption import NO_KEY, NOT_ENCRYPTED, Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import Ack, Err
-from onevalue.lib.types import Address
 from tests.support.swim_bench import Bench, address_of, alive
 
 B: Address = ("10.0.0.2", 7946)

@@ -4,8 +4,8 @@ from twisted.internet.task import Clock
 from twisted.internet.udp import Port
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.types import Address
 from onevalue.gossip.transport import TURN_TIME_MAX_S, Udp
-from onevalue.lib.types import Address
 
 SOURCE: Address = ("10.0.0.2", 7946)
 

@@ -5,9 +5,9 @@ from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
+from onevalue.document.values import Value
 from onevalue.node.self_report import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLines
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store

@@ -10,7 +10,7 @@ from onevalue.node.credentials import PLACEHOLDER, TOKENS, check, credential_sou
 NAME = "onevalue.service"
 RESTART = f"systemctl restart {NAME}"
 OLD, NEW = b"write " + b"a" * 16, b"write " + b"b" * 16
-UNIT = (Path(__file__).parents[3] / "dist" / "onevalue.service").read_text(encoding="utf-8")
+UNIT = (Path(__file__).parents[3] / "deploy" / "onevalue.service").read_text(encoding="utf-8")
 
 
 class SourceTests(SynchronousTestCase):

@@ -11,8 +11,8 @@ from twisted.internet.endpoints import AdoptedStreamServerEndpoint
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from onevalue.common.addresses import HttpPlace
-from onevalue.lib.types import host_port
-from onevalue.node.http_place import described, inherited, read_http
+from onevalue.common.types import host_port
+from onevalue.node.http_endpoint import described, inherited, read_http
 
 TEXT = "systemd:domain=INET:name=http"
 

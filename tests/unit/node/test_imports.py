@@ -26,5 +26,5 @@ class ImportTests(SynchronousTestCase):
         """No guest of an option, and nothing that only those use."""
         loaded = set(subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split())
         folders = {"strict", "serf_agent", *(option.guest for option in OPTIONS.values() if option.guest)}
-        assert "onevalue.page.feature" in loaded
+        assert "onevalue.features.page.feature" in loaded
         assert loaded & {*LIBRARIES, *(f"onevalue.{each}" for each in folders)} == set()

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.membership import Status
 from onevalue.common.types import Generation
 from onevalue.node.snapshot import CLOCKS_INTERVAL_S, Keeper
-from onevalue.store.records import PEERS_MAX, Contents, LamportClocks, Peer
+from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.fakes import FakeMembership, make_member

@@ -24,7 +24,7 @@ from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
-from onevalue.store.records import HISTORY_MAX_DEFAULT
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT
 from tests.support.certificates import Authority, Pair
 
 

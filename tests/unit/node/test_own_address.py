@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import http_at
 from onevalue.common.members import HTTP_TAG
-from onevalue.common.types import Incarnation
+from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.service import GossipService
@@ -18,7 +18,6 @@ from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Alive
 from onevalue.gossip.wire.packets import encode_message
-from onevalue.lib.types import Address
 from onevalue.node import own_address
 from onevalue.node.config import NodeConfig
 from onevalue.node.own_address import LOOK_INTERVAL_S, OwnAddress

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.data_folder import lock_folder
+from onevalue.common.data_directory import lock_folder
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node import options, self_report
 from onevalue.node.config import NodeConfig
@@ -18,7 +18,7 @@ from onevalue.node.self_report import (
     named_by_container,
     renamed,
 )
-from onevalue.store.sqlite_file import FILE_NAME
+from onevalue.store.journal.sqlite_file import FILE_NAME
 
 CLOSED = NodeConfig(bind=("127.0.0.1", 7946))
 

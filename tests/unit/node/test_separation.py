@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.members import HTTP_TAG, Candidate
 from onevalue.node.separation import Separation
 from onevalue.replication.cluster_name import SETTLE_S, ClusterName
-from onevalue.store.home import Home
-from onevalue.store.records import EMPTY, Contents
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.records import EMPTY, Contents
 from onevalue.store.store import Store
 from tests.support.replication_node import state
 

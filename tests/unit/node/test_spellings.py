@@ -9,7 +9,7 @@ from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import http_at
-from onevalue.lib.option_text import bare, in_units, items
+from onevalue.common.option_text import bare, in_units, items
 from tests.unit.node.test_options import ADVERTISED, OWN, parse
 
 TAKEN: list[tuple[str, str, str, object]] = [

@@ -28,8 +28,8 @@ from onevalue.node.options import Options
 from onevalue.node.process import Reloading
 from onevalue.node.snapshot import peer_targets, remembered
 from onevalue.replication.broadcaster import Broadcaster
-from onevalue.replication.statements import Exchange
-from onevalue.store.records import Peer
+from onevalue.replication.sync_messages import Exchange
+from onevalue.store.journal.records import Peer
 from onevalue.store.store import Source
 from onevalue.tap import build_node, makeService
 from onevalue.web.security import Access

@@ -11,12 +11,12 @@ from twisted.internet.defer import inlineCallbacks
 from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
+from onevalue.gossip.agent.engine import AgentEngine
 from onevalue.node.assembly import KEYRING_NAME
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
 from onevalue.node.process import Reloading
 from onevalue.replication.broadcaster import Broadcaster
-from onevalue.serf_agent.engine import AgentEngine
 from onevalue.tap import build_node
 from tests.unit.node.test_tap import free_port
 

@@ -9,14 +9,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Spread
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, Broadcaster
 from onevalue.replication.http_exchange import answer_statement
 from onevalue.replication.signing import Signer
-from onevalue.replication.statements import Exchange, Statement, decode_statement, encode_statement
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value
+from onevalue.replication.sync_messages import Exchange, Statement, decode_statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer

@@ -7,13 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import CALLS_AT_GOSSIP, EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
-from onevalue.replication.bases import KNOWN_MAX, Bases, Basis
+from onevalue.document.values import Value
+from onevalue.replication.delta_bases import KNOWN_MAX, Bases, Basis
 from onevalue.replication.fetching import PATIENCE_S
 from onevalue.replication.rumours import Told, decode_event, encode_event
-from onevalue.replication.statements import Statement
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.stamps import Stamp
+from onevalue.replication.sync_messages import Statement
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, with_context
 from onevalue.store.store import writer_of
 from tests.support.replication_node import Node, member, state

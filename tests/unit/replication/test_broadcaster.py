@@ -16,18 +16,18 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from twisted.web.client import RequestTransmissionFailed
 
 from onevalue.common.errors import RemoteProtocolError, UndecipherableError
+from onevalue.common.logs import LINES_MAX
 from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.lib.logs import LINES_MAX
 from onevalue.replication import Spread
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, FAULT_PAUSE_S, Broadcaster
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.rumours import encode_event
 from onevalue.replication.signing import Signer
-from onevalue.replication.statements import STATEMENT_SIZE_MAX, Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import STATEMENT_SIZE_MAX, Exchange, Statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer

@@ -29,7 +29,7 @@ from onevalue.replication.broadcaster import Broadcaster
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.statements import Exchange, Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, Statement, decode_statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer

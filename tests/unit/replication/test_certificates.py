@@ -17,12 +17,12 @@ from twisted.web.server import Request, Site
 from onevalue.common.errors import ConfigError, RemoteProtocolError, UndecipherableError
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.node.http_place import endpoint_of
+from onevalue.node.http_endpoint import endpoint_of
 from onevalue.replication.certificates import CA_FILE_SIZE_MAX, read_authorities
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
-from onevalue.replication.statements import Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, Statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.certificates import Authority, Pair

@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import CLUSTER_TAG, EVENT_NAME, HTTP_TAG, KEYS_TAG, Candidate, Member, Status, UserEvent
+from onevalue.gossip.agent.screened import ScreenedMembers
 from onevalue.replication.cluster_name import NAME_SIZE_MAX, REFUSED_MAX, REFUSED_S, SETTLE_S, ClusterName
-from onevalue.replication.statements import Statement, decode_statement, encode_statement
-from onevalue.serf_agent.screened import ScreenedMembers
+from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
 from tests.support.replication_node import Node, member, state
 
 OLD = {HTTP_TAG: "http:8080"}

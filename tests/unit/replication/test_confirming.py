@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import BusyError
 from onevalue.common.members import Member, Status
 from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX, PARALLEL_MAX, PAUSE_S, SPARE, Confirmed
-from onevalue.replication.statements import Statement
+from onevalue.replication.sync_messages import Statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.replication.statements import (
+from onevalue.replication.sync_messages import (
     STATEMENT_SIZE_MAX,
     Statement,
     decode_statement,

@@ -16,7 +16,7 @@ from onevalue.replication.fetching import (
     Missed,
 )
 from onevalue.replication.rumours import OWN_EVENT_SIZE_MAX, Announced, Told, decode_event, encode_event
-from onevalue.replication.statements import STATE_SENT_SIZE_MAX, Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX, Statement, decode_statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state

@@ -9,13 +9,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
+from onevalue.document.paths import with_part
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch, patched_json
 from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
-from onevalue.replication.statements import Statement
-from onevalue.store.json_parts import with_part
-from onevalue.store.json_values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
-from onevalue.store.local_writes import apply_write
+from onevalue.replication.sync_messages import Statement
+from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import ERA_SIZE, MESSAGE_SIZE_MAX, State
 from onevalue.store.store import Source

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, Status, UserEvent
+from onevalue.document.values import VALUE_MIN
 from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX
 from onevalue.gossip.settings import SerfSettings, SpreadSettings
 from onevalue.gossip.wire.serf_messages import UserEventMessage, encode_serf
@@ -23,7 +24,6 @@ from onevalue.replication.rumours import (
     decode_event,
     encode_event,
 )
-from onevalue.store.json_values import VALUE_MIN
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state

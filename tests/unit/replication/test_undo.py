@@ -4,6 +4,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
+from onevalue.document.values import Value
 from onevalue.replication.undo import (
     ANY_VALUE,
     CANDIDATES_MAX,
@@ -15,9 +16,8 @@ from onevalue.replication.undo import (
     state_before,
 )
 from onevalue.store.countdown import Countdown
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import apply_write
-from onevalue.store.merging import merge
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import merge
 from onevalue.store.state import ERA_SIZE, State, with_context
 from onevalue.store.store import Source, Store
 from tests.support.journals import MemoryJournal

@@ -2,11 +2,11 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from onevalue.common.problems import Trouble
 from onevalue.common.types import Generation
-from onevalue.replication.health import Trouble
+from onevalue.document.values import Value
 from onevalue.replication.unrelated import UnrelatedHistories
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.replication_node import member

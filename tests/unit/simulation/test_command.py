@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.command import main as cli
+from onevalue.cli import main as cli
 from onevalue.simulation import command
 from onevalue.simulation.command import NODES_MAX
 from onevalue.simulation.network import LATENCIES

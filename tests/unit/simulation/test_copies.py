@@ -6,13 +6,13 @@ from functools import partial
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
+from onevalue.document.values import Value
 from onevalue.simulation import cluster as cluster_module
 from onevalue.simulation.cluster import Cluster, Host
 from onevalue.simulation.network import LATENCIES, Link
-from onevalue.store.home import Home
-from onevalue.store.json_values import Value
-from onevalue.store.local_writes import apply_write
-from onevalue.store.records import EMPTY
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.records import EMPTY
 from onevalue.store.state import State
 from tests.unit.simulation.test_cluster import SETTINGS
 

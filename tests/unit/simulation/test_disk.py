@@ -9,7 +9,7 @@ from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
-from onevalue.store.records import LamportClocks, Peer
+from onevalue.store.journal.records import LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source
 

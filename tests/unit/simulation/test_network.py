@@ -10,12 +10,11 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.types import SequenceNumber
+from onevalue.common.types import Address, SequenceNumber
 from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Ack, Ping, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
-from onevalue.lib.types import Address
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.network import (
     BUFFERED_MAX,

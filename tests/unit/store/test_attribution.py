@@ -6,8 +6,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
-from onevalue.store.local_writes import apply_write
-from onevalue.store.merging import merge
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source, Store
 from tests.support.journals import MemoryJournal

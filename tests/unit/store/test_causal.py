@@ -9,10 +9,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.store.causal import CONFLICTS_MAX, STAMPS_MAX, WRITERS_MAX, CausalContext
-from onevalue.store.causal_parser import context_from_json
-from onevalue.store.json_values import canonical, parse_json
-from onevalue.store.stamps import Conflict, Stamp
+from onevalue.document.values import canonical, parse_json
+from onevalue.store.crdt.causal import CONFLICTS_MAX, STAMPS_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.crdt.causal_parser import context_from_json
+from onevalue.store.crdt.stamps import Conflict, Stamp
 from tests.support.strategies import LAW, texts
 
 ANN = Stamp(1795448839.5, 44, "web-1~x7k2", "ann")

@@ -7,15 +7,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
-from onevalue.replication.statements import Statement, decode_statement, encode_answer
-from onevalue.store.causal import STAMPS_MAX, WRITERS_MAX, CausalContext
-from onevalue.store.causal_parser import context_from_json
-from onevalue.store.json_values import VALUE_SIZE_MAX
-from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.merging import merge
-from onevalue.store.stamps import Conflict, Stamp, Temporary
+from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.replication.sync_messages import Statement, decode_statement, encode_answer
+from onevalue.store.crdt.causal import STAMPS_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.crdt.causal_parser import context_from_json
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.stamps import Conflict, Stamp, Temporary
+from onevalue.store.crdt.two_level_ttls import TEMPORARY_MAX
 from onevalue.store.state import State, context_of, with_context
-from onevalue.store.temporary import TEMPORARY_MAX
 from tests.support.web_node import WebNode
 
 EMPTY = with_context(State(Generation(0), {}))

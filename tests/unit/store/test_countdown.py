@@ -5,9 +5,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.replication.statements import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
 from onevalue.store.countdown import Countdown
-from onevalue.store.local_writes import Intent, apply_write
+from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Source, Store
 

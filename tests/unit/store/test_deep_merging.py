@@ -10,15 +10,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
-from onevalue.store.attribution import credits_between, overruled
-from onevalue.store.causal import STAMPS_MAX
-from onevalue.store.conflicts import KEYS_LISTED_MAX
-from onevalue.store.json_parts import patched, path_text
-from onevalue.store.json_values import canonical
-from onevalue.store.local_writes import Intent, after_expiry, apply_write
-from onevalue.store.merging import merge
-from onevalue.store.overrides import TIMERS_MAX, check_flags, check_limits
-from onevalue.store.registers import diff, leaves, overlay, patch_from_json, patch_to_json
+from onevalue.document.paths import patched, path_text
+from onevalue.document.values import canonical
+from onevalue.store.crdt.attribution import credits_between, overruled
+from onevalue.store.crdt.causal import STAMPS_MAX
+from onevalue.store.crdt.conflicts import KEYS_LISTED_MAX
+from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.overrides import TIMERS_MAX, check_flags, check_limits
+from onevalue.store.crdt.registers import diff, leaves, overlay, patch_from_json, patch_to_json
 from onevalue.store.state import State, context_of, state_from_json, with_context
 from tests.support.strategies import LAW, values
 

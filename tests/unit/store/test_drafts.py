@@ -9,10 +9,10 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
-from onevalue.rollouts.stages import begin_stage
-from onevalue.store import json_values
+from onevalue.document import values as json_values
+from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
+from onevalue.features.rollouts.stages import begin_stage
 from onevalue.store.drafts import Drafts
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.store.stage import Stage
 from tests.support.replication_node import state
 from tests.support.web_node import WebNode

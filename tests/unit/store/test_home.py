@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.home import Home
+from onevalue.store.journal.identity import Home
 
 OWN = Home("web-1", "m1", "production", "blue")
 

@@ -17,9 +17,11 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
-from onevalue.store.durable_waiters import DURABLE_WAITERS_MAX
-from onevalue.store.history_readings import HISTORY_READS_MAX
-from onevalue.store.journal import (
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.journal.durable_waiters import DURABLE_WAITERS_MAX
+from onevalue.store.journal.history_reads import HISTORY_READS_MAX
+from onevalue.store.journal.journal import (
     LAZY_S,
     MEMORY_HISTORY_MAX,
     STALL_S,
@@ -27,10 +29,8 @@ from onevalue.store.journal import (
     memory_journal,
     open_journal,
 )
-from onevalue.store.local_writes import apply_write
-from onevalue.store.merging import merge
-from onevalue.store.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer
-from onevalue.store.sqlite_file import FILE_NAME, open_file
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer
+from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
 from tests.support.skips import takes_long

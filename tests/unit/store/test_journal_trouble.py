@@ -13,8 +13,8 @@ import pytest
 from twisted.internet.defer import Deferred, gatherResults, inlineCallbacks
 
 from onevalue.common.errors import JournalError
-from onevalue.store.journal import CLOSE_TIMEOUT_S, RETRY_MAX_S, RETRY_MIN_S, STALL_S
-from onevalue.store.records import PEERS_MAX, Contents, LamportClocks, Peer
+from onevalue.store.journal.journal import CLOSE_TIMEOUT_S, RETRY_MAX_S, RETRY_MIN_S, STALL_S
+from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.unit.store.test_journal import Opened, Steps, state

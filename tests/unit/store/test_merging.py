@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.store.attribution import changes_of_others, credits_between, overruled
-from onevalue.store.json_values import Value, canonical
-from onevalue.store.local_writes import apply_write
-from onevalue.store.merging import merge, stands
+from onevalue.document.values import Value, canonical
+from onevalue.store.crdt.attribution import changes_of_others, credits_between, overruled
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import merge, stands
 from onevalue.store.state import ERA_SIZE, State, context_of, with_context
 from tests.support.strategies import LAW
 

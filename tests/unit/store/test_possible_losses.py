@@ -7,10 +7,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.store.causal import CONFLICTS_MAX, POSSIBLE_LOSSES_MAX, STAMPS_MAX, WRITERS_MAX, CausalContext
-from onevalue.store.causal_parser import context_from_json
-from onevalue.store.local_writes import apply_write
-from onevalue.store.merging import is_doubtful, merge
+from onevalue.store.crdt.causal import CONFLICTS_MAX, POSSIBLE_LOSSES_MAX, STAMPS_MAX, WRITERS_MAX, CausalContext
+from onevalue.store.crdt.causal_parser import context_from_json
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import is_doubtful, merge
 from onevalue.store.state import State, context_of, with_context
 
 

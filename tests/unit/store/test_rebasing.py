@@ -8,15 +8,15 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.store.causal import STAMPS_MAX
-from onevalue.store.json_parts import patched
-from onevalue.store.json_values import VALUE_SIZE_MAX
-from onevalue.store.local_writes import SETS_STAGE, Intent, after_expiry, apply_write
-from onevalue.store.merging import merge
-from onevalue.store.rebasing import carry_over
-from onevalue.store.registers import leaves
+from onevalue.document.paths import patched
+from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.store.crdt.causal import STAMPS_MAX
+from onevalue.store.crdt.local_writes import SETS_STAGE, Intent, after_expiry, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.rebasing import carry_over
+from onevalue.store.crdt.registers import leaves
+from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import Stage, staged
-from onevalue.store.stamps import Stamp
 from onevalue.store.state import State, context_of
 
 OLD: dict[str, Any] = {"release": 1, "checkout": True}

@@ -10,9 +10,9 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError
-from onevalue.store.json_values import VALUE_SIZE_DEFAULT, Value
+from onevalue.document.schema_keywords import WARNINGS_MAX
+from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.schema import FAULT_LENGTH_MAX, SCHEMA_SIZE_MAX, Schema
-from onevalue.store.schema_words import WARNINGS_MAX
 from onevalue.store.stage import Stage, staged
 
 ADVICE = " (schema). onevalue set --force writes it all the same"

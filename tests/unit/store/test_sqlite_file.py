@@ -14,12 +14,12 @@ from unittest import mock
 import pytest
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from onevalue.common.data_folder import close_to_writers, lock_folder
+from onevalue.common.data_directory import close_to_writers, lock_folder
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
-from onevalue.store import sqlite_file
-from onevalue.store.json_values import VALUE_MAX, VALUE_MIN, Value
-from onevalue.store.records import (
+from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
+from onevalue.store.journal import sqlite_file
+from onevalue.store.journal.records import (
     HISTORY_MAX_DEFAULT,
     HISTORY_READ_SIZE_MAX,
     PEERS_MAX,
@@ -29,7 +29,7 @@ from onevalue.store.records import (
     Peer,
     Transaction,
 )
-from onevalue.store.sqlite_file import FILE_NAME
+from onevalue.store.journal.sqlite_file import FILE_NAME
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 

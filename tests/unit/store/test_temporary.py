@@ -7,11 +7,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
-from onevalue.store.causal_parser import context_from_json
-from onevalue.store.local_writes import Intent, apply_write
-from onevalue.store.merging import merge
+from onevalue.store.crdt.causal_parser import context_from_json
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.two_level_ttls import BEFORE_SIZE_MAX, TEMPORARY_MAX, check_two_level_limits, without
 from onevalue.store.state import State, context_of, with_context
-from onevalue.store.temporary import BEFORE_SIZE_MAX, TEMPORARY_MAX, check_two_level_limits, without
 
 FIRST = with_context(State(Generation(0), {"debug": False, "flags": {"new": "a"}}))
 

@@ -8,10 +8,10 @@ from typing import Any, NamedTuple
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value, canonical
-from onevalue.store.local_writes import Intent, after_expiry, apply_write
-from onevalue.store.merging import merge
-from onevalue.store.registers import overlay
+from onevalue.document.values import Value, canonical
+from onevalue.store.crdt.local_writes import Intent, after_expiry, apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.crdt.registers import overlay
 from onevalue.store.state import State, context_of, with_context
 from tests.support.releases import TWO_LEVEL, module_of
 

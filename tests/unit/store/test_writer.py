@@ -18,15 +18,15 @@ from onevalue.common.errors import (
     NotReadyError,
     WriteRefusedError,
 )
+from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication import Spread
-from onevalue.store.journal import Journal
-from onevalue.store.json_values import VALUE_SIZE_MAX, Value
-from onevalue.store.sqlite_file import InDoubtCommitError
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.sqlite_file import InDoubtCommitError
+from onevalue.store.journal.storage import MemoryStorage, Storage
 from onevalue.store.state import GENERATION_MAX, State
-from onevalue.store.storage import MemoryStorage, Storage
 from onevalue.store.store import Condition, Source, Store
-from onevalue.store.waiting_writes import WAITING_SIZE_MAX, WAITING_WRITES_MAX
+from onevalue.store.write_queue import WAITING_SIZE_MAX, WAITING_WRITES_MAX
 from onevalue.store.writer import (
     ACKNOWLEDGED,
     CHANGE_ATTEMPTS_MAX,

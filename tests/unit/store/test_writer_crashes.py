@@ -14,10 +14,10 @@ from onevalue.node.snapshot import Keeper
 from onevalue.replication import Spread
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
-from onevalue.store.journal import DURABLE_TIME_MAX_S, Journal
-from onevalue.store.records import HISTORY_MAX_DEFAULT, Transaction
+from onevalue.store.journal.journal import DURABLE_TIME_MAX_S, Journal
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, Transaction
+from onevalue.store.journal.storage import MemoryStorage, Storage
 from onevalue.store.state import State
-from onevalue.store.storage import MemoryStorage, Storage
 from onevalue.store.store import Condition, Source, Store
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once

@@ -18,8 +18,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, ExhaustedError, InDoubtError, NotDurableError
 from onevalue.common.types import Generation
-from onevalue.store.journal import STALL_S
-from onevalue.store.sqlite_file import InDoubtCommitError
+from onevalue.store.journal.journal import STALL_S
+from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Change, Condition, Source
 from tests.support.skips import takes_long

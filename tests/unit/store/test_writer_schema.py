@@ -6,12 +6,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import SchemaError
-from onevalue.rollouts.stages import begin_stage, end_rollout
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
+from onevalue.features.rollouts.stages import begin_stage, end_rollout
+from onevalue.store.journal.storage import MemoryStorage
 from onevalue.store.schema import Schema
 from onevalue.store.stage import Stage
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
-from onevalue.store.storage import MemoryStorage
 from onevalue.store.store import Source
 from tests.support.replication_node import state
 from tests.unit.store.test_writer import WriterRig

@@ -5,7 +5,7 @@ from twisted.internet.task import Clock
 
 from onevalue.common.errors import NotDurableError
 from onevalue.node.service import Node, Stop
-from onevalue.store.journal import STALL_S
+from onevalue.store.journal.journal import STALL_S
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import state

@@ -8,15 +8,15 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.replication.guest_calls import call_member
+from onevalue.replication.feature_calls import call_member
 from onevalue.replication.http_exchange import exchange_states
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
-from onevalue.replication.statements import Exchange, Statement
+from onevalue.replication.sync_messages import Exchange, Statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.feature import Feature
-from onevalue.web.server import CALLERS_MAX
+from onevalue.web.server.factory import CALLERS_MAX
 from onevalue.web.service import make_call_site
 from tests.support.web_node import WebNode
 from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope

@@ -11,7 +11,7 @@ from onevalue.common.errors import BusyError, LocalProtocolError
 from onevalue.common.key_text import encode_key, fingerprint
 from onevalue.common.limits import QUERY_TIME_MAX_S
 from onevalue.common.members import KeyResult, Member, QueryRequest, QueryResult, Status
-from onevalue.web.cluster_routes import KEY_ACTIONS
+from onevalue.web.routes.cluster import KEY_ACTIONS
 from tests.support.fakes import make_member
 from tests.support.web_node import Response, WebNode
 

@@ -6,8 +6,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.store.state import State
-from onevalue.web.connection import REQUEST_TIME_MAX_S
-from onevalue.web.server import SWEEP_INTERVAL_S
+from onevalue.web.server.connection import REQUEST_TIME_MAX_S
+from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from tests.support.web_node import Response, WebNode
 
 SHOP = "https://shop.example"

@@ -10,11 +10,11 @@ from zope.interface.verify import verifyObject
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
-from onevalue.store.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT, HistoryEntry
+from onevalue.document.values import Value
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.value_routes import HISTORY_ANSWER_SIZE_MAX, HISTORY_ANSWERS_MAX, HISTORY_LIMIT_DEFAULT, PIECE_SIZE
+from onevalue.web.routes.value import HISTORY_ANSWER_SIZE_MAX, HISTORY_ANSWERS_MAX, HISTORY_LIMIT_DEFAULT, PIECE_SIZE
 from tests.support.journals import MemoryJournal
 from tests.support.web_node import WebNode, Wire
 from tests.unit.web.test_v1 import ProblemTestCase

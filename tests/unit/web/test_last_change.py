@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.web.last_change import LastChange

@@ -6,9 +6,9 @@ from typing import Any
 from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.store.left_off import LEFT_OFF_S, MEANT_S
+from onevalue.store.stale_switches import LEFT_OFF_S, MEANT_S
 from onevalue.store.state import context_of
-from onevalue.web.left_off_told import READ_TIME_MAX_S, WRITES_READ_MAX
+from onevalue.web.views.stale_switches import READ_TIME_MAX_S, WRITES_READ_MAX
 from tests.support.journals import MemoryJournal
 from tests.support.web_node import WALL_TIME_S, WebNode
 

@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.lib.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
-from onevalue.store.json_values import VALUE_SIZE_MAX
-from onevalue.web import limited_request
-from onevalue.web.connection import (
+from onevalue.common.host_counts import CONNECTIONS_PER_ADDRESS_PERCENT_MAX
+from onevalue.document.values import VALUE_SIZE_MAX
+from onevalue.web.server import request as limited_request
+from onevalue.web.server.connection import (
     HEADER_LINE_SIZE_MAX,
     HEADERS_MAX,
     HEADERS_SIZE_MAX,
@@ -19,8 +19,7 @@ from onevalue.web.connection import (
     REQUEST_TIME_MAX_S,
     RESPONSE_TIME_MAX_S,
 )
-from onevalue.web.limited_request import BODY_SIZE_MAX
-from onevalue.web.server import (
+from onevalue.web.server.factory import (
     CALLERS_MAX,
     CONNECTIONS_MAX,
     FILES_RESERVED,
@@ -28,6 +27,7 @@ from onevalue.web.server import (
     callers_admitted,
     connections_admitted,
 )
+from onevalue.web.server.request import BODY_SIZE_MAX
 from tests.support.fakes import TurnClock
 from tests.support.journals import SlowJournal
 from tests.support.skips import takes_long

@@ -16,13 +16,13 @@ from onevalue.common.errors import BusyError
 from onevalue.common.members import KeyResult, QueryResult, Status
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.replication.statements import Statement, encode_statement
+from onevalue.replication.sync_messages import Statement, encode_statement
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
-from onevalue.web.connection import REQUEST_TIME_MAX_S
-from onevalue.web.openapi_parts import REASONS
+from onevalue.web.openapi.components import REASONS
 from onevalue.web.responses import _STATUS
 from onevalue.web.security import Guard
+from onevalue.web.server.connection import REQUEST_TIME_MAX_S
 from tests.support.fakes import make_member
 from tests.support.web_node import Response, WebNode, logged_errors
 from tests.unit.web.test_writes import Cluster

@@ -7,7 +7,7 @@ from zope.interface import provider
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
-from onevalue.replication.statements import STATEMENT_SIZE_MAX, Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import STATEMENT_SIZE_MAX, Statement, decode_statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.writer import Writer
 from tests.support.journals import SlowJournal

@@ -6,13 +6,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.limits import WAIT_MAX_S
 from onevalue.common.members import EVENT_NAME, Status, UserEvent
+from onevalue.common.scheduler import DONE_PER_TURN
 from onevalue.common.types import Generation
-from onevalue.lib.turns import DONE_PER_TURN
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.connection import RESPONSE_TIME_MAX_S
-from onevalue.web.server import SWEEP_INTERVAL_S, LimitedSite
+from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
+from onevalue.web.server.factory import SWEEP_INTERVAL_S, LimitedSite
 from onevalue.web.service import WebService
 from onevalue.web.watch import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock, make_member

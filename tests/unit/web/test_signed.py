@@ -9,11 +9,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import provider
 
 from onevalue.common.errors import UndecipherableError
+from onevalue.common.logs import LINES_MAX
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.lib.logs import LINES_MAX
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.statements import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
 from onevalue.store.state import State
 from tests.support.web_node import Response, WebNode, Wire
 from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope

@@ -3,7 +3,7 @@
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.lib.turns import TURN_TIME_S
+from onevalue.common.scheduler import TURN_TIME_S
 from tests.support.web_node import WebNode, Wire
 
 GET = b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n"

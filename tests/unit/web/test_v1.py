@@ -8,10 +8,10 @@ from zope.interface.verify import verifyObject
 
 from onevalue.common.membership import IMembership, Status
 from onevalue.common.types import Generation
-from onevalue.store.json_values import Value
+from onevalue.document.values import Value
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.cluster_routes import MEMBERS_PER_TURN
+from onevalue.web.routes.cluster import MEMBERS_PER_TURN
 from tests.support.fakes import FakeMembership, make_member
 from tests.support.journals import SlowJournal
 from tests.support.web_node import WALL_TIME_S, Response, WebNode

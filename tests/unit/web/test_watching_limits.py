@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.connection import HELD_SIZE_MAX
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S, SEND_BUFFER_SIZE, UNACKNOWLEDGED_TIME_MAX_S, UNSENT_SIZE_MAX
-from onevalue.web.server import SWEEP_INTERVAL_S
+from onevalue.web.server.connection import HELD_SIZE_MAX
+from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.watch import WATCHERS_PERCENT_MAX
 from tests.support.fakes import TurnClock
 from tests.support.web_node import (

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX
-from onevalue.replication.statements import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.journals import MemoryJournal, SlowJournal

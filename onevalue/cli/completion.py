@@ -1,0 +1,64 @@
+"""The verb `completion`: print a script by which a shell completes verbs, options and file names."""
+
+import argparse
+from importlib import import_module
+from typing import Any, TextIO
+
+from onevalue.cli.main import RUN, VERBS
+from onevalue.cli.verb import Exit, Verb
+
+SHELLS = ("bash", "zsh", "fish")
+
+
+def add_completion_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `completion`."""
+    parser.usage = "%(prog)s {bash,zsh,fish}"
+    parser.description = """\
+Print a script by which your shell completes commands and options with the Tab key.
+
+  onevalue completion bash > /etc/bash_completion.d/onevalue
+  onevalue completion zsh > /usr/local/share/zsh/site-functions/_onevalue
+  onevalue completion fish > /etc/fish/completions/onevalue.fish"""
+    parser.add_argument("shell", choices=SHELLS, help="your shell")
+
+
+def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+    """Print the script for a shell."""
+    import shtab  # noqa: PLC0415  # only this verb needs it
+
+    command = argparse.ArgumentParser("onevalue", add_help=False)
+    verbs = command.add_subparsers()
+    for name, (module, attribute, what) in VERBS.items():
+        parser = verbs.add_parser(name, help=what, add_help=False)
+        if name == RUN:
+            _add_run_options(parser, import_module(module).RunOptions())
+        else:
+            getattr(import_module(module), attribute).add_options(parser)
+        parser.add_argument("--help", action="help", help="explain this command")
+        parser.description = what  # of the full text the shells would show the first line
+        for action in parser._actions:  # noqa: SLF001  # argparse has no public list
+            if str(action.metavar).startswith("FILE"):
+                action.complete = shtab.FILE  # type: ignore[attr-defined]  # by this name shtab looks for it
+    out.write(shtab.complete(command, options.shell) + "\n")
+    return Exit.DONE
+
+
+def _add_run_options(parser: argparse.ArgumentParser, options: Any) -> None:
+    """Add the options of `onevalue run`, which Twisted reads."""
+    for name in options.longOpt:
+        bare, what = name.rstrip("="), " ".join(options.docs[name.rstrip("=")].split())
+        if bare == "help":
+            continue
+        if name.endswith("="):
+            metavar, _, what = what.partition(": ")
+            parser.add_argument(f"--{bare}", metavar=metavar, help=_safe(what))
+        else:
+            parser.add_argument(f"--{bare}", action="store_true", help=_safe(what))
+
+
+def _safe(text: str) -> str:
+    """Return the first sentence, with "%" as argparse wants it."""
+    return text.partition(". ")[0].replace("%", "%%")
+
+
+COMPLETION = Verb(add_completion_options, completion)

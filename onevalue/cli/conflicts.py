@@ -1,0 +1,62 @@
+"""Detect whether another write has replaced the one that a command just made.
+
+The command never repeats its write: the other one may be a kill switch, thrown by someone who saw the first.
+"""
+
+from contextlib import suppress
+
+from onevalue.cli.changes import credit
+from onevalue.cli.verb import printable
+from onevalue.client.answers import Reading, document_of
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError
+from onevalue.common.members import HTTP_TAG, VERSION_TAG
+from onevalue.document.paths import changed_paths, path_text, text_at
+
+
+def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes) -> str:
+    """Return a notice if a later write has changed the same keys again; "" if none has, or the node does not respond.
+
+    Args:
+        written: the state that the command's write produced.
+        before: the last state read before that write; None if the command read none.
+        nodes: the nodes to query.
+
+    Raises:
+        OvertakenError: a concurrent write has overwritten the change.
+    """
+    try:
+        newest = nodes.whole()
+        if newest.state <= written.state:
+            return ""
+        conflicts = document_of(nodes.read("/v1/status")).get("lost") or ()  # absent before 0.2.0
+    except (ClientError, RemoteProtocolError):  # the write itself succeeded
+        return ""
+    for each in conflicts:
+        if (each.get("origin"), each.get("generation")) == (written.state.origin, written.state.generation):
+            who = printable((each.get("by") or {}).get("author") or "someone")
+            what = f"{who} changed {printable(each.get('path', ''))} concurrently, and that write won"
+            raise OvertakenError(f"{what}. To restore your change, see `onevalue status`")
+    paths = [()] if before is None else changed_paths(before.value, written.value)
+    replaced = [path for path in paths if text_at(path, newest.value) != text_at(path, written.value)]
+    if not replaced:
+        return ""
+    what = printable(path_text(replaced[0])) if replaced[0] else "the value"
+    is_reverted = before is not None and any(
+        text_at(path, newest.value) == text_at(path, before.value) for path in replaced
+    )
+    # Nodes that merge have listed every conflict above. An older node silently replaces the whole value, which cannot
+    # be distinguished from a deliberate revert.
+    if newest.generation == written.generation or (is_reverted and _has_older_node(nodes)):
+        raise OvertakenError(f"another write has overwritten your change of {what}. See `onevalue history`")
+    return f"written, but {what} has changed again since. The last write is by {credit(newest.state)}"
+
+
+def _has_older_node(nodes: Nodes) -> bool:
+    """Return whether a member runs a release that does not merge; True if that cannot be determined."""
+    with suppress(ClientError, RemoteProtocolError, KeyError, TypeError):
+        return any(
+            HTTP_TAG in each["tags"] and VERSION_TAG not in each["tags"] and each["status"] != "left"
+            for each in document_of(nodes.read("/v1/members"))["members"]
+        )
+    return True

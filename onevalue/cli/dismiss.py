@@ -1,0 +1,51 @@
+"""The command `dismiss`: accept the outcome of conflicts, for the whole fleet."""
+
+import argparse
+import time
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.status import conflict_lines
+from onevalue.cli.text import write_json
+from onevalue.cli.verb import CommandError, Exit, Verb, add_path, cell, printable
+from onevalue.cli.writing import add_message_option, author
+from onevalue.client.answers import document_of
+from onevalue.document.paths import path_text
+
+
+def add_dismiss_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `dismiss`."""
+    parser.usage = "%(prog)s [PATH] [options]"
+    parser.description = """\
+Accept the current value of keys where a concurrent write has overwritten a change. All hosts stop reporting these
+conflicts. The value does not change, and the history records who dismissed them.
+
+  onevalue dismiss .shop.checkout    the conflicts of this key, and of keys below it
+  onevalue dismiss                   all conflicts, and warnings about unlisted ones
+
+`onevalue status` lists the conflicts, each with the command that restores the overwritten change."""
+    add_path(parser, "dismiss only the conflicts of this key (default: all)")
+    add_message_option(parser)
+    add_node_options(parser)
+
+
+def dismiss(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+    """Dismiss conflicts, and print each one, including any that appeared since the user last looked."""
+    query = urlencode({"author": author(), "message": options.message or ""})
+    response = nodes_of(options, writes=True).post(f"/v1/dismiss?{query}", {"names": [*options.path]}, "the dismissal")
+    if response.status == 404:
+        raise CommandError("this node's release cannot dismiss conflicts; upgrade it, or use another node with --url")
+    document = document_of(response)
+    lines = conflict_lines(document.get("lost") or [], time.time())
+    lines += [f"the warning about the merge with {cell(tag)}" for tag in document.get("possibly_lost") or ()]
+    if options.path and not lines:
+        raise CommandError(f"{printable(path_text(options.path))} has no conflict; `onevalue status` lists them")
+    if options.json:
+        write_json(document, out)
+    else:
+        out.write("dismissed:\n" + "".join(f"    {line}\n" for line in lines) if lines else "no conflicts\n")
+    return Exit.DONE
+
+
+DISMISS = Verb(add_dismiss_options, dismiss)

@@ -1,0 +1,151 @@
+"""The verb `init`: make the key and the tokens of a cluster, and say how to use them."""
+
+import argparse
+import os
+import re
+import secrets
+import socket
+from collections.abc import Iterable
+from hashlib import sha256
+from pathlib import Path
+from shlex import join, quote
+from typing import TextIO
+
+from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, path_in
+from onevalue.common.key_text import encode_key
+from onevalue.common.option_text import items
+
+KEY_SIZE = 32
+"""Bytes of a new key, for AES-256."""
+
+TOKEN_SIZE = 32
+"""Random bytes of a new token."""
+
+SERVICE_FOLDER = Path("/etc")
+"""Where the service looks for both files (deploy/onevalue.service)."""
+
+TOKENS = """\
+# Who has this token may write the value, send events and remove members. A name behind it, as in "write TOKEN ann", is
+# shown as the author of each write.
+write {write}
+# Everybody may read. If only those with a token may, take the mark off the next line.
+#read {read}
+"""
+"""Text of a new file of tokens."""
+
+_PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
+
+
+def add_init_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `init`."""
+    parser.description = """\
+Secure a cluster: make a file with a key, without which no host can join, and a file with a token, without which \
+nobody can write. Run this on one host, and do what it prints. It changes no file that is there already.
+
+  onevalue init --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: name all its hosts
+  onevalue init                                       for a node that is alone"""
+    parser.add_argument(
+        "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the hosts, as for `onevalue run --join`"
+    )
+    parser.add_argument(
+        "--cluster-name",
+        metavar="NAME",
+        help="keeps this cluster apart from others. If it already has a name, give that "
+        "(default: $ONEVALUE_CLUSTER_NAME, or a name derived from the key)",
+    )
+    parser.add_argument(
+        "--dir",
+        type=path_in,
+        metavar="FOLDER",
+        help="where to make the files, on all hosts (default: /etc for root, your home folder for others)",
+    )
+
+
+def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+    """Make the files, and print what to do with them."""
+    from onevalue.common.secret_files import key_file, token_file  # noqa: PLC0415  # it loads Twisted
+
+    name = options.cluster_name or os.environ.get("ONEVALUE_CLUSTER_NAME", "")
+    if options.cluster_name and not _PLAIN_NAME.fullmatch(name):
+        raise UsageError(
+            f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
+        )
+    hosts = [host for text in options.join for host in items(text)]
+    elsewhere = [host for host in map(_host_of, hosts) if not _is_here(host)]
+    is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
+    folder = (options.dir or (SERVICE_FOLDER if is_root else Path.home())).absolute()
+    key, tokens = folder / "onevalue.key", folder / "onevalue.tokens"
+    made = [
+        _make(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n"),
+        _make(tokens, TOKENS.format(write=secrets.token_hex(TOKEN_SIZE), read=secrets.token_hex(TOKEN_SIZE))),
+    ]
+    keys = key_file(key).read()  # a file that was there may be of no use
+    name = name or f"cluster-{sha256(b'cluster name' + keys[0]).hexdigest()[:6]}"
+    token_file(tokens).read()
+    out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in zip((key, tokens), made, strict=True))
+    out.write(_advice(key, tokens, name, hosts, elsewhere))
+    return Exit.DONE
+
+
+def _make(path: Path, text: str) -> bool:
+    """Make a file that only its owner can read. Return False, and change nothing, if there is one."""
+    from onevalue.common.data_directory import FILE_MODE, FOLDER_MODE  # noqa: PLC0415  # it loads Twisted
+
+    try:
+        if path.exists():
+            return False
+        path.parent.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
+        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "w") as file:
+            file.write(text)
+    except OSError as error:
+        raise CommandError(f"{path} cannot be made: {error.strerror}. Name another folder with --dir") from None
+    return True
+
+
+def _advice(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
+    """Return the commands to copy, to start and to write with."""
+    folder = f"{key.parent}/".replace("//", "/")
+    copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{folder}"]) for host in elsewhere]
+    joined = ["--join", ",".join(hosts)] if hosts else []
+    run = join(
+        ["onevalue", "run", "--key-file", str(key), "--token-file", str(tokens), "--cluster-name", name, *joined]
+    )
+    settings = [f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue"] if hosts else []
+    settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
+    finds_both = key.parent == SERVICE_FOLDER
+    steps = {
+        "Copy both files to the other hosts:": copies,
+        "Start the node on every host with this line. Stop nodes that run without the key first:": [run],
+        "Or restart the service (docs/systemd.md) on every host. It finds both files:": (
+            [*settings, "systemctl restart onevalue"] if finds_both else []
+        ),
+        "Who writes needs the token. Everybody may read, until you change that in the file of tokens:": [
+            f"onevalue set 43 --token-file {quote(str(tokens))}"
+        ],
+    }
+    return "".join("\n    ".join([f"\n{what}\n", *lines]) + "\n" for what, lines in steps.items() if lines)
+
+
+def _host_of(text: str) -> str:
+    """Return the host of HOST or HOST:PORT, as scp wants it."""
+    from onevalue.common.addresses import split_host_port  # noqa: PLC0415  # few verbs need it
+
+    try:
+        host, _ = split_host_port(text, 0)
+    except ValueError as error:
+        raise UsageError(f"--join: {text!r} {error}") from None
+    return f"[{host}]" if ":" in host else host
+
+
+def _is_here(host: str) -> bool:
+    """Return whether a host is this one: to copy a file onto itself would empty it."""
+    try:
+        family, kind, _, _, address = socket.getaddrinfo(host.strip("[]"), 0, type=socket.SOCK_DGRAM)[0]
+        with socket.socket(family, kind) as probe:
+            probe.bind(address)  # works for own addresses only
+    except OSError:
+        return False
+    return True
+
+
+INIT = Verb(add_init_options, init)

@@ -1,0 +1,47 @@
+"""Split a command string that runs without a shell, and detect syntax that only a shell would interpret.
+
+Without a shell, `./healthy.sh && false` passes `&&` and `false` to the script as arguments, and succeeds.
+"""
+
+import re
+import shlex
+from typing import TextIO
+
+from onevalue.cli.verb import UsageError
+
+_QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
+_QUOTED_VARIABLE = re.compile(r'"\$\{?\w+\}?"')
+
+_OPERATOR = re.compile(
+    r"""
+    (?<!\S) (?: [;&|]+ | [0-9&]?>>? | <+ ) (?!\S)  # free-standing
+    | (?<!\S) (?: && | \|\| ) | (?: && | \|\| | ; ) (?=\s+\S)  # attached to one of two commands
+    """,
+    re.VERBOSE,
+)
+_SUSPICIOUS = re.compile(r"&&|[;|<>`\n]|\$[\w{(]\w*")
+"""Probably meant for a shell, but also valid in an argument, such as a regular expression."""
+
+
+def split_command(option: str, command: str, err: TextIO) -> list[str]:
+    """Return the program and arguments in the value of an option. Warn about text that may be meant for a shell.
+
+    Raises:
+        UsageError: a quote is not closed, or the command has an unquoted shell operator.
+    """
+    try:
+        words = shlex.split(command)
+    except ValueError as error:
+        raise UsageError(f"{option}: {str(error).lower()} in {command!r}") from None
+    unquoted = _QUOTED.sub(lambda found: found[0] if _QUOTED_VARIABLE.fullmatch(found[0]) else "_", command.strip())
+    if found := _OPERATOR.search(unquoted) or _SUSPICIOUS.search(unquoted):
+        escaped = re.sub(r'([\\"])', r"\\\1", command)
+        with_shell = shlex.quote(f'sh -c "{escaped}"')
+        message = (
+            f"{option} runs without a shell, so {found[0]!r} is passed to the program literally. If you mean that,"
+            f" quote it. To use a shell: {option} {with_shell}"
+        )
+        if found.re is _OPERATOR:
+            raise UsageError(message)
+        err.write(f"onevalue: warning: {message}\n")
+    return words

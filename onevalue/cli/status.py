@@ -1,0 +1,250 @@
+"""The verb `status`: six lines about the fleet and this node, or with `--all` a line for each thing.
+
+A pipe gets both, the six lines first: scripts look for lines of either kind. How the hosts are comes from `/v1/fleet`,
+all the rest from `/v1/status`.
+"""
+
+import argparse
+import time
+from collections.abc import Sequence
+from shutil import get_terminal_size
+from typing import TextIO
+
+from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetAnswer, fleet_of
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.temporary import lines_of
+from onevalue.cli.text import Style, ago, span, styled, write_json
+from onevalue.cli.verb import CELL_SHOWN_MAX, Exit, Verb, cell, json_text, pairs, shortened, utc
+from onevalue.client.answers import Document, document_of
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.paths import command_for, path_text
+from onevalue.store.stage import plain
+
+CHECK_TIME_S = 5.0
+"""Seconds for which `--check` waits until all hosts have the value: nobody should be woken by a host that is slow."""
+
+LEFT_OFF_SHOWN_MAX = 3
+"""Switches that were left off and are named. The others are only counted."""
+
+DEPARTED_SHOWN_MAX = 5
+"""Hosts that are named as down, and as having left. The others are only counted."""
+
+LABEL_WIDTH = 9
+"""Characters in front of the text of each line."""
+
+STANDS_SHOWN_MAX = 256
+"""Characters of the value that won a conflict. It may be the whole document."""
+
+
+def add_status_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `status`."""
+    parser.description = """\
+Show whether all is well, the value and who wrote it, which hosts have it, and what is open to others.
+
+  onevalue status                    six lines; in a pipe, all that the node knows follows
+  onevalue status --all              all that the node knows about itself
+  onevalue status --check            one line for cron or monitoring: is all well?
+
+With --check, the exit status is 0 if all is well, 1 if this host is in trouble or its node does not answer, and 6 if
+only other hosts are in trouble, or a conflict is unresolved (see `onevalue dismiss --help`)."""
+    parser.add_argument("--all", action="store_true", help="show a line for each thing: disk, traffic, gossip, ...")
+    parser.add_argument(
+        "--check", action="store_true", help="print one line, and say by the exit status who is in trouble"
+    )
+    add_node_options(parser)
+
+
+def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+    """Show how the fleet and the node are."""
+    nodes = nodes_of(options)
+    document = document_of(nodes.read("/v1/status"))
+    fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S)
+    document = {**document, "health": fleet.document["health"]}
+    if options.json:
+        write_json(document, out)
+    elif options.all:
+        out.write(_everything(document))
+    elif options.check:
+        out.write(f"{_health(fleet, out)}\n")
+    else:
+        lines = _summary(document, fleet, out)
+        out.writelines(f"{styled(name.ljust(LABEL_WIDTH), Style.FAINT, out)}{text}\n" for name, text in lines.items())
+        if not out.isatty():
+            out.write(_everything({name: fact for name, fact in document.items() if name not in lines}))
+    return fleet.exit if options.check else Exit.DONE
+
+
+def _everything(document: Document) -> str:
+    shown = dict(document)
+    state = shown.get("state")
+    if isinstance(state, dict) and isinstance(when := state.get("time"), int | float):
+        shown["state"] = f"{_value(state)}, tag {cell(state.get('tag'))}, by {cell(state.get('origin'))} at {utc(when)}"
+    return pairs(shown)
+
+
+def _summary(document: Document, fleet: FleetAnswer, out: TextIO) -> dict[str, str]:
+    """Return the six lines, each by its name, and one more during a rollout, and if something can be mended."""
+    state = document.get("state")
+    if not isinstance(state, dict):
+        raise RemoteProtocolError("the answer has no state")
+    me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
+    # This host first: while it is cut off, say, it cannot tell whether the others need anything.
+    first = [trouble for trouble in fleet.troubles if trouble.here and trouble.mend] or fleet.troubles
+    mends = "; ".join(dict.fromkeys(trouble.mend for trouble in first if trouble.mend))
+    return {
+        "health": _health(fleet, out),
+        **({"mend": mends} if mends else {}),
+        "value": _value(state, get_terminal_size().columns - LABEL_WIDTH if out.isatty() else CELL_SHOWN_MAX),
+        "changed": _changed(document.get("changed") or state),
+        **_rollout(document, fleet),
+        **_temporary(document.get("temporary") or []),
+        **_below_each_other("lost", conflict_lines(document.get("lost") or [], time.time())),
+        **_left_off(document.get("left_off") or [], time.time()),
+        "hosts": _hosts(document, fleet),
+        "node": f"{me}, up for {span(document.get('uptime_s'))}",
+        "open": _open(document.get("exposure") or []),
+        **({"cluster": fleet.cluster} if fleet.cluster else {}),  # last, so that the other lines keep their positions
+    }
+
+
+def _health(fleet: FleetAnswer, out: TextIO) -> str:
+    """Return whether all is well, and if not, why."""
+    if not fleet.troubles:
+        return styled("healthy", Style.GOOD, out)
+    why = "; ".join(trouble.text for trouble in fleet.troubles)
+    if all(trouble.waits for trouble in fleet.troubles):
+        return styled(f"not yet healthy: {why}", Style.WARNING, out)
+    return styled(f"not healthy: {why}", Style.BAD, out)
+
+
+def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
+    """Return the start of the value, or the size of one that the node leaves out."""
+    return (
+        shortened(json_text(plain(state["value"])), length_max)
+        if "value" in state
+        else f"{cell(state.get('value_size'))} bytes"
+    )
+
+
+def _changed(state: Document) -> str:
+    """Return who changed the value when, and why."""
+    when, author, message = (state.get(name) for name in ("time", "author", "message"))
+    if not state.get("generation") or not isinstance(when, int | float):
+        return "never: this is the value of the start"
+    node = cell(state.get("origin"))
+    by = cell(author) if author else node
+    where = "" if by == node or by.endswith(f"@{node}") else f" on {node}"
+    return f"{utc(when)} ({ago(time.time() - when)}) by {by}{where}{f': {cell(message)}' if message else ''}"
+
+
+def _rollout(document: Document, fleet: FleetAnswer) -> dict[str, str]:
+    """Return the line about the rollout that is under way; no line without one."""
+    on = (document.get("rollout") or {}).get("on")
+    if not on:
+        return {}
+    # Without an id, the last write is the stage. The line above has its message.
+    since = _changed(document["rollout"].get("started") or {**document["state"], "message": None})
+    back = "To take it back: onevalue rollout --back"
+    return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {back}"}
+
+
+def _temporary(temporary: Sequence[Document]) -> dict[str, str]:
+    lines = lines_of(temporary, time.time())
+    return _below_each_other("for now", lines)
+
+
+def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
+    """Describe each overwritten change, with the command that restores it."""
+    lines = []
+    for each in lost:
+        when = each.get("time")
+        if not isinstance(when, int | float):
+            continue
+        path = tuple(map(str, each.get("names") or ()))
+        change, stands = _json_of(each, "value"), _json_of(each, "stands")
+        what = change or ("its removal" if each.get("removed") else "a long value")
+        by = each.get("by") or {}
+        told = f"{cell(path_text(path))}: {cell(what)} by {_who(each)} ({ago(now - when)}), as {_who(by)} changed it to"
+        keys = each.get("restore", [each] if change or each.get("removed") else [])  # absent before 0.3.0
+        texts = {tuple(map(str, key.get("names") or ())): _json_of(key, "value") for key in keys}
+        back = command_for(texts, each.get("for_s", 0.0)) if texts else f"onevalue history {path_text(path)}"
+        stands = f"{stands[:STANDS_SHOWN_MAX]}..." if len(stands) > STANDS_SHOWN_MAX else stands or "nothing"
+        lines += [f"{told} {cell(stands)} at the same time.", f"To bring it back: {cell(back)}"]
+    return lines
+
+
+def _left_off(left_off: Sequence[Document], now: float) -> dict[str, str]:
+    """Return a line for each switch that somebody turned off some days ago, with the command that turns it on."""
+    lines = []
+    for each in left_off[:LEFT_OFF_SHOWN_MAX]:
+        path, when, message = tuple(map(str, each.get("names") or ())), each.get("time"), each.get("message")
+        if isinstance(when, int | float):
+            told = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(each)}"
+            why = f": {cell(message)}" if message else ""
+            lines.append(f"{told}{why}. To turn it on: {cell(command_for({path: 'true'}))}")
+    more = len(left_off) - LEFT_OFF_SHOWN_MAX
+    return _below_each_other("off", [*lines, f"and {more} more"] if more > 0 else lines)
+
+
+def _below_each_other(name: str, lines: Sequence[str]) -> dict[str, str]:
+    return {name: f"\n{' ' * LABEL_WIDTH}".join(lines)} if lines else {}
+
+
+def _json_of(document: Document, name: str) -> str:
+    return json_text(document[name]) if name in document else ""
+
+
+def _who(document: Document) -> str:
+    """Return `ann on web-1`."""
+    author, origin = document.get("author"), document.get("origin")
+    where = f" on {cell(origin)}" if origin and not str(author).endswith(f"@{origin}") else ""
+    return f"{cell(author or 'somebody')}{where}"
+
+
+def _hosts(document: Document, fleet: FleetAnswer) -> str:
+    """Return how many hosts have the value, and which are down or have left since when."""
+    if fleet.expected > NAMED_MAX:
+        headline = fleet.document.get("headline") or {}
+        return cell(f"{headline.get('text')} {headline.get('more') or ''}".strip())
+    know = "know of the rollout" if document.get("rollout") else "have the value"
+    told = f"{fleet.have} of {fleet.expected} {know}"
+    if fleet.have is None:
+        told = f"{fleet.asked} up, {fleet.expected - fleet.asked} down; who has the value is not known"
+    members = sorted(fleet.document.get("members", ()), key=lambda each: -(_departure_time(each) or 0))
+    down = [
+        f"{cell(each.get('name'))} is down{_since(each.get('since'))}"
+        for each in members
+        if each.get("condition") == "down"
+    ]
+    left = [
+        f"{cell(each.get('name'))} left {ago(time.time() - since)}"
+        for each in members
+        if each.get("condition") == "left" and (since := _departure_time(each)) is not None
+    ]
+    return "; ".join([told, *_first_few(down, "down"), *_first_few(left, "left")])
+
+
+def _departure_time(member: Document) -> float | None:
+    since = member.get("since")
+    return since if isinstance(since, int | float) else None
+
+
+def _first_few(clauses: Sequence[str], condition: str) -> Sequence[str]:
+    """Return the first DEPARTED_SHOWN_MAX clauses, followed by a count of the rest."""
+    more = len(clauses) - DEPARTED_SHOWN_MAX
+    return [*clauses[:DEPARTED_SHOWN_MAX], f"{more} more {condition}"] if more > 0 else clauses
+
+
+def _since(when: object) -> str:
+    """Return since when a host is down; "" if the node does not know."""
+    return f" since {utc(when)} ({ago(time.time() - when)})" if isinstance(when, int | float) else ""
+
+
+def _open(exposure: Sequence[str]) -> str:
+    """Return what others can do without a token or a key. `--all` has the whole sentences."""
+    short = "; ".join(cell(sentence).partition(": ")[0] for sentence in exposure)
+    advice = ". To close it: onevalue init" if any("onevalue init" in sentence for sentence in exposure) else ""
+    return (short or "nothing to strangers") + advice
+
+
+STATUS = Verb(add_status_options, status)

@@ -1,0 +1,145 @@
+"""The verb `undo`: take a write back."""
+
+import argparse
+import shlex
+import sys
+from dataclasses import replace
+from typing import TextIO
+
+from onevalue.cli.asking import ask
+from onevalue.cli.changes import brief, credit, diff
+from onevalue.cli.history import entries_in, past
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.temporary import timer_lines
+from onevalue.cli.verb import CommandError, Exit, Verb, json_text, tag_or_generation, utc
+from onevalue.cli.writing import (
+    ATTEMPTS_MAX,
+    Write,
+    add_message_option,
+    carry_out,
+    is_still_confirmed,
+    replacement,
+    warn_of_rollout,
+)
+from onevalue.client.answers import Document, Reading, document_of, reading_of
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
+from onevalue.document.values import is_same
+
+UNDO_OF = "undo of "
+"""How the message of a write begins that takes another one back, here and on the live page."""
+
+
+def add_undo_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `undo`."""
+    parser.usage = "%(prog)s [TAG] [options]"
+    parser.description = """\
+Take back the last write that changed the value, or the write TAG. Show first what changes, and ask.
+
+  onevalue undo                      take back the last change
+  onevalue undo 12                   take back write 12 (see `onevalue history`)
+  onevalue undo --yes                do not ask, as in a script
+
+What others have changed since, in other parts of an object, stays. To take back an undo, undo it. An override
+(`set --for`) that the write ended comes back with its remaining time."""
+    parser.add_argument(
+        "tag",
+        nargs="?",
+        type=tag_or_generation,
+        metavar="TAG",
+        help="the write to take back: its tag or number (default: the last)",
+    )
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
+    add_message_option(parser)
+    add_node_options(parser)
+
+
+def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Take back a write."""
+    nodes = nodes_of(options, writes=True)
+    wanted = options.tag
+    if wanted is not None and wanted.isdigit():
+        wanted = past(nodes, wanted).tag
+    proposal = _proposal(nodes, wanted)
+    current, undone = reading_of(proposal.get("current")), reading_of(proposal.get("undoes"))
+    # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
+    has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
+    what = undone.tag if has_tag else "the newest merged change"
+    err.write(f"This takes back {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
+    if options.tag is None and undone.state.message.startswith(UNDO_OF):
+        err.write("That was an undo itself, so this brings the change back. To go further back: onevalue history\n")
+    reason = options.message or f"{UNDO_OF}{what}"
+    write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
+    if not is_same(current.value, write.makes):
+        err.write(diff(current.value, write.makes, err))
+        warn_of_rollout(write, current, err)
+    elif current.state.stage is not None and "timers" not in proposal:
+        err.write("That rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
+    if "timers" in proposal:  # a value alone cannot recreate a TTL
+        err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
+        write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
+    again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
+    if not options.yes:
+        _confirm(again, err)
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        try:
+            carry_out(write, current, nodes, out, err, as_json=options.json)
+            break
+        except ConditionFailedError as error:
+            if not (attempts_left and (renewed := _renewed(nodes, proposal, write))):
+                why = f"someone else has just written, so nothing was undone. Look again: {again}"
+                raise ConditionFailedError(why, error.status, error.document) from None
+            write, current = renewed
+    return Exit.DONE
+
+
+def _confirm(command: str, err: TextIO) -> None:
+    if not sys.stdin.isatty():
+        raise CommandError(f"nothing was written, as there is no terminal to ask you. To do it: {command} --yes")
+    if ask("Write this? [y/N]", err) != "y":
+        raise CommandError("nothing was written")
+
+
+def _renewed(nodes: Nodes, confirmed: Document, write: Write) -> tuple[Write, Reading] | None:
+    """Return the same undo on top of the newest state, and that state; None if its effect would be different."""
+    tag = reading_of(confirmed.get("undoes")).tag
+    try:
+        proposal = _proposal(nodes, tag)
+    except RefusedError:
+        return None
+    old, new, value = reading_of(confirmed.get("current")), reading_of(proposal.get("current")), proposal["value"]
+    if not is_still_confirmed(old, write.makes, new, value) or _timers(proposal) != _timers(confirmed):
+        return None
+    return replace(write, sent={"tag": tag} if "timers" in proposal else value, makes=value, if_match=new.tag), new
+
+
+def _timers(proposal: Document) -> list[object]:
+    return [(each.get("path"), each.get("change")) for each in proposal.get("timers", ())]
+
+
+def _proposal(nodes: Nodes, wanted: str | None) -> Document:
+    """Return the node's answer to the question how to take a write back."""
+    try:
+        document = document_of(nodes.read("/v1/undo" + ("" if wanted is None else f"?tag={wanted}")))
+    except RefusedError as error:
+        raise RefusedError(f"{error}{_ways_out(error.document)}", error.status, error.document) from None
+    if "value" not in document:
+        raise RemoteProtocolError("the answer does not say what to write")
+    return document
+
+
+def _ways_out(problem: Document) -> str:
+    """Return the commands that do some of it: for what nobody else has changed, and for each earlier value."""
+    parts = problem.get("parts") or {}
+    texts = (shlex.quote(f"{path}={json_text(value)}") for path, value in parts.items())
+    rest = f"\nThis takes back what nobody has changed since:\n  onevalue set {' '.join(texts)}" if parts else ""
+    if not problem.get("candidates"):
+        return rest
+    lines = [
+        f"  onevalue set --from-history {each.tag}  # {brief(each.value)}, {utc(each.state.time)}, {credit(each.state)}"
+        for each in entries_in(problem, "candidates")
+    ]
+    return "\n".join([f"{rest}\nEach of these writes a whole earlier value again:", *lines])
+
+
+UNDO = Verb(add_undo_options, undo)

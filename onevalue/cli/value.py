@@ -1,0 +1,251 @@
+"""The verbs `get` and `set`: read and write the value, or parts of it."""
+
+import argparse
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
+from onevalue.cli.cautions import plain_flags, tell_missed
+from onevalue.cli.history import past
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.slips import part_meant, refuse_slips, slips_in
+from onevalue.cli.sources import STANDARD_INPUT
+from onevalue.cli.temporary import add_for_option
+from onevalue.cli.text import write_json
+from onevalue.cli.typed import FILE_MARK, typed_value, whole_value
+from onevalue.cli.verb import (
+    CommandError,
+    Exit,
+    UsageError,
+    Verb,
+    acks,
+    add_path,
+    printable,
+    seconds,
+    tag_or_any,
+    tag_or_generation,
+    within,
+)
+from onevalue.cli.writing import Write, add_message_option, carry_out, confirm_rollout_end, replacement
+from onevalue.client.answers import Reading, reading
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S, STALE_MAX_S, WAIT_MAX_S
+from onevalue.document.non_json_literals import as_written
+from onevalue.document.paths import PartError, Path, part_of, patched, path_text
+from onevalue.document.values import Value
+from onevalue.store.state import GENERATION_MAX
+
+
+def add_get_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `get`."""
+    parser.usage = "%(prog)s [PATH] [options]"
+    parser.description = """\
+Print the value, or a part of it.
+
+  onevalue get                       as JSON: 43, or "v1.2" with its quotes
+  onevalue get .flags.checkout       one part; a name with a dot in quotes: '.flags."a.b"'
+  onevalue get --raw                 a text without quotes: v1.2
+  onevalue get --json                with generation, tag, author and time
+  onevalue get --max-stale 10        from a node that is in touch with the others
+  onevalue get --consistent          what the voters of a strict cluster have decided last"""
+    add_path(parser, "the part to print, such as .flags")
+    parser.add_argument("--raw", action="store_true", help="print a text without quotes")
+    parser.add_argument(
+        "--consistent", action="store_true", help="ask a majority of the voters; only in a strict cluster"
+    )
+    parser.add_argument(
+        "--max-stale",
+        type=within(seconds, 0, STALE_MAX_S),
+        metavar="S",
+        help="take the value only from a node that has heard another member within the last S seconds",
+    )
+    generation = within(int, 0, GENERATION_MAX)
+    parser.add_argument(
+        "--min-generation", type=generation, metavar="N", help="fail if the value has a generation below N; see --wait"
+    )
+    parser.add_argument(
+        "--wait",
+        type=within(seconds, 0, WAIT_MAX_S),
+        metavar="S",
+        help=f"wait up to S seconds for --min-generation, at most {WAIT_MAX_S:g} (default: do not wait)",
+    )
+    add_node_options(parser)
+
+
+def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Print the value, or a part of it."""
+    numbers = {"max_stale": options.max_stale, "min_generation": options.min_generation, "wait": options.wait}
+    wanted = {
+        name: f"{number:g}" if name != "min_generation" else number
+        for name, number in numbers.items()
+        if number is not None
+    }
+    query = urlencode({**wanted, "consistent": "yes"} if options.consistent else wanted)
+    nodes = nodes_of(options)
+    found = nodes.place.read(reading(nodes.read("/v1/value" + (f"?{query}" if query else ""), options.wait or 0.0)))
+    if found.generation == 0 and found.document.get("last_contact_s", 0) is None:
+        err.write("onevalue: this is only the value of --initial: the node has none yet, and has heard no other node\n")
+    part = part_in(found.value, options.path)
+    if options.json:
+        write_json({**found.document, "value": part}, out)
+    elif options.raw and isinstance(part, str):
+        lines = part.split("\n")  # on a terminal, no text may steer it
+        out.write("\n".join(map(printable, lines) if out.isatty() else lines) + "\n")
+    else:
+        write_json(part, out)
+    return Exit.DONE
+
+
+def part_in(value: Value, path: Path) -> Value:
+    """Return a part of the value. Raise CommandError if the value has no such part."""
+    try:
+        return part_of(value, path)
+    except PartError as error:
+        meant = part_meant(value, path)
+        hint = "" if meant is None else f". Do you mean {path_text(meant)}?"
+        raise CommandError(printable(f"{error}{hint}")) from None
+
+
+def add_set_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `set`."""
+    parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
+    parser.description = """\
+Write the value, or some parts of it, and print the tag of the new state when the node has it on its disk. On a
+terminal, print how many hosts have it, and what was there before.
+
+  onevalue set 43 -m "INC-412"       VALUE is JSON: a number; -m says why, for `onevalue history`
+  onevalue set '{"color": "blue"}'   an object, a list, true, false or null
+  onevalue set --string v1.2         a text; the same as '"v1.2"'
+  onevalue set @value.json           what is in a file; - reads standard input
+  onevalue set .percent=25 .a=true   only these parts; all others stay as they are
+  onevalue set .percent=null         remove this part
+  onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
+  onevalue set 44 --ack all          wait until all members that are alive have it on their disks
+  onevalue set 44 --if-match TAG     only if nobody has written since you read TAG
+
+`onevalue edit` opens the value in your editor, and `onevalue undo` takes a write back."""
+    what = parser.add_mutually_exclusive_group()
+    what.add_argument(
+        "value",
+        nargs="*",
+        default=(),
+        metavar="VALUE",
+        help="the value as JSON, @FILE for what is in a file, - for standard input; or parts as .PATH=VALUE",
+    )
+    what.add_argument("--string", metavar="TEXT", help="write this text")
+    what.add_argument("--stdin", action="store_true", help="read JSON from standard input, as - does")
+    what.add_argument(
+        "--from-history", type=tag_or_generation, metavar="TAG", help="write the value of an earlier state again"
+    )
+    add_message_option(parser)
+    add_for_option(parser)
+    parser.add_argument(
+        "--ack",
+        type=acks,
+        metavar="N|majority|all",
+        help="wait until N members or all have the value on their disks; the node that you ask counts. majority is for"
+        " nodes that run with --cluster-size",
+    )
+    parser.add_argument(
+        "--ack-timeout",
+        type=within(seconds, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_MAX_S),
+        metavar="S",
+        help=f"seconds to wait for --ack, at most {ACK_TIMEOUT_MAX_S:g} (default: {ACK_TIMEOUT_S:g})",
+    )
+    parser.add_argument(
+        "--if-match", type=tag_or_any, metavar="TAG", help="write only if the present state has this tag"
+    )
+    parser.add_argument(
+        "--if-none-match", type=tag_or_any, metavar="TAG", help="write only if the present state has another tag"
+    )
+    parser.add_argument(
+        "--force",
+        action="store_true",
+        help="write even if the schema of the node refuses the value or, with --from-history, even if somebody else"
+        " writes at the same moment",
+    )
+    add_node_options(parser)
+
+
+def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Write the value or parts of it, and print the tag of the new state."""
+    if options.ack_timeout is not None and options.ack is None:
+        raise UsageError("--ack-timeout goes with --ack")
+    if not (options.value or options.stdin) and options.string is None and options.from_history is None:
+        raise UsageError("there is no value. Write JSON behind `set`, or @FILE for a file, or - for standard input")
+    nodes = nodes_of(options, writes=True)
+    before: Reading | None = None
+    assignments: list[Assignment] = []
+    if any(map(is_assignment, options.value)):
+        assignments = assignments_in(options.value, err)
+        write, before = _change_of_parts(nodes, assignments)
+    elif options.from_history is not None:
+        write, before = _return_to(nodes, options.from_history, force=options.force)
+    else:
+        value = _value_of(options, err)
+        write = Write(value, value)
+        if as_written(number := "".join(options.value).strip()):
+            assignments, before = [Assignment((), value, number)], nodes.whole()
+            refuse_slips(assignments, before.value)
+        elif out.isatty() and not options.json:
+            before = nodes.whole()  # only a terminal shows what was there
+        elif plain_flags(value):
+            with suppress(ClientError, RemoteProtocolError):  # a caution is not worth a write
+                before = nodes.whole()
+    write = replace(
+        write,
+        if_match=options.if_match or write.if_match,
+        if_none_match=options.if_none_match,
+        message=options.message,
+        for_s=options.for_s,
+        ack=options.ack,
+        ack_s=options.ack_timeout or ACK_TIMEOUT_S,
+        force=options.force or options.from_history is not None,  # a way back must work, as with `undo`
+    )
+    if before is not None:
+        confirm_rollout_end(write, before, err)
+    carry_out(write, before, nodes, out, err, as_json=options.json)
+    if before is not None:
+        missed = tell_missed(assignments, before.value, err)
+        others = [each for each in assignments if each not in missed]
+        new_parts = not out.isatty() or options.json  # else it shows all that has changed
+        err.writelines(
+            f"onevalue: written, and {each}\n" for each in slips_in(others, before.value, new_parts=new_parts)
+        )
+    return Exit.DONE
+
+
+def _change_of_parts(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write, Reading]:
+    """Return the write that carries out assignments such as `.percent=25`, and the present state."""
+    before = nodes.whole()
+    refuse_slips(assignments, before.value)
+    patch = patch_of(assignments, before.value)
+    return Write(patch, patched(before.value, patch), method="PATCH"), before
+
+
+def _return_to(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
+    """Return the write that brings the value of an earlier state back, and the present state."""
+    before = nodes.whole()
+    write = replacement(past(nodes, wanted).value, before)
+    return replace(write, if_match=None) if force else write, before
+
+
+def _value_of(options: argparse.Namespace, err: TextIO) -> Value:
+    """Return the value to write. `err` hears of a number that loses digits."""
+    if options.string is not None:
+        try:
+            options.string.encode()
+        except UnicodeEncodeError:  # Python turns invalid bytes of the command line into surrogates
+            raise UsageError("the value is no UTF-8") from None
+        return str(options.string)
+    if options.stdin or options.value == [STANDARD_INPUT]:
+        return typed_value(FILE_MARK + STANDARD_INPUT, err=err)
+    return whole_value(options.value, err)
+
+
+GET = Verb(add_get_options, get)
+SET = Verb(add_set_options, set_)

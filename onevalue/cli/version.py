@@ -1,0 +1,30 @@
+"""The verb `version`."""
+
+import argparse
+from typing import TextIO
+
+from onevalue import __version__
+from onevalue.cli.text import write_json
+from onevalue.cli.verb import Exit, Verb
+
+
+def add_version_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `version`."""
+    parser.description = """\
+Print which version of OneValue is installed here. A node that runs may still be another one.
+
+  onevalue version
+  onevalue members                   which host runs which version"""
+    parser.add_argument("--json", action="store_true", help="print an object")
+
+
+def version(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
+    """Print the version."""
+    if options.json:
+        write_json({"version": __version__}, out)
+    else:
+        out.write(f"onevalue {__version__}\n")
+    return Exit.DONE
+
+
+VERSION = Verb(add_version_options, version)

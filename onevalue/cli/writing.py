@@ -1,0 +1,232 @@
+"""What all verbs that write the value share: author and message, the request, and what they print at the end."""
+
+import argparse
+import getpass
+import os
+import socket
+import sys
+from argparse import ArgumentTypeError
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TextIO
+
+from onevalue.cli.asking import ask
+from onevalue.cli.cautions import tell_cautions
+from onevalue.cli.changes import brief, changes
+from onevalue.cli.conflicts import check_overwritten
+from onevalue.cli.fleet import ANSWERS_TIME_S, FleetAnswer, fleet_of, tell_troubles
+from onevalue.cli.temporary import timer_lines
+from onevalue.cli.text import span, write_json
+from onevalue.cli.verb import CommandError, printable
+from onevalue.client.answers import Reading, reading, reading_of
+from onevalue.client.failover import proposed_state
+from onevalue.client.nodes import Nodes
+from onevalue.client.write_request import wants_others, write_request
+from onevalue.common.errors import ClientError, RemoteProtocolError, UnconfirmedError
+from onevalue.common.limits import ACK_TIMEOUT_S
+from onevalue.document.paths import differences
+from onevalue.document.values import Value, canonical, is_same
+from onevalue.store.crdt.rebasing import ends_rollout
+from onevalue.store.crdt.registers import leaves
+from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
+
+SILENCE_MAX_S = 2.0
+"""If the node has heard no other one for this time, a script hears whether its write reaches anybody."""
+
+ATTEMPTS_MAX = 10
+"""Attempts at a confirmed write while other people write other keys."""
+
+
+def add_message_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option `--message`."""
+    parser.add_argument(
+        "-m",
+        "--message",
+        type=message,
+        metavar="TEXT",
+        help="say why, for `onevalue history`: a ticket, or a few words",
+    )
+
+
+def message(text: str) -> str:
+    """Return the reason for a write."""
+    size = len(text.encode(errors="replace"))
+    if size > MESSAGE_SIZE_MAX:
+        raise ArgumentTypeError(f"at most {MESSAGE_SIZE_MAX} bytes, not {size}")
+    return text
+
+
+def author() -> str:
+    """Return who writes: `ann@web1`. With sudo that is the user who called it."""
+    try:
+        user = os.environ.get("SUDO_USER") or getpass.getuser()
+    except (ImportError, KeyError, OSError):  # a container may run as a user without a name
+        user = str(os.getuid()) if hasattr(os, "getuid") else "somebody"
+    name = printable(f"{user}@{socket.gethostname().partition('.')[0]}")
+    return name.encode(errors="replace")[:AUTHOR_SIZE_MAX].decode(errors="ignore")
+
+
+@dataclass(frozen=True)
+class Write:
+    """A write of the value.
+
+    Attributes:
+        sent: the value, or a merge patch.
+        makes: the value that the write makes of the state in `if_match`.
+        method: PUT, or PATCH if `sent` is a merge patch; with a path if that is not /v1/value.
+        if_match: tag of the only state that may be replaced, or * for any; None for any, too.
+        if_none_match: tag of the only state that must not be replaced.
+        message: why; None to say nothing.
+        ack: how many members must have the value on their disks: a number or a word; None for one.
+        ack_s: seconds to wait for them.
+        force: write the value even if the schema of the node refuses it.
+        for_s: seconds after which the change goes back by itself; None if it stays.
+    """
+
+    sent: Value
+    makes: Value
+    method: str = "PUT"
+    if_match: str | None = None
+    if_none_match: str | None = None
+    message: str | None = None
+    ack: str | None = None
+    ack_s: float = ACK_TIMEOUT_S
+    force: bool = False
+    for_s: float | None = None
+
+    def send(self, nodes: Nodes) -> Reading:
+        """Write, and return the new state. Raise as `Nodes.write`, and what `answers.refusal` returns."""
+        request = write_request(
+            self.method,
+            canonical(self.sent),
+            if_match=self.if_match,
+            if_none_match=self.if_none_match,
+            ack=self.ack,
+            ack_s=self.ack_s,
+            author=author(),
+            message=self.message,
+            force=self.force,
+            for_s=self.for_s,
+        )
+        proposed = proposed_state(self.if_match, self.makes) if self.if_none_match is None else None
+        more_s = 0.0 if self.ack is None else self.ack_s
+        return reading(nodes.write(request, proposed, more_s, confirmed=wants_others(self.ack)))
+
+
+def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
+    """Print a warning if a write would end the rollout in `before`, and return whether it would."""
+    named = [path for path, _ in leaves(write.sent)] if write.method == "PATCH" else []
+    stage = before.state.stage
+    if stage is None or not ends_rollout(stage, before.value, write.makes, named):
+        return False
+    why = f": {before.state.message}" if before.state.message else ""
+    if stage.id:  # the last write may be an unrelated one
+        why = f", started by {stage.start.author}" if stage.start.author else ""
+    err.write(f"A rollout is under way on {len(stage.on)} host{'s' * (len(stage.on) != 1)}{printable(why)}\n")
+    err.write("This write ends it: all hosts go back to the old value, with your change.\n")
+    return True
+
+
+def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
+    """At a terminal, ask before a write ends a rollout. Scripts are not asked, because a kill switch must not wait.
+
+    Raises:
+        CommandError: the user declines.
+    """
+    if sys.stdin.isatty() and warn_of_rollout(write, before, err) and ask("Write? [Y/n]", err) == "n":
+        raise CommandError("nothing was written")
+
+
+def is_still_confirmed(old: Reading, confirmed: Value, new: Reading, wanted: Value) -> bool:
+    """Return whether turning `new` into `wanted` is the very change that the user has confirmed for `old`."""
+    stages = [each.state.stage and (each.state.stage.id or each.tag) for each in (old, new)]
+    effects = [
+        dict(differences(base.value, value, in_lists=False)) for base, value in ((old, confirmed), (new, wanted))
+    ]
+    return stages[0] == stages[1] and effects[0] == effects[1]
+
+
+def replacement(value: Value, present: Reading, message: str | None = None, *, force: bool = False) -> Write:
+    """Return the write that puts `value` in place of this state, and of no other."""
+    return Write(value, value, if_match=present.tag, message=message, force=force)
+
+
+def carry_out(
+    write: Write, before: Reading | None, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool = False
+) -> None:
+    """Write, and print the new state: its tag or, on a terminal, a sentence.
+
+    `before` is the last state that was read before; None if none was. Raise as `Write.send` and
+    `check_overwritten`.
+    """
+    old = None if before is None else before.value
+    try:
+        written = write.send(nodes)
+    except UnconfirmedError as error:  # the write stands
+        tell_cautions(write.makes, "written", err, before=old)
+        raise UnconfirmedError(f"{error}{_who_lacks_it(nodes)}", error.status, error.document) from None
+    depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
+    waits = (out.isatty() and not as_json) or depends_on_state or _hears_nobody(written)
+    fleet, notice = _wait_for_fleet(written, before, nodes) if waits else (None, "")
+    if as_json:
+        write_json(written.document, out)
+    elif out.isatty():
+        out.write(_sentence(written, before, fleet))
+        if fleet is not None and fleet.have != fleet.expected:
+            tell_troubles(fleet.troubles, out)
+    else:
+        out.write(written.tag + "\n")
+    err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
+    if fleet is not None and fleet.is_alone:
+        err.write("onevalue: written, but it reaches no other host until one answers\n")
+    if "superseded_by" in written.document:
+        newer = reading_of(written.document["superseded_by"]).tag
+        err.write(f"onevalue: written, and superseded by {newer}\n")
+    if notice:
+        err.write(f"onevalue: {notice}\n")
+    tell_cautions(written.value, "written", err, written.document, old)
+
+
+def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
+    """Return what the write did to TTLs. Nodes before 0.3.0 do not report that."""
+    timers = written.document.get("timers")
+    if timers or write.for_s is None:
+        return timer_lines(timers or [])
+    if timers is not None or (before is not None and is_same(before.value, written.value)):
+        return ["nothing changed, so no TTL was set or extended. See `onevalue status` for pending ones"]
+    return [f"the change expires in {span(write.for_s)}"]
+
+
+def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> tuple[FleetAnswer | None, str]:
+    """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
+    fleet = None
+    with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
+        fleet = fleet_of(nodes)
+    is_newest = fleet is not None and (fleet.document.get("state") or {}).get("tag") == written.tag
+    return fleet, "" if is_newest else check_overwritten(written, before, nodes)
+
+
+def _hears_nobody(written: Reading) -> bool:
+    """Return whether the node that has written may be cut off. Its answer says so at no cost."""
+    silence_s = written.document.get("last_contact_s", 0.0)
+    return silence_s is None or (isinstance(silence_s, int | float) and silence_s > SILENCE_MAX_S)
+
+
+def _who_lacks_it(nodes: Nodes) -> str:
+    """Return " (n2 is down)"; "" if no host is known to be in trouble."""
+    with suppress(ClientError, RemoteProtocolError):
+        if troubles := fleet_of(nodes, ANSWERS_TIME_S).troubles:
+            return f" ({'; '.join(trouble.text for trouble in troubles)})"
+    return ""
+
+
+def _sentence(written: Reading, before: Reading | None, fleet: FleetAnswer | None) -> str:
+    """Return `25, on 3 of 3 hosts (was 50)`. Below it stand the parts of an object that have changed."""
+    where = f", on {fleet.count}" if fleet is not None and fleet.count else ""
+    where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
+    if before is None or before.generation + 1 != written.generation:  # somebody else has written in between
+        return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
+    if isinstance(written.value, dict) and isinstance(before.value, dict):
+        parts = changes(before.value, written.value) or ["as it was"]
+        return f"written{where}\n" + "".join(f"    {each}\n" for each in parts)
+    return f"{brief(written.value)}{where} (was {brief(before.value)})\n"

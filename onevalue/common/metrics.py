@@ -1,0 +1,99 @@
+"""What a server measures for its metrics: histograms, how late its reactor is, and counters of clients beside HTTP."""
+
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
+from itertools import accumulate
+
+from onevalue.common.frozen import frozen
+
+LATENCIES_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+"""Bounds for times between half a millisecond and ten seconds."""
+
+
+class Histogram:
+    """Count observed values by upper bounds.
+
+    Args:
+        bounds: in ascending order. Values above the last bound count too.
+
+    Attributes:
+        sum: sum of all values.
+    """
+
+    __slots__ = ("_counts", "bounds", "sum")
+
+    def __init__(self, bounds: Sequence[float] = LATENCIES_S) -> None:
+        self.bounds = tuple(bounds)
+        self.sum = 0.0
+        self._counts = [0] * (len(self.bounds) + 1)
+
+    def observe(self, value: float) -> None:
+        """Count a value. One that equals a bound counts below that bound."""
+        self._counts[bisect_left(self.bounds, value)] += 1
+        self.sum += value
+
+    @property
+    def count(self) -> int:
+        """Number of values."""
+        return sum(self._counts)
+
+    @property
+    def cumulative(self) -> list[int]:
+        """Number of values up to each bound, in the order of `bounds`, and last the number of all values."""
+        return list(accumulate(self._counts))
+
+
+@frozen
+class LagFigures:
+    """How late the reactor makes its delayed calls, since the start.
+
+    Attributes:
+        lag_s: the newest measurement.
+        lag_max_s: the largest of the last minute.
+        stalls: number of measurements that count as a stall.
+        lags: all measurements.
+    """
+
+    lag_s: float
+    lag_max_s: float
+    stalls: int
+    lags: Histogram
+
+    @property
+    def status(self) -> Mapping[str, float]:
+        """What /v1/status shows."""
+        return {"lag_s": round(self.lag_s, 6), "lag_max_s": round(self.lag_max_s, 6), "stalls": self.stalls}
+
+
+@frozen
+class ClientFigures:
+    """What a server for clients that do not speak HTTP has counted since its start.
+
+    Attributes:
+        server: its name in /v1/status and in the metrics.
+        meaning: its name for people: "the agent RPC".
+        address: where the server listens, for people.
+        clients: number of connected clients.
+        clients_max: largest number of clients at the same time.
+        requests: number of requests, by command.
+        events: number of other events, by the names in the server's EVENTS.
+    """
+
+    server: str
+    meaning: str
+    address: str
+    clients: int
+    clients_max: int
+    requests: Mapping[str, int]
+    events: Mapping[str, int]
+
+    @property
+    def status(self) -> Mapping[str, object]:
+        """What /v1/status shows."""
+        return {
+            "address": self.address,
+            "clients": self.clients,
+            "clients_max": self.clients_max,
+            "requests": sum(self.requests.values()),
+            **self.events,
+        }

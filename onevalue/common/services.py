@@ -1,0 +1,226 @@
+"""Bases of Twisted services: that listen, whose clients stay, and that look at something again and again."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.endpoints import TCP4ServerEndpoint, TCP6ServerEndpoint
+from twisted.internet.interfaces import (
+    IDelayedCall,
+    IListeningPort,
+    IProtocolFactory,
+    IReactorTime,
+    IStreamServerEndpoint,
+)
+from twisted.internet.protocol import ServerFactory
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.metrics import ClientFigures
+from onevalue.common.scheduler import cancel
+from onevalue.common.types import Address, Reactor, host_port
+
+STOP_GRACE_S = 1.0
+"""Seconds that clients which stay connected have to take their answers when a service stops."""
+
+
+class ListeningService(Service):
+    """Base of services that clients connect to. A subclass sets the three attributes without a value.
+
+    Args:
+        endpoint: where to listen.
+    """
+
+    stop_time_s: float
+    """The longest time that a stop may take."""
+
+    _log: Logger
+
+    _factory: IProtocolFactory
+    """Makes a protocol for each client."""
+
+    def __init__(self, endpoint: IStreamServerEndpoint) -> None:
+        self._endpoint = endpoint
+        self._listening: Deferred[IListeningPort] | None = None
+        self._port: IListeningPort | None = None
+
+    def privilegedStartService(self) -> None:
+        """Listen before twistd drops its privileges, so that ports below 1024 are possible.
+
+        Raises:
+            CannotListenError: the port is taken or forbidden. The service has not started.
+        """
+        self._listen()
+        super().privilegedStartService()
+
+    def startService(self) -> None:
+        """Listen, unless `privilegedStartService` has done so.
+
+        Raises:
+            CannotListenError: the port is taken or forbidden.
+        """
+        self._listen()
+        super().startService()
+
+    def _about_to_listen(self) -> None:
+        """Prepare for the first client, just before the port opens."""
+
+    def _not_listening(self) -> None:
+        """Undo `_about_to_listen`, because the port could not be opened."""
+
+    def _listens(self, port: IListeningPort) -> None:
+        """Remember the open port."""
+        self._port = port
+
+    def _close_port(self) -> Deferred[None]:
+        """Close the port. The result fires when it is closed; errors are logged."""
+        self._listening, listening = None, self._listening
+        if listening is not None:
+            listening.cancel()  # the endpoint may not listen yet
+        self._port, port = None, self._port
+        closed = maybeDeferred(port.stopListening) if port is not None else maybeDeferred(lambda: None)
+        closed.addErrback(lambda failure: self._log.failure("closing the port of {name}", failure, name=self.name))
+        return closed
+
+    def _listen(self) -> None:
+        if self._listening is not None:
+            return
+        failures: list[Failure] = []
+        self._about_to_listen()
+        self._listening = self._endpoint.listen(self._factory)
+        self._listening.addCallback(self._listens).addErrback(failures.append)
+        if failures:
+            self._listening = None
+            self._not_listening()
+            failures[0].raiseException()
+
+
+class ClientsService(ListeningService, ServerFactory):
+    """Base of servers, beside HTTP, whose clients stay connected.
+
+    A subclass sets `name`, `meaning` and `requests`, and has a `buildProtocol` that admits at most `connections_max`.
+    Each of its connections enters itself in `connections`, and calls `forget` when it is lost.
+
+    Args:
+        reactor: delayed calls.
+        address: where to listen.
+        connections_max: clients at the same time.
+        events: names of what is counted.
+
+    Attributes:
+        connections: all that there are. Each has `finish_up`, and `cut_off`, which ends it at once.
+        requests: their number since the start, by command.
+        events: number of other events since the start, by name.
+    """
+
+    noisy = False
+    stop_time_s = STOP_GRACE_S
+    _log = Logger()
+
+    meaning: str
+    """What people call it: "agent RPC"."""
+
+    name: str
+    requests: dict[str, int]
+
+    def __init__(self, reactor: Reactor, address: Address, connections_max: int, events: Sequence[str]) -> None:
+        host, port = address
+        kind = TCP6ServerEndpoint if ":" in host else TCP4ServerEndpoint
+        super().__init__(kind(reactor, port, interface=host))
+        self._factory = self
+        self.reactor = reactor
+        self.connections_max = connections_max
+        self.connections: dict[Any, Any] = {}
+        self.events = dict.fromkeys(events, 0)
+        self._at = ""
+        self._emptied: Deferred[None] | None = None
+
+    def stopService(self) -> Deferred[None]:
+        """Close the port, then each connection after its last answer. Fire when they are gone, within `stop_time_s`."""
+        super().stopService()
+        return Deferred.fromCoroutine(self._stop())
+
+    async def _stop(self) -> None:
+        await self._close_port()
+        await self._finish_up()
+
+    def figures(self) -> ClientFigures:
+        """Return the counters since the start."""
+        counts = len(self.connections), self.connections_max, self.requests, self.events
+        return ClientFigures(self.name, f"the {self.meaning}", self._at, *counts)
+
+    def forget(self, client: object) -> None:
+        """Make room for another client: this one is gone."""
+        self.connections.pop(client, None)
+        if not self.connections and self._emptied is not None:
+            emptied, self._emptied = self._emptied, None
+            emptied.callback(None)
+
+    def cut_all_off(self) -> None:
+        """Close all connections at once."""
+        for connection in list(self.connections.values()):
+            connection.cut_off()
+
+    async def _finish_up(self) -> None:
+        """Close each connection when its client has read all. Cut those off that are left after STOP_GRACE_S."""
+        for connection in list(self.connections.values()):
+            connection.finish_up()
+        if self.connections:
+            abort = self.reactor.callLater(STOP_GRACE_S, self.cut_all_off)
+            self._emptied = Deferred()
+            await self._emptied
+            cancel(abort)
+
+    def _listens(self, port: IListeningPort) -> None:
+        super()._listens(port)
+        address: Any = port.getHost()
+        self._at = host_port(address.host, address.port)
+        self._log.info("{meaning} at {address}", meaning=self.meaning, address=self._at)
+
+
+class RepeatingService(Service):
+    """Base of services that look at something again and again. A subclass implements `_look`.
+
+    An exception in `_look` is logged, and the next look comes.
+
+    Args:
+        reactor: delayed calls.
+        interval_s: time from the end of one look to the next; 0: there is none.
+    """
+
+    _log = Logger()
+
+    def __init__(self, reactor: IReactorTime, interval_s: float) -> None:
+        self._reactor = reactor
+        self._interval_s = interval_s
+        self._call: IDelayedCall | None = None
+        self._due_s = 0.0
+
+    def startService(self) -> None:
+        """Look for the first time after one interval."""
+        super().startService()
+        self._wait()
+
+    def stopService(self) -> None:
+        """Look no more."""
+        super().stopService()
+        if self._call is not None:
+            self._call.cancel()
+            self._call = None
+
+    def _look(self) -> None:
+        raise NotImplementedError
+
+    def _turn(self) -> None:
+        self._call = None
+        try:
+            self._look()
+        except Exception:  # noqa: BLE001  # the next look must come
+            self._log.failure("the {name} failed, and goes on", Failure(), name=self.name)
+        self._wait()
+
+    def _wait(self) -> None:
+        if self._interval_s:
+            self._due_s = self._reactor.seconds() + self._interval_s
+            self._call = self._reactor.callLater(self._interval_s, self._turn)

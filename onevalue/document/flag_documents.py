@@ -1,0 +1,177 @@
+"""Say what keeps programs from the feature flags that a value should give them.
+
+The value is a document in flagd's format, as docs/feature-flags.md has it. For
+
+    {"flags": {"sale": {"state": "enabled", "variants": {"on": true, "off": false}, "defaultVariant": "on"}}}
+
+`flag_warnings` returns `programs cannot use flag sale: state must be ENABLED or DISABLED`.
+"""
+
+from collections.abc import Container, Iterator, Mapping
+from difflib import get_close_matches
+from itertools import islice
+from typing import TypeGuard
+
+from onevalue.document.flag_rules import SHOWN_LENGTH_MAX, Rules, shown
+from onevalue.document.values import Value
+
+WARNINGS_MAX = 10
+"""Mistakes that are named at once."""
+
+MEMBERS: Mapping[str, tuple[type, ...]] = {
+    "state": (str,),
+    "variants": (dict,),
+    "defaultVariant": (str, bool),
+    "targeting": (dict,),
+    "metadata": (dict,),
+}
+"""What a flag consists of, and the types. Further members do no harm."""
+
+LETTERS_MAX = 3
+"""Letters that only one of two names has, if one is the other misspelt."""
+
+_STATES = ("ENABLED", "DISABLED")
+_KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a text", dict: "an object", list: "an object"}
+
+
+def flag_warnings(value: Value, *, expected: bool = False, names: Container[str] | None = None) -> list[str]:
+    """Return a sentence, without its full stop, for each mistake in the flags of a value.
+
+    Args:
+        value: the value. Without flags in flagd's format it has no mistakes.
+        expected: whether each object in `flags` is meant to be such a flag.
+        names: the flags to look at; None for all.
+    """
+    found = list(islice(_warnings(value, names, expected=expected), WARNINGS_MAX + 1))
+    return found if len(found) <= WARNINGS_MAX else [*found[:WARNINGS_MAX], "there are more mistakes in the flags"]
+
+
+def flags_by_name(flags: Value) -> Mapping[str, Value] | None:
+    """Return the member `flags` of a document: an object, or a list of flags with `key`. None if it is neither."""
+    if isinstance(flags, list):
+        named = {each["key"]: each for each in flags if isinstance(each, dict) and isinstance(each.get("key"), str)}
+        return named if len(named) == len(flags) else None  # type: ignore[return-value]  # mypy does not follow
+    return flags if isinstance(flags, dict) else None
+
+
+def _warnings(value: Value, names: Container[str] | None, *, expected: bool) -> Iterator[str]:
+    if not isinstance(value, dict):
+        return
+    yield from _misplaced(value)
+    if "flags" not in value:
+        return
+    flags, shared = flags_by_name(value["flags"]), value.get("$evaluators", {})
+    every = value["flags"] if isinstance(value["flags"], list) else [*(flags or {}).values()]
+    has_flags = any(map(is_flag, every))
+    if not expected and not has_flags:
+        return
+    if flags is None:
+        yield "programs cannot use any flag: `flags` must be an object, or a list of flags, each with its own `key`"
+    elif not isinstance(shared, dict):
+        yield "programs cannot use any flag: `$evaluators` must be an object"
+    else:
+        wrong = _faults_of_metadata(value.get("metadata")) if has_flags else ()  # else it may be for something else
+        yield from (f"programs cannot use the metadata of the flags: {fault}" for fault in wrong)
+        rules = Rules(shared)
+        for name, flag in flags.items():
+            if isinstance(flag, dict) and (names is None or name in names):
+                yield from (f"programs cannot use flag {shown(name)}: {fault}" for fault in faults_of(flag, rules))
+
+
+def is_flag(part: Value) -> TypeGuard[dict[str, Value]]:
+    """Return whether somebody has meant this as a flag in flagd's format. Other programs have a `state`, too."""
+    if not isinstance(part, dict):
+        return False
+    state = part.get("state")
+    has_state = state in _STATES or ("variants" in part and isinstance(state, str) and state.upper() in _STATES)
+    return has_state or "defaultVariant" in part
+
+
+def _misplaced(value: dict[str, Value]) -> Iterator[str]:
+    """Yield a sentence for each flag that does not stand in `flags`."""
+    form = '{"flags": {"sale": ...}}'
+    if _is_whole_flag(value):
+        yield f"programs cannot use the flag, as it has no name: write it as {form}"
+    inner = value.get("flags")
+    twice = inner.get("flags") if isinstance(inner, dict) else None
+    others = [part for name, part in value.items() if name != "flags" and name.lower() in ("flag", "flags")]
+    for holder in (value, twice, *others):
+        for name, part in holder.items() if isinstance(holder, dict) else ():
+            if _is_whole_flag(part):
+                yield f"programs cannot use flag {shown(name)}: flags must stand in `flags`, as in {form}"
+
+
+def _is_whole_flag(part: Value) -> bool:
+    return isinstance(part, dict) and isinstance(part.get("variants"), dict) and is_flag(part)
+
+
+def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
+    """Yield what is wrong in a flag in flagd's format."""
+    misspelt = _misspelt(flag)
+    yield from (f"it has no {name}, but {shown(wrong)}" for name, wrong in misspelt.items())
+    if flag.get("state") not in _STATES and "state" not in misspelt:
+        yield "state must be ENABLED or DISABLED"
+    variants = flag.get("variants")
+    if not isinstance(variants, dict) or not variants:
+        if "variants" not in misspelt:
+            yield 'variants must be an object such as {"on": true, "off": false}'
+        return
+    yield from faults_of_variants(variants)
+    default, targeting = flag.get("defaultVariant"), flag.get("targeting")
+    if default not in (None, "") and _name(default) not in variants:
+        yield f"defaultVariant is {shown(default)}, but {_names(variants)}"
+    if targeting and not isinstance(targeting, dict):
+        yield "targeting must be an object"
+    elif targeting:
+        fault = rules.fault(targeting)
+        missing = None if fault else min(rules.outcomes(targeting) - variants.keys(), default=None)
+        if fault or missing is not None:
+            yield f"targeting: {fault}" if fault else f"targeting gives {shown(missing)}, but {_names(variants)}"
+    yield from _faults_of_metadata(flag.get("metadata"))
+
+
+def faults_of_variants(variants: Mapping[str, Value]) -> Iterator[str]:
+    """Yield what is wrong in the values of the variants of a flag."""
+    kinds = {_KINDS.get(type(each), "null"): name for name, each in variants.items()}
+    if "null" in kinds:
+        yield f"variant {shown(kinds['null'])} must not be null"
+    elif len(kinds) > 1:
+        (kind, name), (other_kind, other), *_ = kinds.items()
+        yield f"variants must have one type, and {shown(name)} is {kind}, but {shown(other)} is {other_kind}"
+
+
+def _faults_of_metadata(metadata: Value) -> Iterator[str]:
+    if isinstance(metadata, dict):
+        wrong = [name for name, each in metadata.items() if not isinstance(each, str | int | float)]
+        yield from (f"metadata.{shown(name)} must be a text, a number or a boolean" for name in wrong)
+    elif metadata is not None:
+        yield "metadata must be an object"
+
+
+def _misspelt(flag: Mapping[str, Value]) -> dict[str, str]:
+    """Return the members that a flag lacks, each with the one that is meant to be it."""
+    others = [name for name in flag if name not in MEMBERS]
+    lacking = [name for name in MEMBERS if name not in flag] if others else []
+    found: dict[str, str] = {}
+    for wrong in others:
+        for name in lacking:
+            few_letters_differ = len(set(wrong.lower()) ^ set(name.lower())) <= LETTERS_MAX  # quick, for long documents
+            if few_letters_differ and isinstance(flag[wrong], MEMBERS[name]) and _is_close(wrong, name):
+                found.setdefault(name, wrong)
+    return found
+
+
+def _is_close(wrong: str, name: str) -> bool:
+    return bool(get_close_matches(wrong[:SHOWN_LENGTH_MAX].lower(), [name.lower()], 1, 0.8))
+
+
+def _name(variant: Value) -> str | None:
+    """Return a variant as flagd looks it up."""
+    if isinstance(variant, bool):
+        return str(variant).lower()
+    return variant if isinstance(variant, str) else None
+
+
+def _names(variants: Mapping[str, Value]) -> str:
+    names = [shown(name) for name in islice(variants, 4)]
+    return f"the variants are {', '.join(names)}{', ...' if len(variants) > len(names) else ''}"

@@ -1,0 +1,146 @@
+"""Keep a starting voter out of all rounds until its stored vote is known to be this cluster's (`lineage`)."""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from twisted.application.service import Service
+from twisted.internet.defer import CancelledError, Deferred, DeferredList
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from onevalue.common.errors import JournalError
+from onevalue.document.values import canonical
+from onevalue.features.consensus.lineage import Lineage, Verdict, verdict
+from onevalue.features.consensus.messages import Asked, decode_answer, encode_answer, vote_in, vote_text
+from onevalue.features.consensus.readiness import Words
+from onevalue.features.consensus.register import Answer, Era, Look, Vote
+from onevalue.features.consensus.voting import Calls
+from onevalue.replication.feature_calls import ANSWER_SIZE_MAX, CALL_TIME_MAX_S
+from onevalue.replication.sync_messages import load_json
+from onevalue.store.journal.journal import Journal
+
+LINEAGE_CALL = b'{"ask":"lineage",'
+"""How the query for a lineage begins. The rest is a `look` from epoch 0, which older releases answer as well."""
+
+RETRY_S = 0.5
+"""Pause between two attempts to reach a verdict."""
+
+
+class Admission(Service):
+    """Compares lineages with the other voters, and discards a vote of another cluster as if the disk were lost.
+
+    Args:
+        reactor: clock and delayed calls.
+        name: of this node.
+        voters: the names of all voters.
+        journal: keeps the vote.
+        calls: how to reach the others.
+        new_id: returns a new disk id.
+        copied: whether the data directory was last used elsewhere.
+        admitted: called once when the voter may take part, with whether its vote was kept. `journal.contents` then
+            has its vote.
+        words: for messages.
+        can_discard: returns whether a foreign vote may be discarded yet.
+
+    Attributes:
+        pending: why this voter does not take part yet; None if it does.
+    """
+
+    _log = Logger()
+
+    def __init__(  # noqa: PLR0913  # all keyword-only; the simulator supplies each dependency
+        self,
+        *,
+        reactor: IReactorTime,
+        name: str,
+        voters: Sequence[str],
+        journal: Journal,
+        calls: Calls,
+        new_id: Callable[[], str],
+        copied: bool,
+        admitted: Callable[[bool], None],
+        words: Words,
+        can_discard: Callable[[], bool] = lambda: True,
+    ) -> None:
+        self._reactor = reactor
+        self._name = name
+        self._others = [each for each in voters if each != name]
+        self._journal = journal
+        self._calls = calls
+        self._new_id = new_id
+        self._admitted = admitted
+        self._words = words
+        self._can_discard = can_discard
+        disk, vote = vote_in(journal.contents.vote) if journal.contents.vote else ("", Vote())
+        self._own = _lineage(disk, vote, copied=copied)
+        self._checking: Deferred[None] | None = None
+        self.pending = None if self._own.empty else self._why(self._others)
+
+    def startService(self) -> None:
+        """Query the other voters until there is a verdict."""
+        super().startService()
+        if self.pending is None:
+            self._admitted(True)
+        else:
+            self._checking = Deferred.fromCoroutine(self._check())
+            self._checking.addErrback(lambda failure: failure.trap(CancelledError) and None)
+
+    def stopService(self) -> None:
+        """Stop querying."""
+        super().stopService()
+        if self._checking is not None:
+            self._checking.cancel()
+
+    def answer(self, disk: str, vote: Vote) -> bytes:
+        """Return the response to another voter's query, given this voter's current disk id and vote."""
+        body = encode_answer(Answer(False, disk, Vote(vote.era)), Asked(self._name, 0, Look()))
+        return b'{"copied":true,' + body[1:] if self._own.copied and self.pending else body
+
+    async def query(self, name: str) -> Lineage:
+        """Return the lineage of a member. Raise as `Calls.call` if it is unreachable, or is not a voter."""
+        call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
+        body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
+        answer, fields = decode_answer(body, Era()), load_json(body, "an answer", ANSWER_SIZE_MAX)
+        found = _lineage(answer.disk, answer.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
+        held = answer.state or answer.vote.era.base
+        return replace(found, has_open_value=held is not None and held.generation > 0 and not held.is_strict)
+
+    async def _check(self) -> None:
+        while self.running:
+            queries = [Deferred.fromCoroutine(self.query(name)) for name in self._others]
+            results = await DeferredList(queries, consumeErrors=True)
+            found = {name: result for name, (ok, result) in zip(self._others, results, strict=True) if ok}
+            decided = verdict(self._own, list(found.values()), len(self._others) + 1)
+            if self.running and (decided is Verdict.KEEP or (decided is Verdict.DISCARD and self._can_discard())):
+                with suppress(JournalError):  # the journal logs it, and the next attempt may succeed
+                    if decided is Verdict.DISCARD:
+                        await self._discard()
+                    self.pending = None
+                    self._admitted(decided is Verdict.KEEP)
+                    return
+            self.pending = self._why([name for name in self._others if name not in found])
+            if self.running:
+                await deferLater(self._reactor, RETRY_S)
+
+    async def _discard(self) -> None:
+        empty = vote_text(self._new_id(), Vote())
+        await self._journal.save_vote(empty)
+        self._journal.contents = replace(self._journal.contents, vote=empty)
+        self._log.warn(
+            "discarded the {what} in the data directory: it belongs to another cluster", what=self._words.stored
+        )
+
+    def _why(self, missing: Sequence[str]) -> str:
+        stored, remove = self._words.stored, self._words.remove
+        if missing:
+            return f"{self._name} cannot verify its {stored} until more voters respond: {', '.join(missing)}"
+        return (
+            f"{self._name} and another voter hold {stored}s of different clusters. On the host that was built from a"
+            f" copy, stop the node and remove {remove} from its data directory"
+        )
+
+
+def _lineage(disk: str, vote: Vote, *, copied: bool) -> Lineage:
+    return Lineage((disk, *(voter.disk for voter in vote.era.voters)), not vote.era.voters, copied)

@@ -1,0 +1,95 @@
+"""What `--voters` brings to a node: voters decide the writes of the value (docs/strict.md)."""
+
+from collections.abc import Iterable, Sequence
+
+from onevalue.common.members import Member, older_members
+from onevalue.features.consensus.admission import LINEAGE_CALL, Admission
+from onevalue.features.consensus.decider import Decider
+from onevalue.features.consensus.forgetting import forget_voters
+from onevalue.features.consensus.readiness import WRITES
+from onevalue.node.assembly import Parts, World
+from onevalue.node.config import NodeConfig
+from onevalue.node.copied import CopiedFolder
+from onevalue.replication.feature_calls import MemberCalls
+from onevalue.store.journal.journal import Journal
+from onevalue.web.feature import Feature
+
+OLD_SHOWN_MAX = 3
+"""Members that a sentence about old ones names."""
+
+SILENT = "Voters of a strict cluster that have not answered."
+
+
+def prepare(config: NodeConfig, journal: Journal) -> None:
+    """Forget the voters if the options say so. Raise as `forget_voters`."""
+    if config.forget_voters:
+        forget_voters(journal, config.join)
+
+
+def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Have the voters decide the writes of this node."""
+    if config.forget_voters:
+        return Feature()
+    decider = Decider(
+        reactor=world.reactor,
+        name=config.name,
+        names=config.voters,
+        store=parts.store,
+        journal=parts.journal,
+        calls=MemberCalls(parts.spread, world.call_member),
+        rng=world.rng,
+        new_id=world.new_id,
+    )
+    parts.writer.voters, parts.health.voters = decider, config.voters
+    admission = None
+    if parts.copied is not None and parts.copied.awaits_voters:
+        admission = _admission(config, world, parts, parts.copied, decider)
+
+    async def receive(body: bytes) -> bytes:
+        if admission is not None and body.startswith(LINEAGE_CALL):
+            return admission.answer(decider.voting.me.disk, decider.voting.vote)
+        return await decider.receive(body)
+
+    return Feature(
+        services=[decider] if admission is None else [decider, admission],
+        calls={"/strict": receive},
+        newest=decider.read,
+        status=lambda: {"strict": decider.readiness.status()},
+        gauges=lambda: {"onevalue_voters_silent": (SILENT, len(decider.readiness.silent))},
+        exposure=lambda: exposure(parts.membership.members(), config.voters),
+    )
+
+
+def _admission(config: NodeConfig, world: World, parts: Parts, copied: CopiedFolder, decider: Decider) -> Admission:
+    """Keep a voter with a copied data directory out of all rounds until its vote is verified or discarded."""
+
+    def admitted(kept: bool) -> None:
+        if not kept:
+            decider.voting.reload()
+        copied.conclude(parts.store, "the vote belongs to this cluster" if kept else None)
+
+    admission = Admission(
+        reactor=world.reactor,
+        name=config.name,
+        voters=config.voters,
+        journal=parts.journal,
+        calls=MemberCalls(parts.spread, world.call_member),
+        new_id=world.new_id,
+        copied=True,
+        admitted=admitted,
+        words=WRITES,
+        # The cluster's state must replace the foreign one on disk first, or a crash would leave that one unmarked.
+        can_discard=lambda: parts.journal.durable is not None and parts.journal.durable.generation > 0,
+    )
+    decider.readiness.unverified = lambda: admission.pending
+    return admission
+
+
+def exposure(members: Iterable[Member], voters: Sequence[str]) -> list[str]:
+    """Return a sentence for the members that may write past the voters of a strict cluster, as they are too old."""
+    old = [name for name in older_members(members) if name not in voters]
+    if not old:
+        return []
+    more = f" and {len(old) - OLD_SHOWN_MAX} more" if len(old) > OLD_SHOWN_MAX else ""
+    where = f"{', '.join(old[:OLD_SHOWN_MAX])}{more}"
+    return [f"writes at {where} may pass the voters by: releases before 0.2.0 can be too old for votes. Update them"]

@@ -1,0 +1,60 @@
+"""Decide whether a voter's stored vote belongs to this cluster, or came with an image of another one.
+
+Two clusters may have the same voter names, and their epochs and ballots are comparable numbers, so Paxos would let the
+higher one overwrite the other's data. Disk ids are random, however, and an epoch names the disk of each voter: two
+votes have the same lineage if they share a disk id. A starting voter compares lineages before it takes part in a round.
+
+The identity of the data directory (store/journal/identity.py) only breaks ties. It also changes when a cluster is
+renamed or its disks move to new machines, and its data must survive that.
+"""
+
+from collections import Counter
+from collections.abc import Sequence
+from enum import Enum, auto
+
+from onevalue.common.frozen import frozen
+
+
+@frozen
+class Lineage:
+    """What a voter reports about the origin of its vote.
+
+    Attributes:
+        disks: its own disk id, and those of the voters of its epoch.
+        empty: it has never entered an epoch.
+        copied: its data directory was last used under another name, in another cluster or on another machine.
+        has_open_value: it holds a value that was written without voters, so its cluster is about to become strict.
+    """
+
+    disks: tuple[str, ...]
+    empty: bool = False
+    copied: bool = False
+    has_open_value: bool = False
+
+
+class Verdict(Enum):
+    """What a starting voter does with its stored vote."""
+
+    KEEP = auto()
+    DISCARD = auto()
+    WAIT = auto()
+
+
+def verdict(own: Lineage, others: Sequence[Lineage], voters: int) -> Verdict:
+    """Return what to do, given the lineages of the other voters that have responded."""
+    majority = voters // 2 + 1
+    related = [each for each in others if not set(own.disks).isdisjoint(each.disks)]
+    foreign = [each for each in others if each not in related and not each.empty]
+    # Copies cannot outvote a directory that has stayed in place.
+    against = Counter(disk for each in foreign if own.copied or not each.copied for disk in dict.fromkeys(each.disks))
+    still_open = sum(each.has_open_value for each in others if each not in related)
+    if max([still_open, *against.values()]) >= majority:
+        return Verdict.DISCARD
+    has_majority = len(related) + 1 >= majority
+    if has_majority and not all(each.copied for each in (own, *related)):
+        return Verdict.KEEP
+    if len(others) + 1 < voters:
+        return Verdict.WAIT
+    if own.copied and not all(each.copied for each in foreign):
+        return Verdict.DISCARD
+    return Verdict.KEEP if has_majority or not foreign else Verdict.WAIT

@@ -1,0 +1,314 @@
+"""The JSON of `POST /strict`: calls between voters and their answers, handed operations, and the vote on the disk.
+
+    {"name": "n1", "era": 1, "do": "prepare", "ballot": 7, "names": ["n1", "n2", "n3"]}
+
+What comes from another node is checked here. Each function that reads raises RemoteProtocolError for anything else.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, TypeAlias
+
+from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Generation
+from onevalue.common.voters import VOTERS_MAX
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, demand_size
+from onevalue.features.consensus.register import (
+    Accept,
+    Answer,
+    Call,
+    Enter,
+    Era,
+    Look,
+    Prepare,
+    Proposal,
+    Vote,
+    Voter,
+)
+from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, Outcome
+from onevalue.replication.feature_calls import ANSWER_SIZE_MAX
+from onevalue.replication.sync_messages import load_json
+from onevalue.store.state import (
+    ERA_SIZE,
+    GENERATION_MAX,
+    ORIGIN_LENGTH_MAX,
+    State,
+    is_text,
+    state_from_json,
+)
+from onevalue.store.store import Condition
+
+TAGS_MAX = 20
+"""Tags in one condition of a handed write."""
+
+_Object: TypeAlias = dict[str, Value]
+
+
+@frozen
+class Asked:
+    """A call as it arrives: who asks, in which era, and what."""
+
+    name: str
+    era: int
+    call: Call
+
+
+@frozen
+class Handed:
+    """Operations of a node that is no voter, or not the first. `turn` is the one that the last answer gave."""
+
+    name: str
+    turn: str
+    operations: Sequence[Operation]
+
+
+# Calls and answers --------------------------------------------------------------------------------------------------
+
+
+def encode_call(asked: Asked) -> bytes:
+    """Return the body of a call."""
+    head: _Object = {"name": asked.name, "era": asked.era}
+    match asked.call:
+        case Look():
+            return canonical({**head, "do": "look"})
+        case Prepare(ballot, names):
+            return canonical({**head, "do": "prepare", "ballot": ballot, "names": list(names)})
+        case Accept(ballot, proposal, names):
+            more: _Object = {"ballot": ballot, "names": list(names), "proposal": _proposal_json(proposal)}
+            return canonical({**head, "do": "accept", **more})
+        case Enter(era):
+            return canonical({**head, "do": "enter", "begins": _era_json(era)})
+
+
+def decode_asked(body: bytes) -> Asked | Handed:
+    """Return the call or the handed operations in a body."""
+    obj = _object(load_json(body, "a call"), "a call")
+    name, do = _text(obj, "name"), obj.get("do")
+    if do == "hand":
+        return Handed(name, _text(obj, "turn", least=0), _operations(obj.get("operations")))
+    era = _number(obj, "era")
+    call: Call
+    match do:
+        case "look":
+            call = Look()
+        case "prepare":
+            call = Prepare(_number(obj, "ballot"), _names(obj))
+        case "accept":
+            call = Accept(_number(obj, "ballot"), _proposal(obj.get("proposal")), _names(obj))
+        case "enter":
+            call = Enter(_era(obj.get("begins")))
+        case _:
+            raise RemoteProtocolError("a call has `do`: look, prepare, accept, enter or hand")
+    return Asked(name, era, call)
+
+
+def encode_answer(answer: Answer, asked: Asked) -> bytes:
+    """Return the body of an answer. It has the whole era only if the caller is in an older one."""
+    vote = answer.vote
+    obj: _Object = {"yes": answer.yes, "disk": answer.disk, "why": answer.why, "era": vote.era.number}
+    if vote.era.number > asked.era:
+        return canonical({**obj, "begins": _era_json(vote.era)})
+    obj |= {"promised": vote.promised, "ballot": vote.ballot}
+    obj["proposal"] = None if vote.proposal is None or isinstance(asked.call, Accept) else _proposal_json(vote.proposal)
+    return canonical(obj if answer.state is None else {**obj, "state": answer.state.to_json()})
+
+
+def decode_answer(body: bytes, known: Era) -> Answer:
+    """Return the answer to a call that was made in the era `known`."""
+    obj = _object(load_json(body, "an answer", ANSWER_SIZE_MAX), "an answer")
+    number = _number(obj, "era")
+    if number > known.number:
+        era = _era(obj.get("begins"))
+    else:  # of an older era only the number counts
+        era = known if number == known.number else Era(base=State(Generation(number * ERA_SIZE), None))
+    proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
+    promised, ballot = (0, 0) if number > known.number else (_number(obj, "promised"), _number(obj, "ballot"))
+    state = state_from_json(obj["state"]) if "state" in obj else None
+    vote = Vote(era, promised, ballot, proposal)
+    return Answer(obj.get("yes") is True, _text(obj, "disk"), vote, state, _text(obj, "why", least=0))
+
+
+# Handed operations --------------------------------------------------------------------------------------------------
+
+
+def encode_handed(handed: Handed) -> bytes:
+    """Return the body that hands operations to a voter."""
+    operations: list[Value] = [_operation_json(operation) for operation in handed.operations]
+    return canonical({"name": handed.name, "do": "hand", "turn": handed.turn, "operations": operations})
+
+
+def encode_outcomes(turn: str, found: Sequence[Outcome | Exception] | None, current: State) -> bytes:
+    """Return the answer to handed operations: how each has ended, and the newest state.
+
+    None: nothing was done, because the turn was not the right one.
+    """
+    ends: list[Value] | None = None if found is None else [_end_json(each) for each in found]
+    return canonical({"turn": turn, "outcomes": ends, "state": current.to_json()})
+
+
+def _end_json(found: Outcome | Exception) -> Value:
+    match found:
+        case Outcome(state, ""):
+            return {"generation": state.generation}
+        case Outcome(_, refusal):
+            return {"refused": refusal[:ORIGIN_LENGTH_MAX]}  # it names all tags of the condition
+        case InDoubtError():
+            return {"open": True}
+        case _:
+            return {"nothing": str(found)}
+
+
+def decode_outcomes(
+    body: bytes, operations: Sequence[Operation]
+) -> tuple[str, Sequence[Outcome | Exception] | None, State]:
+    """Return the next turn, the outcomes of the operations that were handed, and the newest state."""
+    obj = _object(load_json(body, "an answer"), "an answer")
+    current, found = state_from_json(obj.get("state")), obj.get("outcomes")
+    if found is None:
+        return _text(obj, "turn"), None, current
+    if not isinstance(found, list) or len(found) != len(operations):
+        raise RemoteProtocolError("each operation has an outcome")
+    ended = [
+        _ended(_object(each, "an outcome"), operation, current)
+        for each, operation in zip(found, operations, strict=True)
+    ]
+    return _text(obj, "turn"), ended, current
+
+
+def _ended(obj: _Object, operation: Operation, current: State) -> Outcome | Exception:
+    if "generation" in obj:
+        if operation.reads:
+            return Outcome(current)
+        return Outcome(operation.state_at(Generation(_number(obj, "generation"))))
+    if "refused" in obj:
+        return Outcome(current, _text(obj, "refused"))
+    if obj.get("open") is True:
+        return InDoubtError("the voters have not answered in time")
+    return NotReadyError(str(obj.get("nothing")), 1.0)
+
+
+def size_of(operation: Operation) -> int:
+    """Return how many bytes an operation takes in a body."""
+    return len(canonical(_operation_json(operation)))
+
+
+def _operation_json(operation: Operation) -> Value:
+    if operation.reads:
+        return {"read": True}
+    condition = operation.condition
+    obj: _Object = {name: getattr(operation, name) for name in ("value", "origin", "time", "author", "message")}
+    if condition is not None:
+        obj["match"] = None if condition.match is None else list(condition.match)
+        obj["none_match"] = list(condition.none_match)
+        obj["no_state"] = condition.no_state
+    return obj
+
+
+def _operations(obj: Value) -> list[Operation]:
+    if not isinstance(obj, list) or len(obj) > OPERATIONS_MAX:
+        raise RemoteProtocolError(f"operations are a list of at most {OPERATIONS_MAX}")
+    return [_operation(_object(each, "an operation")) for each in obj]
+
+
+def _operation(obj: _Object) -> Operation:
+    if obj.get("read") is True:
+        return Operation(reads=True)
+    # The rules for a state hold for what a write brings, too.
+    facts = {name: obj[name] for name in ("value", "origin", "time", "author", "message") if name in obj}
+    state = state_from_json(facts | {"generation": 0})
+    demand_size(state.whole, VALUE_SIZE_MAX)
+    condition = None
+    if "none_match" in obj:
+        match = None if obj.get("match") is None else _tags(obj["match"])
+        condition = Condition(match, _tags(obj["none_match"]), obj.get("no_state") is True)
+    return Operation(state.whole, False, condition, state.origin, state.time, state.author, state.message)
+
+
+def _tags(obj: Value) -> tuple[str, ...]:
+    if not isinstance(obj, list) or len(obj) > TAGS_MAX or not all(is_text(each, ORIGIN_LENGTH_MAX) for each in obj):
+        raise RemoteProtocolError(f"a condition has a list of at most {TAGS_MAX} tags")
+    return tuple(str(each) for each in obj)
+
+
+# The vote on the disk -----------------------------------------------------------------------------------------------
+
+
+def vote_text(disk: str, vote: Vote) -> str:
+    """Return the JSON of a vote, with the id of the disk."""
+    obj: _Object = {"disk": disk, "era": _era_json(vote.era), "promised": vote.promised, "ballot": vote.ballot}
+    return canonical({**obj, "proposal": None if vote.proposal is None else _proposal_json(vote.proposal)}).decode()
+
+
+def vote_in(text: str) -> tuple[str, Vote]:
+    """Return the id of the disk, and the vote."""
+    obj = _object(load_json(text.encode(), "a vote", size_max=4 * VALUE_SIZE_MAX), "a vote")
+    proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
+    return _text(obj, "disk"), Vote(_era(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal)
+
+
+# Parts --------------------------------------------------------------------------------------------------------------
+
+
+def _era_json(era: Era) -> Value:
+    return {"voters": [list(each) for each in era.voters], "base": None if era.base is None else era.base.to_json()}
+
+
+def _era(obj: Value) -> Era:
+    found = _object(obj, "an era")
+    base = None if found.get("base") is None else state_from_json(found["base"])
+    return Era(_voters(found.get("voters")), base)
+
+
+def _proposal_json(proposal: Proposal) -> Value:
+    last: _Object = {}
+    last |= proposal.last
+    return {"state": proposal.state.to_json(), "last": last, "closes": [list(each) for each in proposal.closes]}
+
+
+def _proposal(obj: Value) -> Proposal:
+    found = _object(obj, "a proposal")
+    last = _object(found.get("last"), "last")
+    if len(last) > VOTERS_MAX or not all(is_text(each, ORIGIN_LENGTH_MAX) for pair in last.items() for each in pair):
+        raise RemoteProtocolError(f"last has the ids of at most {VOTERS_MAX} rounds")
+    rounds: Mapping[str, Any] = last
+    return Proposal(state_from_json(found.get("state")), dict(rounds), _voters(found.get("closes")))
+
+
+def _voters(obj: Value) -> tuple[Voter, ...]:
+    if not isinstance(obj, list) or len(obj) > VOTERS_MAX:
+        raise RemoteProtocolError(f"voters are a list of at most {VOTERS_MAX}")
+    voters = []
+    for each in obj:
+        match each:
+            case [str(name), str(disk)] if is_text(name, ORIGIN_LENGTH_MAX) and is_text(disk, ORIGIN_LENGTH_MAX):
+                voters.append(Voter(name, disk))
+            case _:
+                raise RemoteProtocolError("a voter is a name and the id of its disk")
+    return tuple(voters)
+
+
+def _names(obj: _Object) -> tuple[str, ...]:
+    names = obj.get("names")
+    if not isinstance(names, list) or len(names) > VOTERS_MAX or not all(is_text(n, ORIGIN_LENGTH_MAX) for n in names):
+        raise RemoteProtocolError(f"names are a list of at most {VOTERS_MAX} texts")
+    return tuple(str(name) for name in names)
+
+
+def _object(obj: Value, what: str) -> _Object:
+    if not isinstance(obj, dict):
+        raise RemoteProtocolError(f"{what} is a JSON object")
+    return obj
+
+
+def _text(obj: _Object, name: str, least: int = 1) -> str:
+    text = obj.get(name)
+    if not is_text(text, ORIGIN_LENGTH_MAX) or len(text) < least:
+        raise RemoteProtocolError(f"{name} must be a text of {least} to {ORIGIN_LENGTH_MAX} characters")
+    return text
+
+
+def _number(obj: _Object, name: str) -> int:
+    number = obj.get(name)
+    if type(number) is not int or not 0 <= number <= GENERATION_MAX:
+        raise RemoteProtocolError(f"{name} must be an integer from 0 to {GENERATION_MAX}")
+    return number

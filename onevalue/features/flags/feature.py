@@ -1,0 +1,16 @@
+"""What `--ofrep` brings to a node."""
+
+from functools import partial
+
+from onevalue.document.flag_documents import flag_warnings
+from onevalue.features.flags.ofrep import Ofrep
+from onevalue.node.assembly import Parts, World
+from onevalue.node.config import NodeConfig
+from onevalue.web.feature import Feature
+
+
+def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
+    """Return the routes for clients of OpenFeature."""
+    return Feature(
+        routes=lambda context, http: [Ofrep(context, http.watchers)], warnings=partial(flag_warnings, expected=True)
+    )

@@ -1,0 +1,298 @@
+"""The metrics of a node in the format of Prometheus, made anew for each scrape.
+
+`routes` imports this module at the first scrape, since prometheus_client takes memory that other nodes save.
+"""
+
+import time
+from collections.abc import Iterable, Iterator, Sequence
+
+from prometheus_client import CollectorRegistry, ProcessCollector
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+from prometheus_client.exposition import choose_encoder
+from prometheus_client.registry import Collector
+
+from onevalue.common.members import count_by_status
+from onevalue.common.membership import EngineFigures
+from onevalue.common.metrics import ClientFigures, Histogram, LagFigures
+from onevalue.features.metrics.arrivals import Arrivals
+from onevalue.store.reports import fails_on
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Source
+from onevalue.web.context import Context
+from onevalue.web.counters import Served, Traffic
+from onevalue.web.feature import Feature, HttpParts
+
+MALFORMED = ("malformed", "serf_malformed", "mislabelled", "undecipherable", "events_malformed")
+"""Counters of unreadable messages; each is a kind of `onevalue_malformed_total`."""
+
+PROBING = {
+    "suspicions": "Members that this node began to suspect.",
+    "refutations": "Suspicions against this node that it refuted.",
+    "probes": "Probes of other members.",
+    "probes_failed": "Probes that nobody answered.",
+}
+"""Counters that have a metric each, with its help text."""
+
+OF_THEIR_OWN = (*MALFORMED, *PROBING)
+"""Counters with a metric of their own. All others are events of `onevalue_gossip_events_total`."""
+
+ZERO_WHEN_OFF = {"onevalue_voters_silent": ("Voters of a strict cluster that have not answered.", 0.0)}
+"""Metrics that programs expect also if no option brings them."""
+
+Family = GaugeMetricFamily | CounterMetricFamily
+
+
+class Exposition(Collector):
+    """Writes all metrics of a node and its process as text."""
+
+    def __init__(self, context: Context, http: HttpParts, arrivals: Arrivals) -> None:
+        self._context = context
+        self._http = http
+        self._arrivals = arrivals
+        self._families: Sequence[Metric] = ()
+        self._registry = CollectorRegistry(auto_describe=False)
+        self._registry.register(self)
+        OwnProcess(registry=self._registry)
+
+    def look(self) -> None:
+        """Take the figures of this moment. Call this in the thread of the reactor."""
+        self._families = [*self._now()]
+
+    def text(self, accept: str) -> tuple[bytes, str]:
+        """Return body and content type in the format that the Accept header `accept` prefers. Any thread may do so."""
+        try:
+            encode, content_type = choose_encoder(accept)
+        except TypeError:  # the header has a version that is not a number
+            encode, content_type = choose_encoder("")
+        return encode(self._registry), content_type
+
+    def collect(self) -> Sequence[Metric]:
+        """Return the metrics of the node. The registry calls this for each text."""
+        return self._families
+
+    def _now(self) -> Iterator[Metric]:
+        context = self._context
+        figures = context.membership.figures()
+        yield from _value(context, self._http.last_change.state)
+        yield from _writes(context, self._arrivals)
+        yield from _members(context, figures)
+        yield from _packets(figures)
+        yield from _events(context, figures)
+        yield from _journal(context)
+        yield from _reactor(context.lag())
+        yield from _http(self._http.traffic, self._http.served)
+        yield from _features(context.features)
+
+
+class OwnProcess(ProcessCollector):
+    """Metrics of the process, even where /proc/stat cannot be read, as under systemd's ProcSubset=pid.
+
+    There prometheus_client's own collector cannot find the time of the boot, and shows nothing.
+    """
+
+    def _boot_time(self) -> float:
+        if not hasattr(time, "CLOCK_BOOTTIME"):
+            raise OSError("only Linux has this clock")  # and /proc, without which there are no such metrics
+        return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def _value(context: Context, changed: State) -> Iterator[Metric]:
+    state = context.store.current
+    who = {"name": context.name, "version": context.version}
+    yield _rows(
+        GaugeMetricFamily("onevalue_info", "Name and version of this node.", labels=list(who)), [([*who.values()], 1)]
+    )
+    yield _gauge("onevalue_value_generation", "The generation of the value that this node holds.", state.generation)
+    if state.time:  # 0: the initial value, or one from an original program, which sends no time
+        yield _gauge(
+            "onevalue_value_written_timestamp_seconds",
+            "When the value was written, by the clock of the node that wrote it.",
+            state.time,
+        )
+    if changed.time:
+        yield _gauge(
+            "onevalue_value_changed_timestamp_seconds",
+            "When a write last changed the value, by the clock of the node that took it.",
+            changed.time,
+        )
+    yield _gauge("onevalue_value_size_bytes", "Size of the value as JSON.", len(state.text))
+    if isinstance(state.value, int | float):
+        yield _gauge("onevalue_value_number", "The value, if it is a number, true or false.", state.value)
+    fails = fails_on(state, context.name, context.applied.report)
+    yield _gauge("onevalue_applied_failed", "1: a program on this host has failed with the present value.", fails)
+    yield _gauge("onevalue_ready", "1: this node takes writes.", context.writer.not_ready is None)
+    missed = context.health.missed() is not None
+    yield _gauge("onevalue_value_missed", "1: this node knows of a newer value, and cannot get it.", missed)
+    lost = len(context_of(state).conflicts) + len(context_of(state).possibly_lost)
+    yield _gauge(
+        "onevalue_changes_lost", "Unresolved conflicts, plus merges that may have lost unlisted changes.", lost
+    )
+    yield _gauge("onevalue_learning", "1: this node still asks the others for the value.", context.spread.learning)
+
+
+def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
+    writes = CounterMetricFamily("onevalue_writes", "Writes at this node, by result.", labels=["result"])
+    yield _rows(writes, (([result], count) for result, count in context.writer.results.items()))
+    merges = CounterMetricFamily("onevalue_merges", "States accepted from other nodes, by source.", labels=["source"])
+    others = [source for source in Source if source is not Source.SET]
+    yield _rows(merges, (([source.value], arrivals.merges[source]) for source in others))
+    yield _histogram(
+        "onevalue_spread_seconds",
+        "Time from a write at another node to its arrival here, by the wall clocks of the two hosts.",
+        arrivals.spread,
+    )
+
+
+def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
+    membership = context.membership
+    members = membership.members()
+    statuses = GaugeMetricFamily("onevalue_members", "Known members by status, this node included.", labels=["status"])
+    yield _rows(statuses, (([status.value], count) for status, count in count_by_status(members).items()))
+    health = context.health.health()
+    yield _gauge("onevalue_hosts_expected", "Hosts that should be there.", health.hosts.count)
+    yield _gauge("onevalue_hosts_up", "Those of them that are up.", health.hosts.up)
+    troubles = GaugeMetricFamily(
+        "onevalue_troubles", "What is wrong with this host or another one, as far as it is known.", labels=["where"]
+    )
+    here = sum(trouble.here for trouble in health.troubles)
+    yield _rows(troubles, [(["here"], here), (["elsewhere"], len(health.troubles) - here)])
+    suspects = sum(m.suspect for m in members)
+    yield _gauge("onevalue_members_suspect", "Members that are alive, but suspected to have failed.", suspects)
+    yield _gauge(
+        "onevalue_members_lost",
+        "Members that failed long ago, and that this node still tries to reach.",
+        len(membership.lost()),
+    )
+    isolated = context.health.isolated() is not None
+    yield _gauge("onevalue_isolated", "1: this node hears no other node, though it should.", isolated)
+    contact_s = membership.last_contact_s()
+    if contact_s is not None:
+        yield _gauge("onevalue_last_contact_seconds", "Time since any other member was heard.", contact_s)
+    if figures.agent_connected is not None:
+        connected = figures.agent_connected
+        yield _gauge("onevalue_agent_connected", "1: this node is connected to its Serf agent.", connected)
+    if figures.health_score is not None:
+        yield _gauge(
+            "onevalue_health_score", "How slowly this node reacts, by its own measure; 0 is best.", figures.health_score
+        )
+    for name, meaning in PROBING.items():
+        if name in figures.counters:
+            yield CounterMetricFamily(f"onevalue_{name}", meaning, figures.counters[name])
+    if figures.round_trips is not None:
+        yield _histogram("onevalue_probe_rtt_seconds", "Time from a direct ping to its ack.", figures.round_trips)
+
+
+def _packets(figures: EngineFigures) -> Iterator[Metric]:
+    labels = ["direction", "kind"]
+    packets = CounterMetricFamily("onevalue_packets", "UDP packets, by the kind of their first message.", labels=labels)
+    yield _rows(packets, (([direction, kind], count) for direction, kind, count, _ in figures.packets))
+    octets = CounterMetricFamily(
+        "onevalue_packet_bytes", "Bytes of UDP payload, by the kind of the first message.", labels=labels
+    )
+    yield _rows(octets, (([direction, kind], size) for direction, kind, _, size in figures.packets))
+    queues = GaugeMetricFamily("onevalue_queue_length", "Messages that wait to be sent by gossip.", labels=["queue"])
+    yield _rows(queues, (([queue], length) for queue, length in figures.queues.items()))
+
+
+def _events(context: Context, figures: EngineFigures) -> Iterator[Metric]:
+    spread = context.spread.counters
+    counters = {**figures.counters, **spread}
+    malformed = CounterMetricFamily("onevalue_malformed", "Messages that could not be read, by kind.", labels=["kind"])
+    yield _rows(malformed, (([kind], counters[kind]) for kind in MALFORMED if kind in counters))
+    for name, meaning, events in (
+        ("onevalue_gossip_events", "Other events of gossip.", figures.counters),
+        ("onevalue_exchange_events", "Other events of spreading the value.", spread),
+    ):
+        family = CounterMetricFamily(name, meaning, labels=["event"])
+        yield _rows(family, (([event], count) for event, count in events.items() if event not in OF_THEIR_OWN))
+
+
+def _journal(context: Context) -> Iterator[Metric]:
+    status = context.journal.status()
+    if status["kind"] == "none":
+        return
+    yield _gauge("onevalue_journal_healthy", "1: the last transaction succeeded.", context.journal.trouble is None)
+    yield _gauge(
+        "onevalue_journal_behind", "1: some states from other nodes are not on disk yet.", bool(status["behind"])
+    )
+    yield _gauge("onevalue_journal_waiting", "Writes that wait for a transaction.", _number(status["waiting"]))
+    yield CounterMetricFamily("onevalue_journal_failures", "Transactions that failed.", _number(status["failures"]))
+    times = context.journal.commit_times
+    yield _histogram("onevalue_journal_commit_seconds", "Duration of successful transactions.", times)
+
+
+def _reactor(lag: LagFigures) -> Iterator[Metric]:
+    yield _histogram(
+        "onevalue_reactor_lag_seconds", "How late the reactor made a delayed call, measured twice a second.", lag.lags
+    )
+    yield _gauge("onevalue_reactor_lag_max_seconds", "Largest lag of the last minute.", lag.lag_max_s)
+    yield CounterMetricFamily("onevalue_reactor_stalls", "How often this node stood still.", lag.stalls)
+
+
+def _http(traffic: Traffic, served: Served) -> Iterator[Metric]:
+    labels = ["method", "route", "code"]
+    answers = CounterMetricFamily("onevalue_http_requests", "Answers, except for those from the cache.", labels=labels)
+    yield _rows(answers, (([method, route, str(code)], count) for method, route, code, count in served.rows()))
+    for name, count, meaning in (
+        ("requests_remembered", traffic.requests_remembered, "Reads that were answered from the cache."),
+        (
+            "requests_refused",
+            traffic.requests_refused,
+            "Requests that were refused because they were malformed, too large or too slow.",
+        ),
+        ("requests_expired", traffic.requests_expired, "Refused requests that were not complete in time."),
+        ("requests_denied", traffic.requests_denied, "Requests that were answered 401, 403 or 421 before any route."),
+        ("errors", traffic.errors, "Unexpected errors; see the log."),
+        (
+            "connections_refused",
+            traffic.connections_refused,
+            "Connections that were closed at once, because too many were open.",
+        ),
+        ("watchers_refused", traffic.watchers_refused, "Streams and waiting reads that were refused."),
+    ):
+        yield CounterMetricFamily(f"onevalue_http_{name}", meaning, count)
+    yield _gauge("onevalue_http_connections", "Open connections.", traffic.connections)
+    yield _gauge("onevalue_http_connections_max", "Limit of open connections.", traffic.connections_max)
+    yield _gauge("onevalue_http_watchers", "Streams and waiting reads.", traffic.watchers)
+    yield _gauge("onevalue_http_watchers_max", "Limit of streams and waiting reads.", traffic.watchers_max)
+
+
+def _features(features: Iterable[Feature]) -> Iterator[Metric]:
+    gauges = dict(ZERO_WHEN_OFF)
+    for feature in features:
+        gauges |= feature.gauges()
+        if feature.clients is not None:
+            yield from _clients(feature.clients())
+    for name, (meaning, value) in gauges.items():
+        yield _gauge(name, meaning, value)
+
+
+def _clients(figures: ClientFigures) -> Iterator[Metric]:
+    server, meaning = figures.server, figures.meaning
+    yield _gauge(f"onevalue_{server}_clients", f"Clients of {meaning}.", figures.clients)
+    yield _gauge(f"onevalue_{server}_clients_max", f"Limit of clients of {meaning}.", figures.clients_max)
+    requests = CounterMetricFamily(f"onevalue_{server}_requests", "Requests by command.", labels=["command"])
+    yield _rows(requests, (([command], count) for command, count in figures.requests.items()))
+    events = CounterMetricFamily(f"onevalue_{server}_events", f"Other events of {meaning}.", labels=["event"])
+    yield _rows(events, (([event], count) for event, count in figures.events.items()))
+
+
+def _gauge(name: str, meaning: str, value: float) -> Metric:
+    return GaugeMetricFamily(name, meaning, float(value))
+
+
+def _rows(family: Family, rows: Iterable[tuple[Sequence[str], float]]) -> Metric:
+    """Add a sample to the family for each row of label values, and return the family."""
+    for labels, count in rows:
+        family.add_metric(labels, count)
+    return family
+
+
+def _histogram(name: str, meaning: str, histogram: Histogram) -> Metric:
+    bounds = [*map(repr, histogram.bounds), "+Inf"]
+    buckets = list(zip(bounds, map(float, histogram.cumulative), strict=True))
+    return HistogramMetricFamily(name, meaning, buckets=buckets, sum_value=histogram.sum)
+
+
+def _number(value: object) -> int:
+    return value if isinstance(value, int) else 0

@@ -1,0 +1,62 @@
+"""The route of the metrics. Readers of the value do not wait for a scrape: a thread does most of its work."""
+
+import sys
+from collections.abc import Callable
+from functools import cached_property, partial
+from importlib import import_module
+from typing import TYPE_CHECKING, TypeVar
+
+from klein import Klein
+from twisted.internet.interfaces import IReactorThreads
+from twisted.internet.threads import deferToThreadPool
+from twisted.web.iweb import IRequest
+
+from onevalue.features.metrics.arrivals import Arrivals
+from onevalue.web.context import Context
+from onevalue.web.feature import HttpParts
+
+if TYPE_CHECKING:
+    from onevalue.features.metrics.exposition import Exposition
+
+T = TypeVar("T")
+
+EXPOSITION = "onevalue.features.metrics.exposition"
+"""Loaded at the first scrape: prometheus_client takes memory, and many nodes are never scraped."""
+
+
+class MetricsRoutes:
+    """GET /metrics."""
+
+    def __init__(self, context: Context, http: HttpParts) -> None:
+        self._context = context
+        self._http = http
+        self._arrivals = Arrivals(context.store, context.wall_clock)
+
+    def add_to(self, app: Klein) -> None:
+        """Register the route on `app`."""
+        app.route("/metrics", methods=["GET"])(self.metrics)
+
+    async def metrics(self, request: IRequest) -> bytes:
+        """Answer with all metrics, in the text format that the client prefers."""
+        if EXPOSITION not in sys.modules:
+            await self._in_thread(partial(import_module, EXPOSITION))
+        accept = request.requestHeaders.getRawHeaders(b"Accept", [b""])[-1].decode("latin-1")
+        self._exposition.look()
+        body, content_type = await self._in_thread(partial(self._exposition.text, accept))
+        request.setHeader(b"Content-Type", content_type.encode())
+        request.setHeader(b"Content-Length", b"%d" % len(body))
+        return body
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        """Do some work in a thread, and return its result."""
+        clock = self._context.clock
+        if not IReactorThreads.providedBy(clock):  # the clock of a test
+            return work()
+        found: T = await deferToThreadPool(clock, clock.getThreadPool(), work)
+        return found
+
+    @cached_property
+    def _exposition(self) -> "Exposition":
+        from onevalue.features.metrics.exposition import Exposition  # noqa: PLC0415  # see EXPOSITION
+
+        return Exposition(self._context, self._http, self._arrivals)

@@ -1,0 +1,122 @@
+"""What the OpenAPI description says of the live page."""
+
+from onevalue.features.page.facts import NOTHING_WRONG
+from onevalue.web.feature import Description
+from onevalue.web.openapi.components import answer, text_answer
+from onevalue.web.openapi.document import Operation, operation
+from onevalue.web.openapi.schemas import (
+    COUNT,
+    FLAG,
+    NAME,
+    SECONDS,
+    SECONDS_OR_NULL,
+    TEXT,
+    Part,
+    credit,
+    hosts,
+    left_off,
+    listed,
+    lost,
+    number,
+    record,
+    ref,
+    shown,
+    temporary,
+)
+
+
+def description() -> Description:
+    """Return the routes, and the events of /v1/live."""
+    return Description(operations=_operations(), schemas=_events())
+
+
+def _operations() -> list[Operation]:
+    return [
+        operation(
+            "GET /v1/live",
+            "watchNode",
+            "Watch the value, the hosts and their history, as the page at / does",
+            answer(
+                "events: `event` is a kind, `data` its newest object, which replaces the one before",
+                {
+                    **TEXT,
+                    "x-events": {
+                        kind: ref(f"Live{kind.capitalize()}")
+                        for kind in ("access", "node", "state", "hosts", "history")
+                    },
+                },
+                "text/event-stream",
+            ),
+            (503,),
+        ),
+        operation(
+            "GET /",
+            "showPage",
+            "Show the live page",
+            text_answer("HTML", "text/html"),
+            parameters=("If-None-Match",),
+        ),
+        operation(
+            "GET /page/{name}",
+            "readPageFile",
+            "Read a file of the live page",
+            text_answer("the file", "*/*"),
+            (404,),
+            parameters=("If-None-Match",),
+        ),
+    ]
+
+
+def _events() -> Part:
+    """Return the schemas of the events of `/v1/live`: of the kind hosts, for example, that of LiveHosts."""
+    difference = record(
+        {"path": {**TEXT, "description": "such as .flags.checkout; a dot alone is the whole value"}},
+        {"old": TEXT, "new": TEXT, "by": {**TEXT, "description": "who, if not the author of the state"}},
+        description="a part of the value, with the start of its JSON before and after",
+    )
+    changes: Part = {
+        "differences": listed(difference, description="the first ones"),
+        "differences_count": {**COUNT, "description": "all of them"},
+    }
+    rollout = record(
+        {"on": listed(NAME, description="hosts that have the new value"), **changes},
+        {
+            "text": {**TEXT, "description": "the new value as JSON, unless it is large"},
+            "id": {**TEXT, "description": "missing if any write ends the rollout"},
+            "started": record({"time": {"type": "number"}, "generation": COUNT, "origin": TEXT, "author": TEXT}),
+        },
+        description="only during a rollout",
+    )
+    step = {**TEXT, "description": "what the write did to a rollout, such as: on 2 hosts"}
+    state: Part = {
+        **shown(),
+        **changes,
+        "spread_s": {**SECONDS_OR_NULL, "description": "from the first host that had it to the last, if measured"},
+    }
+    event = record({"time": SECONDS, **dict.fromkeys(("kind", "text"), TEXT), "times": number(1)})
+    return {
+        "LiveAccess": record(
+            {"write": FLAG, "author": {**TEXT, "description": "the comment of the token"}},
+            description="what the token of the client allows; sent once",
+        ),
+        "LiveNode": record(
+            {"version": {**TEXT, "description": "a page that came with another one asks to be loaded again"}},
+            {
+                name: {"description": "only such a page needs it"}
+                for name in ("name", "now", "uptime_s", *NOTHING_WRONG)
+            },
+            description="for pages of earlier releases; sent once. LiveHosts says how the node is",
+        ),
+        "LiveState": record(
+            {**shown(), "lost": lost({**TEXT}), "temporary": temporary({**TEXT}), "left_off": left_off()},
+            {
+                **credit(),
+                "text": {**TEXT, "description": "the value without `$rollout` as JSON, unless it is large"},
+                "rollout": rollout,
+            },
+        ),
+        "LiveHosts": record(hosts()),
+        "LiveHistory": record(
+            {"states": listed(record(state, {**credit(), "rollout": step})), "events": listed(event)}
+        ),
+    }

@@ -1,0 +1,16 @@
+"""What every node shows to browsers."""
+
+from onevalue.features.page.description import description
+from onevalue.features.page.files import PageRoutes
+from onevalue.features.page.lookout import Lookout
+from onevalue.node.assembly import Parts, World
+from onevalue.node.config import NodeConfig
+from onevalue.web.feature import Feature
+
+
+def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
+    """Return the routes of the live page."""
+    return Feature(
+        routes=lambda context, http: [PageRoutes(), Lookout(context, http.watchers, http.left_off)],
+        description=description,
+    )

@@ -1,0 +1,88 @@
+"""The files of the live page, which browsers load."""
+
+import hashlib
+from pathlib import Path
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.common.frozen import frozen
+from onevalue.web.requests import client_has
+from onevalue.web.responses import ProblemError
+
+FOLDER = Path(__file__).with_name("browser")
+INDEX = "index.html"
+
+MEDIA_TYPES = {
+    ".html": b"text/html; charset=utf-8",
+    ".js": b"text/javascript; charset=utf-8",
+    ".css": b"text/css; charset=utf-8",
+    ".svg": b"image/svg+xml",
+    ".txt": b"text/plain; charset=utf-8",
+}
+"""Types of the files that are served; other files in the folder are not."""
+
+SECURITY_POLICY = (
+    b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    b"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; "
+    b"trusted-types 'none'"
+)
+"""Allow nothing from other sites, nothing inline, and no text that becomes markup (CSP 3, Trusted Types)."""
+
+HEADERS = {
+    b"Content-Security-Policy": SECURITY_POLICY,
+    b"X-Content-Type-Options": b"nosniff",
+    b"Referrer-Policy": b"no-referrer",
+    b"Cross-Origin-Resource-Policy": b"same-origin",
+}
+
+
+@frozen
+class File:
+    """A file of the page."""
+
+    media_type: bytes
+    body: bytes
+    tag: str
+
+
+class PageRoutes:
+    """GET / and /page/NAME. The files hold no data of the node, so they need no token."""
+
+    def __init__(self) -> None:
+        self._files: dict[str, File] | None = None
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/", methods=["GET"])(self.index)
+        app.route("/page/<name>", methods=["GET"])(self.file)
+
+    def index(self, request: IRequest) -> bytes:
+        """Answer with the page."""
+        return self.file(request, INDEX)
+
+    def file(self, request: IRequest, name: str) -> bytes:
+        """Answer with a file of the page, or 304 if the client has it."""
+        if self._files is None:
+            self._files = load()
+        file = self._files.get(name)
+        if file is None:
+            raise ProblemError(404, "there is nothing at this path")
+        for header, value in HEADERS.items():
+            request.setHeader(header, value)
+        if client_has(request, file.tag):
+            return b""
+        request.setHeader(b"Content-Type", file.media_type)
+        request.setHeader(b"Content-Length", b"%d" % len(file.body))
+        return file.body
+
+
+def load() -> dict[str, File]:
+    """Read all files of the page. The first request does this, so a node without visitors does not hold them."""
+    found = {}
+    for path in sorted(FOLDER.iterdir()):
+        media_type = MEDIA_TYPES.get(path.suffix)
+        if media_type is not None and path.is_file():
+            body = path.read_bytes()
+            found[path.name] = File(media_type, body, hashlib.sha256(body).hexdigest()[:16])
+    return found

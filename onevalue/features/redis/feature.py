@@ -1,0 +1,44 @@
+"""What `--redis` brings to a node."""
+
+from functools import partial
+
+from onevalue import __version__
+from onevalue.common.addresses import is_loopback
+from onevalue.common.scheduler import Turns
+from onevalue.common.types import Address, host_port
+from onevalue.features.redis.database import Database
+from onevalue.features.redis.server import RedisService
+from onevalue.node.assembly import Parts, World
+from onevalue.node.config import NodeConfig
+from onevalue.web.feature import Feature
+from onevalue.web.security import Access
+
+
+def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Return the server for clients of Redis."""
+    assert config.redis is not None, "the option is set"
+    database = Database(
+        store=parts.store,
+        writer=parts.writer,
+        turns=Turns(world.reactor),
+        tokens=lambda: world.access.tokens,
+        version=__version__,
+    )
+    service = RedisService(world.reactor, config.redis, database, world.connections_max)
+    return Feature(
+        services=[service],
+        connections_max=service.connections_max,
+        clients=service.figures,
+        exposure=partial(exposure, config.redis, world.access),
+        reload=service.tokens_changed,
+    )
+
+
+def exposure(address: Address, access: Access) -> list[str]:
+    """Return a sentence for what is open to other hosts, if the service listens at `address`."""
+    if is_loopback(address[0]) or address[0] == "localhost":
+        return []
+    where = f"the Redis protocol on {host_port(*address)}"
+    if access.tokens is None:
+        return [f"{where} is open: whoever reaches it can read and write the value"]
+    return [f"{where} is not encrypted: whoever listens on the way learns the tokens and the value"]

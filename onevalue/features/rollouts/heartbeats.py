@@ -1,0 +1,56 @@
+"""POST /v1/heartbeat, and the health check that reports stuck programs (store/heartbeats.py)."""
+
+from collections.abc import Iterator
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.common.escaping import harmless
+from onevalue.common.problems import Trouble
+from onevalue.store.heartbeats import FORGOTTEN_AFTER_S, STATES, Monitor
+from onevalue.store.state import shortened
+from onevalue.web.context import Context
+from onevalue.web.requests import Body
+from onevalue.web.responses import ProblemError, answer_json
+
+NAME_SIZE_MAX = 48
+"""Bytes that are kept of an id and of a program's name."""
+
+_PROBLEMS = {
+    "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
+    "failing": ("keeps failing", "see the log of `onevalue watch` there"),
+    "silent": (
+        "is frozen or was killed",
+        f"restart `onevalue watch` there; or this clears {FORGOTTEN_AFTER_S / 60:g} min after its last heartbeat",
+    ),
+}
+
+
+class Heartbeats:
+    """Receives the heartbeats of watchers, and adds its check to the health report."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._monitor = Monitor(context.clock.seconds, lambda: context.store.here.value_tag)
+        context.health.checks.append(self.problems)
+
+    def add_to(self, app: Klein) -> None:
+        """Register the route on `app`."""
+        app.route("/v1/heartbeat", methods=["POST"])(self.heartbeat)
+
+    def heartbeat(self, request: IRequest) -> bytes:
+        """Record the state of a watcher."""
+        body = Body(request, ("id", "program", "state"))
+        watcher_id, program = (shortened(harmless(body.text(name)), NAME_SIZE_MAX) for name in ("id", "program"))
+        if (state := body.text("state")) not in STATES:
+            raise ProblemError(400, f"state must be one of {', '.join(STATES)}")
+        self._monitor.take(watcher_id, program, state)
+        return answer_json(request, {})
+
+    def problems(self) -> Iterator[Trouble]:
+        """Yield a problem for each stuck program."""
+        host = self._context.name
+        for program, why in dict.fromkeys(self._monitor.stuck()):
+            if why != "failing" or self._context.fleet.why_failed(host) is None:  # else /v1/applied has reported it
+                what, remedy = _PROBLEMS[why]
+                yield Trouble(f"`watch --exec {program}` on {host} {what}", remedy, here=True)

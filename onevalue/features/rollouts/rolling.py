@@ -1,0 +1,302 @@
+"""Run a rollout from the command line: check the cluster, follow the plan (plan.py), and roll back on failure."""
+
+import argparse
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Any, TextIO
+
+from onevalue.cli.changes import changes, credit
+from onevalue.cli.fleet import ANSWERS_TIME_S, fleet_of
+from onevalue.cli.program import why_failed, why_missing, why_not_begun
+from onevalue.cli.running import handling, inherited
+from onevalue.cli.text import span, write_json
+from onevalue.cli.verb import CommandError, Exit, UsageError, printable
+from onevalue.client.answers import Reading, document_of, reading, reading_of
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import (
+    ClientError,
+    ConditionFailedError,
+    OneValueError,
+    RemoteProtocolError,
+    UnreachableError,
+)
+from onevalue.common.limits import WAIT_MAX_S
+from onevalue.common.members import KEYS_TAG
+from onevalue.document.values import Value, canonical, is_same
+from onevalue.features.rollouts.hosts import ask, ask_often, failed_hosts, members_of
+from onevalue.features.rollouts.plan import (
+    ANSWER_TIME_MAX_S,
+    ASK_PAUSE_S,
+    FAILS,
+    TAKEN_BACK,
+    Ask,
+    Begin,
+    Cluster,
+    EmptyStageError,
+    Finish,
+    Observe,
+    Stop,
+    TakeBack,
+    plan,
+    stages_of,
+    unmatched_stages,
+)
+from onevalue.features.rollouts.writes import WritesByTag
+from onevalue.features.rollouts.writes_by_id import WritesById
+from onevalue.health.node_status import Holding
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
+
+STAGES_DEFAULT = "10%,50%,100%"
+
+BACK = "onevalue rollout --back"
+"""The command that rolls back an abandoned rollout."""
+
+
+def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, str]], err: TextIO) -> None:
+    """Name each stage that matches no host, with the closest name or tag that does."""
+    known = {*hosts, *(f"{key}={tag}" for tags in hosts.values() for key, tag in tags.items())}
+    for stage in unmatched_stages(stages, hosts):
+        hint = "".join(f". Did you mean {close!r}?" for close in get_close_matches(stage, known, n=1))
+        err.write(f"onevalue: warning: stage {stage!r} matches no available host and will be skipped{hint}\n")
+
+
+class _EndedError(BaseException):
+    """A signal has ended the command."""
+
+
+@dataclass
+class Rolling:
+    """A rollout under way.
+
+    Attributes:
+        nodes: the nodes to ask.
+        new: the value to roll out.
+        hosts: the tags of each host that knows rollouts, by its name.
+        stages: the hosts of each stage.
+        reporting: hosts with a program that reports whether it works with the value.
+        writes: makes the writes, and knows the newest state.
+        options: of the command line.
+        err: gets a line for each step.
+        on: the hosts of the present stage.
+    """
+
+    nodes: Nodes
+    new: dict[str, Value]
+    hosts: Mapping[str, Mapping[str, str]]
+    stages: Sequence[tuple[str, ...]]
+    reporting: frozenset[str]
+    writes: WritesById | WritesByTag
+    options: argparse.Namespace
+    err: TextIO
+    on: Sequence[str] = ()
+
+    @classmethod
+    def prepare(
+        cls, nodes: Nodes, before: Reading, new: dict[str, Value], options: argparse.Namespace, err: TextIO
+    ) -> "Rolling":
+        """Look at the cluster, and find the hosts of all stages. Write nothing.
+
+        Raises:
+            UsageError: a stage has no host, the value does not fit, or nobody could say whether a host works with it.
+            CommandError: half of the hosts or more are down, so this may be the smaller part of a network that is cut.
+        """
+        present = [each for each in members_of(nodes) if "http" in each["tags"] and each["status"] != "left"]
+        members = {each["name"]: each["tags"] for each in present}
+        names, up = list(members), sum(each["status"] != "failed" for each in present)
+        expected = fleet_of(nodes, ANSWERS_TIME_S).expected
+        if 2 * up <= expected and present:
+            raise CommandError(
+                f"{expected - up} of {expected} hosts are down or cut off. A rollout could overwrite what is written"
+                " there. Begin it when they are back; `onevalue status` says what to do if a host is gone for good"
+            )
+        answers = ask_often(nodes, names)
+        strict = document_of(nodes.read("/v1/status")).get("strict") or {}
+        voters = [each.get("name") for each in strict.get("voters", ())]  # they get the change last
+        hosts = {name: members.get(name, {}) for name in answers if name not in voters}
+        if older := sorted(set(names) - set(answers)):
+            err.write(f"Without an answer, or of an older version, so they get the new value last: {' '.join(older)}\n")
+        texts = [each.strip() for each in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
+        _warn_of_unmatched(texts[1:], hosts, err)  # an unmatched first stage is an error
+        try:
+            stages = stages_of([*texts, "100%"], hosts, canonical(new))  # watch all hosts, too, whatever was named last
+            staged(before.value, Stage(stages[-1], new))
+        except EmptyStageError as error:
+            last = ". Voters do not count, as they get the change last: another node is needed" if voters else ""
+            raise UsageError(f"--stages: {error}{last}") from None
+        except OneValueError as error:
+            raise CommandError(f"{error}. Nothing was written") from None
+        reporting = frozenset(name for name, answer in answers.items() if answer.report is not None)
+        if not options.check and not reporting & set(stages[0]):
+            raise UsageError(
+                "nobody would notice if the new value fails: no program on the first hosts reports it (`onevalue watch"
+                " --exec` does). Say how to find out: --check ./healthy.sh"
+            )
+        for check in options.check:
+            if missing := why_missing(" ".join(check[:1])):
+                raise UsageError(f"--check: {missing}")
+        has_ids = bool(members) and all(KEYS_TAG in tags for tags in members.values())
+        writes = (WritesById if has_ids else WritesByTag)(nodes, before, new, force=options.force)
+        return cls(nodes, new, hosts, stages, reporting, writes, options, err)
+
+    def carry_out(self) -> int:
+        """Go through the plan. After any error or signal, take back what was written, or may still be."""
+
+        def end(*_: object) -> None:
+            raise _EndedError
+
+        names = ("SIGINT", "SIGTERM", "SIGHUP")  # Windows lacks the last
+        signals = [getattr(signal, name) for name in names if hasattr(signal, name)]
+        try:
+            with handling(dict.fromkeys(signals, end)):
+                return self._follow_plan()
+        except ConditionFailedError as error:
+            return self._overtaken(reading_of(error.document.get("current")))
+        except BaseException as error:
+            stopped = isinstance(error, _EndedError)
+            if self.writes.needs_rollback:
+                with handling(dict.fromkeys(signals, lambda *_: None)):
+                    status = self._take_back("stopped by hand" if stopped else f"{error or type(error)}")
+                if isinstance(error, ClientError | CommandError):  # `_take_back` has said it
+                    return status
+            if stopped:
+                return Exit.INTERRUPTED
+            raise
+
+    def _follow_plan(self) -> int:
+        steps = plan(self.stages, self.hosts, self.new, self.reporting, self.writes.rollout_id)
+        outcome: Any = None
+        while True:
+            step = steps.send(outcome)
+            outcome = None
+            match step:
+                case Begin(on):
+                    outcome = self._begin(on)
+                case Observe():
+                    outcome = self._observe()
+                case Ask(silent):
+                    outcome = self._cluster(silent)
+                case Finish():
+                    return self._finish()
+                case TakeBack(why):
+                    raise CommandError(why)
+                case Stop():
+                    self._wait(ANSWER_TIME_MAX_S)  # the node that is asked may not have the newer state yet
+                    return self._overtaken(self.nodes.whole())
+
+    def _begin(self, on: tuple[str, ...]) -> str:
+        """Write a stage, and return its tag."""
+        count = f"{len(on)} of {len(self.hosts)} hosts"
+        self.on = on
+        written = self.writes.begin(on, self._message(f"rollout: {count}"))
+        self._say(f"{count} read the new value: {' '.join(on)}")
+        return written.tag
+
+    def _finish(self) -> int:
+        written = self.writes.finish(self._message("rollout: all hosts"))
+        self._say("All hosts have the new value")
+        if self.options.json:
+            write_json(written.document, sys.stdout)
+        return Exit.DONE
+
+    def _message(self, step: str) -> str:
+        return shortened(f"{step}: {self.options.message}" if self.options.message else step, MESSAGE_SIZE_MAX)
+
+    def _observe(self) -> str | None:
+        """Wait until it is time for the next stage, and run the checks. Return what is wrong."""
+        self._wait(self.options.every)
+        return next(filter(None, map(self._run_check, self.options.check)), None)
+
+    def _run_check(self, check: Sequence[str]) -> str | None:
+        name, time_max_s = check[0], max(self.options.every, ANSWER_TIME_MAX_S)
+        try:
+            ended = subprocess.run(  # noqa: S603  # the user names the program
+                check,
+                env={**inherited(), "ONEVALUE_HOSTS": " ".join(self.on)},
+                timeout=time_max_s,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            return f"{name} has not ended within {span(time_max_s)}"
+        except OSError as error:
+            return why_not_begun(name, error)
+        return why_failed(name, ended.returncode)
+
+    def _wait(self, seconds: float) -> None:
+        """Wait. Raise ConditionFailedError as soon as another write ends the rollout."""
+        until = time.monotonic() + seconds
+        while (left_s := until - time.monotonic()) > 0:
+            wait_s = min(left_s, WAIT_MAX_S)
+            try:
+                answer = self.nodes.read(f"/v1/value?wait={wait_s:.3f}", wait_s, self.writes.known.tag)
+            except UnreachableError:  # the plan finds out who is silent
+                time.sleep(min(left_s, ASK_PAUSE_S))
+                continue
+            if answer.status != 304:
+                self.writes.hear(reading(answer))
+                time.sleep(min(left_s, ASK_PAUSE_S))  # another key has changed, or this node is behind
+
+    def _cluster(self, silent: Sequence[str]) -> Cluster:
+        """Ask all members, and say for whom the rollout waits."""
+        if silent:
+            names = " ".join(silent)
+            self._say(f"Waiting, and writing nothing, until these hosts answer or have left: {names}", once=True)
+        time.sleep(ASK_PAUSE_S)
+        answers: Mapping[str, Holding] = {}
+        left: list[str] = []
+        with suppress(UnreachableError):
+            answers = ask(self.nodes)
+            if self.writes.rollout_id:
+                self.writes.hear(self.nodes.whole())
+            present = {each["name"] for each in members_of(self.nodes) if each["status"] != "left"}
+            left = [name for name in self.hosts if name not in present]
+        return Cluster(time.monotonic(), answers, left)
+
+    _said = ""
+
+    def _say(self, text: str, *, once: bool = False) -> None:
+        if not once or text != self._said:
+            self.err.write(f"{text}\n")
+            self.err.flush()
+        self._said = text
+
+    def _take_back(self, why: str) -> int:
+        """Take the change back, and say so. If that fails, say what to do. Return the exit status."""
+        with suppress(OSError):  # the terminal may be closed
+            self._say("Taking the change back")  # takes long while a disk hangs
+        try:
+            self.writes.restore(shortened(printable(f"{TAKEN_BACK}{why}"), MESSAGE_SIZE_MAX))
+        except ConditionFailedError as error:
+            return self._overtaken(reading_of(error.document.get("current")))
+        except (ClientError, RemoteProtocolError) as error:
+            raise CommandError(
+                f"{why}. The old value may not be back on all hosts: {error}\n"
+                f"Look with `onevalue status`. `{BACK}` ends a rollout, and `onevalue undo` any other write"
+            ) from None
+        with suppress(OSError):  # the terminal may be closed
+            self._say(f"The old value is back on all hosts: {why}")
+        return Exit.ERROR
+
+    def _overtaken(self, current: Reading) -> int:
+        """Report the write that has ended the rollout. Return the exit status."""
+        writes, message = self.writes, current.state.message
+        if message.startswith(TAKEN_BACK) and (writes.rollout_id or is_same(current.value, writes.base)):
+            self._say(f"The old value is back on all hosts: {message.removeprefix(TAKEN_BACK)}")
+            return Exit.ERROR
+        if isinstance(writes, WritesById) and writes.needs_rollback:
+            if writes.has_new_value(current):
+                self._say(f"All hosts already have the new value. To revert it: onevalue undo {current.tag}")
+                return Exit.CONDITION
+            if failed := failed_hosts(self.nodes, writes.rollout_id):  # a merge drops the message of the rollback
+                self._say(f"The old value is back on all hosts: {failed[0]} {FAILS}")
+                return Exit.ERROR
+        self._say(f"The rollout has ended, as somebody else has written: {credit(current.state)}")
+        for each in changes(writes.base, current.value):
+            self._say(f"    {each}")
+        return Exit.CONDITION

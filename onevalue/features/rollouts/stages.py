@@ -1,0 +1,139 @@
+"""The writes of a rollout at a node: start it, add hosts, promote it, and roll it back.
+
+Each is derived from the newest state when the writer commits it, so none reverts a write to another key.
+"""
+
+from dataclasses import replace
+
+from onevalue.common.errors import ConflictError, OneValueError
+from onevalue.common.types import Generation
+from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
+from onevalue.store.crdt.overrides import check_flags
+from onevalue.store.crdt.rebasing import ends_rollout, rebased
+from onevalue.store.stage import Stage, UnfitRolloutError, staged
+from onevalue.store.state import State
+from onevalue.store.store import Condition
+from onevalue.store.writer import Writer
+
+
+class NoRolloutError(OneValueError):
+    """The rollout is not in progress."""
+
+
+async def begin_stage(
+    writer: Writer,
+    stage: Stage,
+    condition: Condition | None = None,
+    *,
+    old: Value = None,
+    author: str = "",
+    message: str = "",
+    force: bool = False,
+) -> State:
+    """Write the newest value with this stage. With an id, that starts a rollout.
+
+    The caller sets the time and the writer of `stage.start`. `old` is the value from which the client derived `next`:
+    keys that have changed since keep their newer values.
+
+    Raises:
+        WriteRefusedError: as `Writer.change`.
+        UnfitRolloutError: as `staged`; or the stage has an id and a rollout is in progress; or a key that the rollout
+            changes differs from `old`; or an expiry would make one of its flags invalid.
+        TooLargeError: as `staged`, and as `Drafts.of` for the value of the stage.
+    """
+    writer.drafts.of(dict(stage.next))
+
+    def make(base: State) -> State:
+        if not stage.id:
+            return State(Generation(0), staged(base.value, stage))
+        if base.stage is not None:
+            raise UnfitRolloutError("a rollout is in progress; wait until it ends, or roll it back")
+        first = replace(stage, start=stage.start._replace(generation=base.generation + 1, author=author))
+        if old is not None and not is_same(old, base.value):
+            if ends_rollout(stage, old, base.value):
+                raise UnfitRolloutError("another write has just changed a key of this rollout; check it and retry")
+            first = rebased(first, old, base.value)
+        if not force:
+            _check_promotion(base, first)
+        return State(Generation(0), staged(base.value, first))
+
+    return await writer.derive(make, condition, author, message, force=force, intent=SETS_STAGE)
+
+
+async def add_hosts(
+    writer: Writer,
+    rollout_id: str,
+    hosts: tuple[str, ...],
+    condition: Condition | None = None,
+    *,
+    author: str = "",
+    message: str = "",
+) -> State:
+    """Begin the next stage of a rollout. The schema is not checked again, as neither value changes.
+
+    Raises:
+        WriteRefusedError: as `Writer.change`.
+        NoRolloutError: that rollout is not in progress.
+        TooLargeError: as `staged`.
+    """
+
+    def make(base: State) -> State:
+        stage = _running(base, rollout_id)
+        return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
+
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+
+
+async def promote(
+    writer: Writer, rollout_id: str, condition: Condition | None = None, *, author: str = "", message: str = ""
+) -> State:
+    """Make `next` the value of all hosts. The schema is not checked again.
+
+    Raises:
+        WriteRefusedError: as `Writer.change`.
+        NoRolloutError: that rollout is not in progress.
+    """
+
+    def make(base: State) -> State:
+        return State(Generation(0), dict(_running(base, rollout_id).next))
+
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+
+
+async def end_rollout(
+    writer: Writer,
+    key: str | None = None,
+    condition: Condition | None = None,
+    *,
+    author: str = "",
+    message: str = "",
+) -> State:
+    """Roll back the rollout with this `Stage.key`, or any. The schema never refuses a rollback.
+
+    Raises:
+        WriteRefusedError: as `Writer.change`.
+        NoRolloutError: that rollout is not in progress.
+    """
+
+    def make(base: State) -> State:
+        _running(base, key)
+        return base.without_stage
+
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+
+
+def _check_promotion(base: State, stage: Stage) -> None:
+    """Refuse a rollout whose new value has a flag that is valid only until an override expires."""
+    try:
+        check_flags(base, apply_write(base, State(Generation(base.generation + 1), dict(stage.next)), ""))
+    except ConflictError as error:
+        raise UnfitRolloutError(str(error)) from None
+
+
+def _running(state: State, key: str | None) -> Stage:
+    if state.stage is None:
+        raise NoRolloutError("no rollout is under way")
+    if key not in {None, state.stage.key}:
+        raise NoRolloutError(f"rollout {key} is not in progress; another one is")
+    return state.stage

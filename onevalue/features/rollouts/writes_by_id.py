@@ -1,0 +1,180 @@
+"""The command's writes for a rollout with an id, which keeps running while other keys change.
+
+Requests name the rollout instead of a state, so other writers cannot starve them. All but the first are idempotent, and
+are retried when their outcome is unknown. The first is not: repeating it could revive a rollout that has just failed.
+"""
+
+import secrets
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from itertools import pairwise
+from urllib.parse import parse_qsl, urlencode
+
+from onevalue.cli.history import entries_in
+from onevalue.cli.writing import author
+from onevalue.client.answers import Reading, document_of, reading, reading_of
+from onevalue.client.failover import Request
+from onevalue.client.nodes import Nodes
+from onevalue.client.write_request import write_request
+from onevalue.common.errors import (
+    ClientError,
+    ConditionFailedError,
+    OutcomeOpenError,
+    RemoteProtocolError,
+    UnreachableError,
+)
+from onevalue.document.values import Value, canonical
+from onevalue.features.rollouts.plan import ANSWER_TIME_MAX_S
+from onevalue.features.rollouts.writes import LOOK_PAUSE_S, OUTCOME_TIME_MAX_S, overtaken_by
+from onevalue.store.crdt.rebasing import is_promoted, overlaps, owned_registers
+from onevalue.store.crdt.registers import changed_registers
+from onevalue.store.stage import Stage
+
+HISTORY_LIMIT = 1000
+"""States that are searched for the write that ended the rollout."""
+
+
+def rollback_request(rollout_id: str, message: str | None) -> Request:
+    """Return the request that rolls back this rollout and no other."""
+    request = write_request("DELETE /v1/rollout", b"", author=author(), message=message)
+    path, _, query = request.path.partition("?")
+    return replace(request, path=f"{path}?{urlencode([('id', rollout_id), *parse_qsl(query)])}")
+
+
+class WritesById:
+    """Has the interface of `writes.WritesByTag`, which documents it."""
+
+    def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
+        self.rollout_id = secrets.token_hex(8)
+        self.known = before
+        self.base = before.value
+        self.needs_rollback = False
+        self._nodes = nodes
+        self._force = force
+        self._old, self._new = before.value, new
+        self._has_started = False
+        self._pending_at: object = None  # the node that got a start or a promotion and has not responded
+        self._missing_since: float | None = None
+
+    def begin(self, on: tuple[str, ...], message: str) -> Reading:
+        """Start the rollout, or add hosts to it."""
+        fields: dict[str, Value] = {"id": self.rollout_id, "on": list(on)}
+        if self._has_started:
+            self.hear(self._retry(self._request("PATCH /v1/rollout", fields, message), lambda _: False))
+        else:
+            self._start(self._request("PUT /v1/rollout", {**fields, "old": self._old, "next": self._new}, message))
+        return self.known
+
+    def finish(self, message: str) -> Reading:
+        """Promote the rollout."""
+        self._pending_at = self.known.document.get("node")
+        request = self._request("POST /v1/rollout/promote", {"id": self.rollout_id}, message)
+        written = self._retry(request, self.has_new_value)
+        self.needs_rollback = False
+        if (winner := written.document.get("superseded_by")) and not self.has_new_value(reading_of(winner)):
+            raise overtaken_by(winner)
+        return written
+
+    def restore(self, message: str) -> None:
+        """Roll back."""
+        back = self._retry(rollback_request(self.rollout_id, message), lambda current: not self.has_new_value(current))
+        if self._pending_at not in {None, back.document.get("node")}:
+            raise OutcomeOpenError(f"{self._pending_at} does not respond, and may still commit the previous write")
+
+    def hear(self, current: Reading) -> None:
+        """Record a node's state. Raise ConditionFailedError if it shows that the rollout has ended."""
+        if self._is_running(current):
+            self._has_started, self._missing_since = True, None
+            if self.known.state <= current.state:
+                self.known, self.base = current, current.value
+        elif self._has_started and self.known.state < current.state:
+            # After a failover, the node may have taken other writes before it received the stage.
+            self._missing_since = self._missing_since or time.monotonic()
+            is_same_node = current.document.get("node") == self.known.document.get("node")
+            if is_same_node or time.monotonic() - self._missing_since >= ANSWER_TIME_MAX_S:
+                raise overtaken_by(self._ending_write(current).document)
+
+    def has_new_value(self, current: Reading) -> bool:
+        """Return whether the rollout is over, and all hosts have its changes."""
+        stage = self.known.state.stage or Stage((), self._new, self.rollout_id)
+        return not self._is_running(current) and is_promoted(stage, self.known.value, current.value)
+
+    def _is_running(self, current: Reading) -> bool:
+        return current.state.stage is not None and current.state.stage.id == self.rollout_id
+
+    def _request(self, route: str, fields: Value, message: str) -> Request:
+        force = self._force and not self._has_started
+        return write_request(route, canonical(fields), author=author(), message=message, force=force)
+
+    def _start(self, request: Request) -> None:
+        self.needs_rollback, self._pending_at = True, self.known.document.get("node")
+        until = time.monotonic() + OUTCOME_TIME_MAX_S
+        while not self._has_started:
+            try:
+                self.hear(reading(self._nodes.write(request)))
+            except OutcomeOpenError:
+                if not self._appears_before(until):
+                    raise
+            except ClientError as error:  # nothing was written
+                if _is_transient(error) and time.monotonic() < until:
+                    time.sleep(LOOK_PAUSE_S)
+                    continue
+                self.needs_rollback = False
+                if error.status == 409 and "current" in error.document and self._is_too_late(error.document["current"]):
+                    raise overtaken_by(error.document["current"]) from None
+                raise
+        self._pending_at = None
+
+    def _is_too_late(self, state: object) -> bool:
+        """Return whether another rollout has started since this one was planned, or one of its keys has changed."""
+        current, stage = reading_of(state), Stage((), self._new, self.rollout_id)
+        changed = changed_registers(self._old, current.value)
+        return current.state.stage is not None or overlaps(owned_registers(stage, self._old), changed)
+
+    def _appears_before(self, until: float) -> bool:
+        while not self._has_started and time.monotonic() < until:
+            time.sleep(LOOK_PAUSE_S)
+            with suppress(UnreachableError):
+                self.hear(self._nodes.whole())
+        return self._has_started
+
+    def _retry(self, request: Request, is_done: Callable[[Reading], bool]) -> Reading:
+        """Send an idempotent request until it succeeds.
+
+        `is_done` says whether a state without the rollout is what an attempt with an unknown outcome has produced.
+        """
+        is_open, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
+        while True:
+            try:
+                return reading(self._nodes.write(request, self.known.state))  # any state permits a failover
+            except ClientError as error:
+                if not _is_transient(error) and error.status != 404:
+                    raise
+                failure, is_open = error, is_open or isinstance(error, OutcomeOpenError)
+            with suppress(UnreachableError):
+                current = self._nodes.whole()
+                is_over = not self._is_running(current) and self.known.state < current.state
+                never_started = failure.status == 404 and not self._has_started
+                if (never_started or (is_open and is_over)) and is_done(current):
+                    return current
+                self.hear(current)
+            if time.monotonic() >= until:
+                raise OutcomeOpenError(str(failure)) if is_open else UnreachableError(str(failure))
+            time.sleep(LOOK_PAUSE_S)
+
+    def _ending_write(self, current: Reading) -> Reading:
+        """Return the first state without the rollout; `current` if the node's history does not have it."""
+        with suppress(ClientError, RemoteProtocolError):
+            history = entries_in(document_of(self._nodes.read(f"/v1/history?limit={HISTORY_LIMIT}")))
+            for after, before in pairwise([current, *(each for each in history if each.state <= current.state)]):
+                if self._is_running(before):
+                    self.base = before.value
+                    return after
+        return current
+
+
+def _is_transient(error: ClientError) -> bool:
+    """Return whether a retry may succeed. Without a condition, 412 means contention in a strict cluster."""
+    return isinstance(error, ConditionFailedError | UnreachableError | OutcomeOpenError)

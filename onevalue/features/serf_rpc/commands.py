@@ -1,0 +1,333 @@
+"""The commands of the agent RPC (gossip-wire.md 6), as `serf members`, `serf event` and other tools send them.
+
+A command that is refused changes nothing. Error texts are Serf's own where clients may look for them.
+"""
+
+import os
+import platform
+import sys
+import threading
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Any, Final
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from onevalue.common.errors import LocalProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.common.key_text import decode_key
+from onevalue.common.logs import LimitedLog
+from onevalue.common.members import EVENT_NAME
+from onevalue.common.scheduler import Turns, cancel, next_turn
+from onevalue.features.serf_rpc.log_monitor import Monitor, level_of
+from onevalue.features.serf_rpc.sessions import EventFilter, MemberFilter, Session, Subscriptions, rpc_member
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.serf import events
+from onevalue.gossip.serf.join_addresses import TARGETS_MAX
+from onevalue.gossip.serf.keys import KeyAction
+from onevalue.gossip.serf.members import SerfMember
+from onevalue.gossip.serf.own_queries import Question
+from onevalue.gossip.serf_tools import Joined, QueryNews, SerfSide
+from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
+
+MEMBERS_PER_STEP: Final = 5
+"""Members that are matched and encoded in one step: hostile expressions take their time."""
+
+DONE_PAUSE_S: Final = 0.5
+"""Seconds from the last answer to a query until the client gets the record "done".
+
+The command `serf` takes answers and the end from two queues, in no order. If the end came at once, `serf` might leave
+out the last answer. An agent has no such trouble, because it lets each query last for its whole time.
+"""
+
+_NS: Final = 1e9
+
+_KEY_ACTIONS: Final = {
+    "install-key": KeyAction.INSTALL,
+    "use-key": KeyAction.USE,
+    "remove-key": KeyAction.REMOVE,
+    "list-keys": KeyAction.LIST,
+}
+
+
+class HangUpError(Exception):
+    """Close the connection without an answer, as Serf does."""
+
+
+@frozen
+class Reply:
+    """The response to a command.
+
+    Attributes:
+        error: a text; "" for success.
+        body: encoded.
+        then: called when the response has been written.
+    """
+
+    error: str = ""
+    body: bytes = b""
+    then: Callable[[], object] | None = None
+
+
+Answer = Reply | Awaitable[Reply]
+
+
+def refusal(command: str, error: str) -> Reply:
+    """Return the reply to a command that failed. Its body, if the command has one, holds zeros."""
+    return Reply(error, rpc.encode(rpc.REPLIES[command]()) if command in rpc.REPLIES else b"")
+
+
+class Commands:
+    """The commands of all clients.
+
+    Args:
+        reactor: delayed calls.
+        side: the engine.
+        monitor: the log.
+        turns: spread long work over several turns of the reactor.
+        leave: makes the node leave and its process end; fires when it has left.
+        stats: returns the sections of `stats`.
+        lines: log lines at a bounded rate.
+    """
+
+    def __init__(
+        self,
+        *,
+        reactor: IReactorTime,
+        side: SerfSide,
+        monitor: Monitor,
+        turns: Turns,
+        leave: Callable[[], Deferred[None]],
+        stats: Callable[[], Mapping[str, Mapping[str, str]]],
+        lines: LimitedLog,
+    ) -> None:
+        self._reactor = reactor
+        self._side = side
+        self._monitor = monitor
+        self._turns = turns
+        self._leave = leave
+        self._stats = stats
+        self._lines = lines
+        self._subscriptions = Subscriptions(side)
+        self._of_node: Mapping[str, Callable[[Any], Answer]] = {
+            "members": self._members,
+            "members-filtered": self._members_filtered,
+            "get-coordinate": self._coordinate,
+            "join": self._join,
+            "force-leave": self._force_leave,
+            "leave": self._leave_cluster,
+            "tags": self._tags,
+            "event": self._event,
+            **{command: partial(self._change_keys, command) for command in _KEY_ACTIONS},
+            "stats": self._send_stats,
+        }
+        self._of_session: Mapping[str, Callable[[Session, int, Any], Answer]] = {
+            "stream": self._stream,
+            "monitor": self._begin_monitor,
+            "stop": self._stop,
+            "query": self._query,
+            "respond": self._respond,
+        }
+
+    async def run(self, command: str, session: Session, seq: int, body: Any) -> Reply:
+        """Carry a command out, in bounded time.
+
+        Raises:
+            OneValueError: the command was refused, and nothing changed.
+            HangUpError: the client must be cut off.
+        """
+        of_node = self._of_node.get(command)
+        answer = self._of_session[command](session, seq, body) if of_node is None else of_node(body)
+        return answer if isinstance(answer, Reply) else await answer
+
+    # Members
+
+    def _members(self, _: None) -> Answer:
+        return self._encode_members(lambda _: True)
+
+    def _members_filtered(self, body: rpc.MembersFiltered) -> Answer:
+        try:
+            wanted = MemberFilter(body)
+        except ValueError as error:
+            self._lines.info("an RPC client sent a wrong filter for members: {why}", why=str(error))
+            raise HangUpError from None
+        return self._encode_members(wanted.matches)
+
+    async def _encode_members(self, wanted: Callable[[SerfMember], bool]) -> Reply:
+        """Encode the members of this moment that are wanted, some in each turn."""
+        members, encoded = self._side.members(), list[bytes]()
+        for start in range(0, len(members), MEMBERS_PER_STEP):
+            await next_turn(self._turns)
+            for member in filter(wanted, members[start : start + MEMBERS_PER_STEP]):
+                encoded.append(rpc.encode(rpc_member(member, self._side.versions(member.name))))
+        return Reply("", rpc.encode_members(encoded))
+
+    def _coordinate(self, body: rpc.GetCoordinate) -> Answer:
+        found = self._side.coordinate(body.node)
+        if found is None:
+            return refusal("get-coordinate", "")  # no error: `Ok` is false in the body
+        place = rpc.RpcCoordinate(found.adjustment, found.error, found.height, found.vec)
+        return Reply("", rpc.encode(rpc.CoordinateReply(place, ok=True)))
+
+    def _join(self, body: rpc.Join) -> Answer:
+        if len(body.existing) > TARGETS_MAX:
+            raise LocalProtocolError(f"at most {TARGETS_MAX} addresses can be joined at once, not {len(body.existing)}")
+        return self._side.join(body.existing, replay=body.replay).addCallback(_join_reply)
+
+    def _force_leave(self, body: rpc.ForceLeave) -> Answer:
+        self._side.force_leave(body.node, prune=body.prune)
+        return Reply()
+
+    def _leave_cluster(self, _: None) -> Answer:
+        self._lines.info("an RPC client makes this node leave")
+        return self._leave().addCallback(lambda _: Reply())
+
+    def _tags(self, body: rpc.Tags) -> Answer:
+        self._side.change_tags(body.tags, body.delete_tags)
+        self._lines.info("an RPC client has changed the tags of this node")
+        return Reply()
+
+    # Events and queries
+
+    def _event(self, body: rpc.Event) -> Answer:
+        if body.name == EVENT_NAME:
+            raise LocalProtocolError(f"events named {EVENT_NAME!r} carry the value: write it over HTTP")
+        self._side.send_event(body.name, body.payload, coalesce=body.coalesce)
+        return Reply()
+
+    def _query(self, session: Session, seq: int, body: rpc.Query) -> Answer:
+        session.check_queries()
+        filters: list[NodeFilter | TagFilter] = [NodeFilter(body.filter_nodes)] if body.filter_nodes else []
+        filters += [TagFilter(tag, expression) for tag, expression in body.filter_tags.items()]
+        timeout_s = max(1, body.timeout_ns) / _NS if body.timeout_ns else None  # a negative one is over at once
+        question = Question(body.name, body.payload, filters, body.request_ack, body.relay_factor, timeout_s)
+        return Reply(then=_OwnQuery(self._reactor, self._side, question, session, seq).begin)
+
+    def _respond(self, session: Session, _: int, body: rpc.Respond) -> Answer:
+        self._side.respond(session.received(body.query_id), body.payload)
+        session.answered(body.query_id)
+        return Reply()
+
+    def _stream(self, session: Session, seq: int, body: rpc.Stream) -> Answer:
+        session.check_stream(seq)
+        wanted = EventFilter(body.kinds)
+        return Reply(then=lambda: session.add_stream(seq, self._subscriptions.begin(wanted, session, seq)))
+
+    def _begin_monitor(self, session: Session, seq: int, body: rpc.Monitor) -> Answer:
+        session.check_monitor()
+        level_of(body.log_level)  # raises, if there is no such level
+
+        def send(line: str) -> None:
+            session.send_record(seq, rpc.encode(rpc.LogRecord(line)))
+
+        return Reply(then=lambda: session.set_monitor(seq, self._monitor.begin(body.log_level, send)))
+
+    def _stop(self, session: Session, _: int, body: rpc.Stop) -> Answer:
+        session.stop(body.seq)
+        return Reply()
+
+    # Keys and figures
+
+    def _change_keys(self, command: str, body: rpc.Key | None) -> Answer:
+        try:
+            key = b"" if body is None else decode_key(body.key)
+        except ValueError as error:
+            raise LocalProtocolError(str(error)) from None
+        return self._side.ask_about_keys(_KEY_ACTIONS[command], key).addCallback(partial(_key_reply, command))
+
+    def _send_stats(self, _: None) -> Answer:
+        return Reply("", rpc.encode(rpc.Stats(self._stats())))
+
+
+class _OwnQuery:
+    """A query that a client asks. Its records follow the response, though acks and answers may come before that."""
+
+    def __init__(self, reactor: IReactorTime, side: SerfSide, question: Question, session: Session, seq: int) -> None:
+        self._reactor = reactor
+        self._session = session
+        self._seq = seq
+        self._early: list[QueryNews] | None = []  # None once the response has been written
+        self._ending: IDelayedCall | None = None
+        self._end_early = side.ask(question, self._hear)
+        self._forget = session.add_query(self._stop)
+
+    def begin(self) -> None:
+        """Send what has come so far, and what comes from now on: the response has been written."""
+        early, self._early = self._early or [], None
+        for news in early:
+            self._hear(news)
+
+    def _hear(self, news: QueryNews) -> None:
+        if self._early is not None:
+            self._early.append(news)
+        elif isinstance(news, events.QueryDone):
+            self._ending = self._reactor.callLater(DONE_PAUSE_S, self._end)
+        else:
+            self._session.send_record(self._seq, _query_record(news))
+
+    def _stop(self) -> None:
+        cancel(self._ending)
+        self._end_early()
+
+    def _end(self) -> None:
+        self._forget()
+        self._session.send_record(self._seq, rpc.encode(rpc.QueryRecord("", b"", rpc.DONE)))
+
+
+def _query_record(news: events.QueryAcked | events.QueryAnswered) -> bytes:
+    if isinstance(news, events.QueryAcked):
+        return rpc.encode(rpc.QueryRecord(news.sender, b"", rpc.ACK))
+    return rpc.encode(rpc.QueryRecord(news.sender, news.payload, rpc.RESPONSE))
+
+
+def _join_reply(joined: Joined) -> Reply:
+    """Report an error only if no address answered, in the words of Serf's library for several errors."""
+    body = rpc.encode(rpc.Joined(joined.count))
+    if joined.count or not joined.errors:
+        return Reply("", body)
+    count = len(joined.errors)
+    reasons = "".join(f"\t* Failed to join {text}: {reason}\n" for text, reason in joined.errors)
+    return Reply(f"{count} error{'' if count == 1 else 's'} occurred:\n{reasons}\n", body)
+
+
+def _key_reply(command: str, outcome: events.KeyOutcome) -> Reply:
+    error = ""
+    if outcome.errors:
+        error = f"{outcome.errors}/{outcome.nodes} nodes reported failure"
+    elif outcome.answers < outcome.nodes:
+        error = f"{outcome.answers}/{outcome.nodes} nodes reported success"
+    keys = outcome.keys if command == "list-keys" else None
+    reply = rpc.KeyReply(outcome.messages, outcome.nodes, outcome.answers, outcome.errors, keys)
+    return Reply(error, rpc.encode(reply))
+
+
+_ARCHITECTURES: Mapping[str, str] = {"x86_64": "amd64", "aarch64": "arm64"}
+"""Python's names of machines where Go has another."""
+
+
+def sections(side: SerfSide, *, encrypted: bool, version: str) -> dict[str, dict[str, str]]:
+    """Return the sections of `serf info`, with the names that an agent has.
+
+    `goroutines` counts threads, and there are no event handlers.
+
+    Args:
+        side: the engine.
+        encrypted: whether gossip is.
+        version: of the program.
+    """
+    machine = platform.machine()
+    return {
+        "agent": {"name": side.name},
+        "runtime": {
+            "os": sys.platform,
+            "arch": _ARCHITECTURES.get(machine, machine),
+            "version": f"onevalue {version}, python {platform.python_version()}",
+            "max_procs": "1",
+            "goroutines": str(threading.active_count()),
+            "cpu_count": str(os.cpu_count() or 1),
+        },
+        "serf": {**side.stats(), "encrypted": str(encrypted).lower()},
+        "tags": dict(side.tags),
+        "event_handlers": {},
+    }

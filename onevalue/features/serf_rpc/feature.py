@@ -1,0 +1,50 @@
+"""What `--rpc` brings to a node."""
+
+from functools import partial
+from typing import TYPE_CHECKING, cast
+
+from onevalue import __version__
+from onevalue.common.addresses import is_loopback
+from onevalue.common.types import Address, host_port
+from onevalue.features.serf_rpc.commands import sections
+from onevalue.features.serf_rpc.server import RpcService
+from onevalue.node.assembly import Parts, World
+from onevalue.node.config import NodeConfig
+from onevalue.node.process import stop
+from onevalue.web.feature import Feature
+
+if TYPE_CHECKING:
+    from onevalue.gossip.service import GossipService
+
+
+def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Return the server for Serf's tools. `serf leave` ends the whole process."""
+    assert config.rpc is not None, "the option is set"
+    side = cast("GossipService", parts.membership).serf_side  # the option does not stand beside a Serf agent
+    file = config.rpc_auth_file
+    service = RpcService(
+        reactor=world.reactor,
+        address=config.rpc,
+        side=side,
+        stats=lambda: sections(side, encrypted=world.envelope.keyring is not None, version=__version__),
+        leave=partial(stop, world.reactor),
+        key="" if file is None else file.read(),
+    )
+    return Feature(
+        services=[service],
+        clients=service.figures,
+        exposure=partial(exposure, config.rpc, has_key=file is not None),
+        reload=lambda: None if file is None else service.change_key(file.read()),
+        kept="the key of the agent RPC stays as it was",
+    )
+
+
+def exposure(address: Address, *, has_key: bool) -> list[str]:
+    """Return a sentence for what is open to other hosts, if the service listens at `address`."""
+    if is_loopback(address[0]) or address[0] == "localhost":
+        return []
+    where = f"the agent RPC on {host_port(*address)}"
+    if has_key:
+        return [f"{where} is not encrypted: whoever listens on the way learns its key, and those of the cluster"]
+    powers = "list and change the keys of the cluster, change tags, and have this node leave"
+    return [f"{where} is open, until it has a key (--rpc-auth-file): whoever reaches it can {powers}"]

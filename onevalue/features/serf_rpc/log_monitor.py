@@ -1,0 +1,120 @@
+"""The log of this node for `serf monitor`: the newest lines first, then each further line as it comes."""
+
+import threading
+import time
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+from twisted.logger import ILogObserver, LogEvent, LogLevel, formatEvent
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from onevalue.common.errors import LocalProtocolError
+from onevalue.common.types import Reactor
+
+LINES_MAX: Final = 512
+"""Lines that are remembered."""
+
+LINE_LENGTH_MAX: Final = 1024
+"""Characters of one line."""
+
+LEVELS: Final = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
+"""The levels of Serf, the least first. Who watches a level gets those after it too."""
+
+_LEVELS: Final = {
+    LogLevel.debug: LEVELS.index("DEBUG"),
+    LogLevel.info: LEVELS.index("INFO"),
+    LogLevel.warn: LEVELS.index("WARN"),
+    LogLevel.error: LEVELS.index("ERR"),
+    LogLevel.critical: LEVELS.index("ERR"),
+}
+
+Watcher = Callable[[str], None]
+
+
+@implementer(ILogObserver)
+class Monitor:
+    """An observer of Twisted's log. Watchers are called in the thread in which this object is made.
+
+    Args:
+        reactor: runs in that thread.
+    """
+
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self._thread = threading.get_ident()
+        self._lines: deque[tuple[int, str]] = deque(maxlen=LINES_MAX)
+        self._unsent: deque[tuple[int, str]] = deque(maxlen=LINES_MAX)
+        self._watchers: dict[object, tuple[int, Watcher]] = {}
+        self._sending = False
+
+    def __call__(self, event: LogEvent) -> None:
+        """Remember the line of a log event, and send it to the watchers."""
+        line = (_level_of_event(event), line_of(event))
+        if threading.get_ident() == self._thread:
+            self._add(line)
+        else:
+            self._reactor.callFromThread(self._add, line)
+
+    def begin(self, level: str, watcher: Watcher) -> Callable[[], None]:
+        """Call `watcher` with the remembered lines and all further ones, from this level on.
+
+        Returns:
+            What ends that.
+
+        Raises:
+            LocalProtocolError: see `level_of`.
+        """
+        least = level_of(level)
+        for number, line in list(self._lines):
+            if number >= least:
+                watcher(line)
+        key = object()
+        self._watchers[key] = (least, watcher)
+        return lambda: self._watchers.pop(key, None) and None
+
+    def _add(self, line: tuple[int, str]) -> None:
+        self._lines.append(line)
+        if not self._watchers:
+            return
+        self._unsent.append(line)
+        if self._sending:  # a watcher has logged this line: the loop below sends it
+            return
+        self._sending = True
+        try:
+            for _ in range(LINES_MAX):  # a watcher that logs each time would go on without end
+                if not self._unsent:
+                    break
+                self._send(*self._unsent.popleft())
+        finally:
+            self._sending = False
+
+    def _send(self, number: int, line: str) -> None:
+        for least, watcher in list(self._watchers.values()):
+            if number >= least:
+                watcher(line)
+
+
+def level_of(text: str) -> int:
+    """Return the place of a level in LEVELS, whatever its case. Raise LocalProtocolError if there is none."""
+    level = text.upper()
+    if level not in LEVELS:
+        raise LocalProtocolError(f"Unknown log level: {level}")
+    return LEVELS.index(level)
+
+
+def line_of(event: LogEvent) -> str:
+    """Return a log event in the form of Serf's log: local time, level, source and text, on one line."""
+    at = time.strftime("%Y/%m/%d %H:%M:%S", time.localtime(event.get("log_time", 0.0)))
+    text = formatEvent(event)
+    failure = event.get("log_failure")
+    if isinstance(failure, Failure):
+        text = f"{text}: {failure.getErrorMessage()}"
+    source = str(event.get("log_namespace", "-"))
+    line = f"{at} [{LEVELS[_level_of_event(event)]}] {source}: {text[:LINE_LENGTH_MAX]}"
+    return "".join(char if char.isprintable() else " " for char in line)
+
+
+def _level_of_event(event: LogEvent) -> int:
+    return _LEVELS.get(event.get("log_level"), LEVELS.index("INFO"))

@@ -1,0 +1,54 @@
+"""What `--task-voters` brings to a node. The voters of a strict cluster serve, too, from the first task on."""
+
+from functools import partial
+
+from onevalue.features.tasks.description import description
+from onevalue.features.tasks.routes import TaskRoutes
+from onevalue.features.tasks.service import Tasks
+from onevalue.node.assembly import Parts, World
+from onevalue.node.config import NodeConfig
+from onevalue.replication.feature_calls import MemberCalls
+from onevalue.store.journal.journal import memory_journal, open_journal
+from onevalue.web.feature import Feature
+
+PATH = "/strict/tasks"
+"""Where nodes take the calls of each other."""
+
+FOLDER = "tasks"
+"""Folder in the data folder. Only voters have it."""
+
+
+def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Return what has the voters decide who runs a task.
+
+    Raises:
+        JournalError: the journal is damaged, locked or unreadable. Nothing was changed.
+    """
+    if config.data_dir is not None and config.name in config.task_voters:
+        journal = open_journal(config.data_dir / FOLDER, world.reactor, history_max=0)
+    else:
+        journal = memory_journal(world.reactor, history_max=0)
+    # Earlier releases recorded the identity only in the journal of the value.
+    last_home = journal.contents.home or world.journal.contents.home
+    journal.save_home(last_home)
+    service = Tasks(
+        reactor=world.reactor,
+        wall_clock=world.wall_clock,
+        name=config.name,
+        voters=config.task_voters,
+        journal=journal,
+        calls=MemberCalls(parts.spread, partial(world.call_member, path=PATH)),
+        rng=world.rng,
+        new_id=world.new_id,
+        sleeps=config.task_voters == config.voters,
+        copied=bool(world.home.stranger(last_home)),
+        admitted=partial(journal.save_home, world.home.text),
+        peers=lambda: [each.name for each in parts.fleet.up() if each.name != config.name],
+    )
+    parts.health.checks.append(service.problems)
+    return Feature(
+        services=[service],
+        routes=lambda *_: [TaskRoutes(service)],
+        calls={PATH: service.receive},
+        description=description,
+    )

@@ -1,0 +1,62 @@
+"""Detect that this host's wall clock disagrees with those of its peers, which sync messages carry.
+
+Each host checks only its own clock, against a majority of the peers that it last exchanged states with. Its problem
+reaches the others like any other, so this works for fleets of any size. With two hosts, both report the difference.
+"""
+
+from collections.abc import Callable, Collection, Iterator
+
+from onevalue.common.problems import Trouble
+
+SKEW_MAX_S = 300.0
+"""The largest difference between wall clocks that is not reported."""
+
+SAMPLES_MAX = 5
+"""Peers whose last clock reading is kept."""
+
+
+class ClockSkew:
+    """The health check for one host's wall clock.
+
+    Args:
+        name: name of this host.
+        seconds: a monotonic clock.
+        wall_clock: seconds since 1970.
+        hosts: returns the names of the hosts that are up.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        seconds: Callable[[], float],
+        wall_clock: Callable[[], float],
+        hosts: Callable[[], Collection[str]],
+    ) -> None:
+        self._name = name
+        self._seconds = seconds
+        self._wall_clock = wall_clock
+        self._hosts = hosts
+        # Relative to the monotonic clock, so that a jump or a correction of this host's wall clock shows at once.
+        self._epochs: dict[str, float] = {}
+
+    def sample(self, peer: str, clock: float) -> None:
+        """Record what a peer's wall clock shows now."""
+        self._epochs.pop(peer, None)
+        self._epochs = dict([*self._epochs.items(), (peer, clock - self._seconds())][-SAMPLES_MAX:])
+
+    def problems(self) -> Iterator[Trouble]:
+        """Yield a problem if most peers find this host's clock far off."""
+        own = self._wall_clock() - self._seconds()
+        skews = {peer: own - epoch for peer, epoch in self._epochs.items() if abs(own - epoch) > SKEW_MAX_S}
+        if not skews:
+            return
+        others = set(self._hosts()) - {self._name}
+        peers = sorted(skews.keys() & others, key=lambda peer: (skews[peer], peer))
+        if 2 * len(peers) > min(len(others), SAMPLES_MAX):
+            median = peers[len(peers) // 2]
+            minutes = round(abs(skews[median]) / 60)
+            amount = f"{minutes} min" if minutes < 60 else f"{round(minutes / 60, 1):g} h"
+            direction = "ahead of" if skews[median] > 0 else "behind"
+            reference = f"that of {median}" if len(others) == 1 else "the other hosts"
+            remedy = "synchronize the clocks (NTP): they decide which of two concurrent writes wins"
+            yield Trouble(f"the clock of {self._name} is {amount} {direction} {reference}", remedy, here=True)

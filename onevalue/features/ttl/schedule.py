@@ -1,0 +1,50 @@
+"""Decide which host expires a timer, and when.
+
+The host that took the write does so at the deadline. If it is gone, the first of the others by name does 10 s later,
+then the next one. In a partition each side expires the timer, and the results merge.
+"""
+
+from collections.abc import Mapping, Sequence
+from math import inf
+
+from onevalue.store.crdt.stamps import Timer
+
+GRACE_S = 10.0
+"""Time that each host has before the next one takes over, and before it retries."""
+
+
+class Schedule:
+    """One node's turns.
+
+    Its methods take the deadlines (`Countdown.due`) and the hosts that are up, sorted by name.
+
+    Args:
+        name: name of the node.
+    """
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        self._retries: dict[Timer, float] = {}
+
+    def next_turn(self, due: Mapping[Timer, float], hosts: Sequence[str]) -> float | None:
+        """Return when this node next has a timer to expire; None if there is none."""
+        return min(self._turns(due, hosts).values(), default=None)
+
+    def take_due(self, due: Mapping[Timer, float], hosts: Sequence[str], now: float) -> Sequence[Timer]:
+        """Return the timers to expire now. One that is still there after GRACE_S is returned again."""
+        taken = sorted(timer for timer, turn in self._turns(due, hosts).items() if turn <= now)
+        self._retries = {timer: at for timer, at in self._retries.items() if timer in due}
+        self._retries |= dict.fromkeys(taken, now + GRACE_S)
+        return taken
+
+    def _turns(self, due: Mapping[Timer, float], hosts: Sequence[str]) -> dict[Timer, float]:
+        return {
+            timer: max(deadline + GRACE_S * self._place(timer, hosts), self._retries.get(timer, -inf))
+            for timer, deadline in due.items()
+        }
+
+    def _place(self, timer: Timer, hosts: Sequence[str]) -> int:
+        if timer.host == self._name:
+            return 0
+        others = [name for name in hosts if name != timer.host]
+        return 1 + (others.index(self._name) if self._name in others else len(others))

@@ -1,0 +1,112 @@
+"""The services that expire overrides and save their remaining time."""
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.errors import WriteRefusedError
+from onevalue.common.members import HTTP_TAG
+from onevalue.common.membership import IMembership
+from onevalue.common.scheduler import cancel
+from onevalue.common.services import RepeatingService
+from onevalue.features.ttl.schedule import Schedule
+from onevalue.store.countdown import Countdown
+from onevalue.store.journal.journal import Journal
+from onevalue.store.state import context_of
+from onevalue.store.store import Store
+from onevalue.store.writer import Writer
+
+SAVE_INTERVAL_S = 60.0
+"""Time between two saves of the remainders. A crash of the whole fleet prolongs a TTL by this and the downtime."""
+
+
+class Expirer(Service):
+    """Expires the timers that `Schedule` assigns to this node. Without timers it is idle.
+
+    Args:
+        reactor: delayed calls.
+        countdown: has the deadlines.
+        store: the value.
+        writer: makes the writes.
+        membership: knows the hosts.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self, *, reactor: IReactorTime, countdown: Countdown, store: Store, writer: Writer, membership: IMembership
+    ) -> None:
+        self._reactor = reactor
+        self._countdown = countdown
+        self._store = store
+        self._writer = writer
+        self._membership = membership
+        self._schedule = Schedule(store.host)
+        self._next_tick: IDelayedCall | None = None
+        store.observe(lambda _: self._tick_soon())  # a rollout may have ended
+        membership.observe_members(self._tick_soon)  # this node's turn may have come
+        countdown.on_change = self._tick_soon
+
+    def startService(self) -> None:
+        """Resume the timers that the journal has."""
+        super().startService()
+        self._tick_soon()
+
+    def stopService(self) -> None:
+        """Leave the timers to the other hosts."""
+        super().stopService()
+        cancel(self._next_tick)
+
+    def _tick_soon(self) -> None:
+        cancel(self._next_tick)
+        if self.running and self._countdown.due:
+            self._next_tick = self._reactor.callLater(0, self._tick)  # an observer of the store must not write
+
+    def _tick(self) -> None:
+        state, due, now = self._store.current, self._countdown.due, self._reactor.seconds()
+        if state.stage is not None and not state.stage.id:  # its `next` is never rebased, so wait for its end
+            return
+        members = self._membership.members()
+        hosts = [member.name for member in members if member.is_present and HTTP_TAG in member.tags]
+        expired = self._schedule.take_due(due, hosts, now)
+        if (turn := self._schedule.next_turn(due, hosts)) is not None:
+            self._next_tick = self._reactor.callLater(max(0.0, turn - now), self._tick)
+        for timer in expired:
+            author = context_of(state).timers[timer].author
+            expiring = self._writer.expire(timer, author=author, message="override expired")
+            Deferred.fromCoroutine(expiring).addErrback(self._log_fault)
+
+    def _log_fault(self, failure: Failure) -> None:
+        # Another host was faster, the disk fails, or the node is stopping. A timer that remains is retried.
+        if failure.check(WriteRefusedError) is None:
+            self._log.failure("expiring an override failed", failure=failure)
+
+
+class CountdownSaver(RepeatingService):
+    """Saves the remainders of timers in the journal, periodically and at shutdown."""
+
+    name = "saving of TTLs"
+
+    def __init__(self, reactor: IReactorTime, countdown: Countdown, journal: Journal) -> None:
+        super().__init__(reactor, SAVE_INTERVAL_S)
+        self._countdown = countdown
+        self._journal = journal
+        self._saved = journal.contents.countdown
+
+    def startService(self) -> None:
+        """Save at once if nothing was ever saved, so that no later start resumes a timer by the wall clock."""
+        super().startService()
+        if not self._saved:
+            self._look()
+
+    def stopService(self) -> None:
+        """Save for the last time."""
+        super().stopService()
+        self._look()
+
+    def _look(self) -> None:
+        if (encoded := self._countdown.encoded()) != self._saved:
+            self._saved = encoded
+            self._journal.save_countdown(encoded)

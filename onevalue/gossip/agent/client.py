@@ -1,0 +1,393 @@
+"""The connection to a Serf agent, over the agent's RPC (gossip-wire.md 6).
+
+`AgentLink` connects again whenever the connection is lost, so its user need not care. `AgentConnection` is one
+connection: it sends requests, and gives each response and record to whoever asked.
+"""
+
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, Final
+
+from twisted.internet.defer import CancelledError, Deferred, fail
+from twisted.internet.error import ConnectionDone
+from twisted.internet.interfaces import IReactorTime, IStreamClientEndpoint
+from twisted.internet.protocol import Factory, Protocol, connectionDone
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.errors import (
+    AgentError,
+    AwayError,
+    BusyError,
+    LocalProtocolError,
+    OneValueError,
+    RemoteProtocolError,
+)
+from onevalue.common.scheduler import Worker
+from onevalue.common.types import Reactor
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.flow import Incoming
+
+CONNECT_TIME_MAX_S: Final = 5.0
+"""Seconds for one attempt to connect. An agent on this host answers at once, if it runs."""
+
+PAUSE_MIN_S: Final = 0.25
+"""Seconds between the first two attempts to connect; the pause doubles with each attempt."""
+
+PAUSE_MAX_S: Final = 5.0
+"""The longest such pause: an agent that has come back waits no longer for this node."""
+
+REQUEST_TIME_MAX_S: Final = 10.0
+"""Seconds for an answer. An agent that takes longer counts as away, and the connection is closed."""
+
+REQUESTS_MAX: Final = 256
+"""Requests of one connection that wait for an answer."""
+
+APART_MAX: Final = 8
+"""Requests that have a connection of their own at the same time."""
+
+LARGE: Final = 1 << 15
+"""Bodies of so many bytes and more are decoded in a thread: thousands of members take a second."""
+
+_AWAY: Final = "the agent is away: "
+_CLOSED: Final = "this node has closed the connection"
+_KEY_REMEDY: Final = ": put the agent's rpc_auth into the file of --agent-auth-file"
+
+_WITHOUT_BODY: Final = (
+    rpc.ErrorText.AUTHENTICATION_REQUIRED,
+    rpc.ErrorText.HANDSHAKE_REQUIRED,
+    rpc.ErrorText.UNSUPPORTED_COMMAND,
+)
+"""Errors that no body follows, whatever the command."""
+
+Steps = Callable[["AgentConnection"], Coroutine[Deferred[Any], Any, None]]
+
+
+class AgentLink:
+    """Keeps one connection to the agent, from `start` to `stop`.
+
+    Args:
+        reactor: clock and threads.
+        endpoint: of the agent's RPC.
+        auth_key: returns the agent's key, or None if it needs none; called for each connection.
+        begin: prepares a new connection. Then the agent counts as there. What it raises ends the connection.
+        hold: runs while the agent is there. It never returns; what it raises ends the connection.
+        changed: called after each change of `why_away`.
+        ended: called when a connection has ended, and nothing more will come of what was asked on it.
+
+    Attributes:
+        why_away: why the agent cannot be used now; None if it can.
+        since: when that last changed between None and a reason, in the reactor's seconds.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        *,
+        reactor: Reactor,
+        endpoint: IStreamClientEndpoint,
+        auth_key: Callable[[], str | None],
+        begin: Steps,
+        hold: Steps,
+        changed: Callable[[], None],
+        ended: Callable[[], None],
+    ) -> None:
+        self.why_away: str | None = "it has not answered yet"
+        self.since = reactor.seconds()
+        self._reactor = reactor
+        self._endpoint = endpoint
+        self._auth_key = auth_key
+        self._begin = begin
+        self._hold = hold
+        self._changed = changed
+        self._ended = ended
+        self._worker = Worker(reactor)
+        self._connection: AgentConnection | None = None
+        self._pause_s = PAUSE_MIN_S
+        self._stopped = False
+        self._running: Deferred[None] | None = None
+        self._apart: list[Deferred[Any]] = []
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether requests reach the agent, even if `begin` is not done yet."""
+        return self._connection is not None
+
+    def start(self) -> None:
+        """Connect, and connect again after each loss, until `stop`."""
+        self._stopped = False
+        self._running = Deferred.fromCoroutine(self._run())
+
+    def stop(self) -> None:
+        """Close all connections. Requests without an answer fail."""
+        self._stopped = True
+        running, self._running = self._running, None
+        for each in list(self._apart):
+            each.cancel()
+        if running is not None:
+            running.addErrback(lambda failure: failure.trap(CancelledError, OneValueError) and None)
+            running.cancel()
+
+    def request(
+        self, command: str, body: object | None = None, on_record: Callable[[Any], object] | None = None
+    ) -> Deferred[Any]:
+        """Send a request, see AgentConnection. Fail with AwayError while the agent is away."""
+        connection = self._connection
+        return fail(self._away()) if connection is None else connection.request(command, body, on_record=on_record)
+
+    def request_apart(self, command: str, body: object | None, time_max_s: float) -> Deferred[Any]:
+        """Send a slow request on a connection of its own: an agent handles those of one connection one by one."""
+        if self._connection is None:
+            return fail(self._away())
+        if len(self._apart) >= APART_MAX:
+            return fail(BusyError(f"{APART_MAX} such requests are under way; wait for the end of one"))
+        answered: Deferred[Any] = Deferred.fromCoroutine(self._request_apart(command, body, time_max_s))
+        self._apart.append(answered)
+
+        def over(result: Any) -> Any:
+            self._apart.remove(answered)
+            return result
+
+        return answered.addBoth(over)
+
+    def _away(self) -> AwayError:
+        return AwayError(f"{_AWAY}{self.why_away}")
+
+    async def _request_apart(self, command: str, body: object | None, time_max_s: float) -> Any:
+        try:
+            connection = await self._open()
+            try:
+                return await connection.request(command, body, time_max_s=time_max_s)
+            finally:
+                connection.close(_CLOSED)
+        except CancelledError:
+            raise AwayError(f"{_AWAY}{_CLOSED}") from None
+
+    async def _open(self) -> "AgentConnection":
+        """Return a connection on which the agent takes commands. Raise AgentError or AwayError."""
+        factory = Factory.forProtocol(lambda: AgentConnection(self._reactor, self._worker))
+        factory.noisy = False
+        connecting: Deferred[Any] = self._endpoint.connect(factory)
+        try:
+            connection: AgentConnection = await connecting.addTimeout(CONNECT_TIME_MAX_S, self._reactor)
+        except Exception as error:  # noqa: BLE001  # each kind of endpoint has its own
+            raise AwayError(f"cannot connect: {error}") from None
+        try:
+            await connection.request("handshake", rpc.Handshake())
+            auth_key = self._auth_key()
+            if auth_key is not None:
+                await connection.request("auth", rpc.Auth(auth_key))
+        except BaseException:
+            connection.close(_CLOSED)
+            raise
+        return connection
+
+    async def _run(self) -> None:
+        while True:
+            try:
+                await self._hold_one()
+            except Exception as error:  # noqa: BLE001  # whatever it is, the next attempt comes
+                if self._stopped:  # what is cancelled may raise anything
+                    return
+                self._set_away(self._reason(error))
+            await deferLater(self._reactor, self._pause_s, lambda: None)
+            self._pause_s = min(2 * self._pause_s, PAUSE_MAX_S)
+
+    async def _hold_one(self) -> None:
+        """Make one connection, and use it until it is lost. Always raise."""
+        connection = await self._open()
+        try:
+            self._connection = connection
+            await self._begin(connection)
+            self._pause_s = PAUSE_MIN_S
+            self._set_away(None)
+            holding: Deferred[None] = Deferred.fromCoroutine(self._hold(connection))
+            connection.lost.addCallback(lambda _: holding.cancel())
+            await holding
+        except CancelledError:
+            if connection.why_lost is None:  # this node is stopping
+                raise
+            raise AwayError(connection.why_lost) from None
+        finally:
+            self._connection = None
+            connection.close(_CLOSED)
+            self._ended()
+
+    def _reason(self, error: Exception) -> str:
+        if isinstance(error, OneValueError):
+            why = str(error).removeprefix(_AWAY)
+            of_key = why in {rpc.ErrorText.AUTHENTICATION_REQUIRED, rpc.ErrorText.INVALID_TOKEN}
+            return f"{why}{_KEY_REMEDY}" if of_key else why
+        self.log.failure("the link to the agent failed, and goes on")
+        return f"this node failed to use it: {error!r}"
+
+    def _set_away(self, why: str | None) -> None:
+        if why == self.why_away or self._stopped:
+            return
+        if (why is None) != (self.why_away is None):
+            self.since = self._reactor.seconds()
+        self.why_away = why
+        self._changed()
+
+
+@dataclass(slots=True)
+class _Request:
+    """A request that was sent; `on_record` gets the records that follow its response."""
+
+    command: str
+    answered: Deferred[Any]
+    on_record: Callable[[Any], object] | None
+
+
+class AgentConnection(Protocol):
+    """The client's side of one connection.
+
+    Args:
+        reactor: for deadlines.
+        worker: decodes large bodies.
+
+    Attributes:
+        lost: fires once, when the connection has ended, with the reason.
+        why_lost: that reason; None while the connection is there.
+    """
+
+    transport: Any  # ITransport lacks what all transports have
+    _log = Logger()
+
+    def __init__(self, reactor: IReactorTime, worker: Worker) -> None:
+        self.lost: Deferred[str] = Deferred()
+        self.why_lost: str | None = None
+        self._reactor = reactor
+        self._worker = worker
+        self._waiting: dict[int, _Request] = {}  # by seq: without a response
+        self._followed: dict[int, _Request] = {}  # by seq: records may come
+        self._seq = 0
+
+    def request(
+        self,
+        command: str,
+        body: object | None = None,
+        *,
+        on_record: Callable[[Any], object] | None = None,
+        time_max_s: float = REQUEST_TIME_MAX_S,
+    ) -> Deferred[Any]:
+        """Send a request, and fire with the body of its response; None if the response has none.
+
+        Cancel the Deferred to ignore the answer.
+
+        Args:
+            command: see `rpc.REQUESTS`.
+            body: that the command has.
+            on_record: called with each record that follows the response. It may raise RemoteProtocolError; that closes
+                the connection.
+            time_max_s: for the answer.
+
+        Fails with:
+            AgentError: the agent refused.
+            AwayError: the connection was lost before the answer, or is closed now because `time_max_s` was not enough.
+            BusyError: REQUESTS_MAX requests wait for an answer.
+            LocalProtocolError: the body cannot be encoded.
+        """
+        if self.why_lost is not None:
+            return fail(AwayError(f"{_AWAY}{self.why_lost}"))
+        if len(self._waiting) >= REQUESTS_MAX:
+            return fail(BusyError(f"the agent has not answered {REQUESTS_MAX} requests yet; ask again later"))
+        self._seq += 1
+        try:
+            data = rpc.encode_request(command, self._seq, body)
+        except LocalProtocolError as error:
+            return fail(error)
+        answered: Deferred[Any] = Deferred()
+        self._waiting[self._seq] = _Request(command, answered, on_record)
+        too_late = f"it has not answered {command} within {time_max_s:g} s"
+        deadline = self._reactor.callLater(time_max_s, self.close, too_late)
+
+        def over(result: Any) -> Any:
+            if deadline.active():
+                deadline.cancel()
+            return result
+
+        answered.addBoth(over)
+        self.transport.write(data)
+        return answered
+
+    def close(self, why: str) -> None:
+        """Close the connection for this reason, unless it is closed already. What waits for an answer fails."""
+        if self.why_lost is not None:
+            return
+        self.why_lost = why
+        self._incoming.close()
+        waiting, self._waiting, self._followed = list(self._waiting.values()), {}, {}
+        self.transport.abortConnection()
+        for each in waiting:
+            if not each.answered.called:
+                each.answered.errback(Failure(AwayError(f"{_AWAY}{why}")))
+        self.lost.callback(why)
+
+    def connectionMade(self) -> None:
+        """Listen to the agent."""
+        self._incoming = Incoming(self.transport, rpc.RESPONSE_SIZE_MAX)
+        Deferred.fromCoroutine(self._listen())
+
+    def dataReceived(self, data: bytes) -> None:
+        """See IProtocol."""
+        self._incoming.feed(data)
+
+    def connectionLost(self, reason: Failure = connectionDone) -> None:
+        """See IProtocol."""
+        self.close(reason.getErrorMessage())
+
+    # What the agent sends
+
+    async def _listen(self) -> None:
+        """Take one response or record after the other. Those that follow a large one wait until that is decoded."""
+        try:
+            while True:
+                header = rpc.decode(rpc.ResponseHeader, await self._incoming.next())
+                kind = self._body_after(header)
+                body = None if kind is None else await self._decode(kind, await self._incoming.next())
+                if self.why_lost is None:
+                    self._take(header, body)
+        except ConnectionDone:
+            return
+        except RemoteProtocolError as error:  # the meaning of the next bytes is unknown
+            self.close(f"it does not speak as an agent does: {error}")
+        except Exception as error:  # noqa: BLE001  # from whoever asked
+            self._log.failure("what a Serf agent sent was not understood")
+            self.close(f"this node failed to use it: {error!r}")
+
+    async def _decode(self, kind: type, data: bytes) -> Any:
+        if len(data) < LARGE:
+            return rpc.decode(kind, data, rpc.RESPONSE_ENTRIES_MAX)
+        return await self._worker.run(rpc.decode, kind, data, rpc.RESPONSE_ENTRIES_MAX)
+
+    def _body_after(self, header: rpc.ResponseHeader) -> type | None:
+        """Return the kind of body that follows a header; None if none does."""
+        waiting = self._waiting.get(header.seq)
+        if waiting is not None:
+            return None if header.error in _WITHOUT_BODY else rpc.REPLIES.get(waiting.command)
+        followed = self._followed.get(header.seq)
+        if followed is None:
+            raise RemoteProtocolError(f"a response to {header.seq}, which was not asked")
+        return rpc.RECORDS[followed.command]
+
+    def _take(self, header: rpc.ResponseHeader, body: Any) -> None:
+        """Give a whole response or record to whoever asked."""
+        waiting = self._waiting.pop(header.seq, None)
+        if waiting is None:
+            on_record = self._followed[header.seq].on_record
+            assert on_record is not None, "only such requests are kept"
+            on_record(body)
+            if isinstance(body, rpc.QueryRecord) and body.kind == rpc.DONE:
+                self._followed.pop(header.seq, None)  # the records may have ended the connection
+            return
+        if waiting.on_record is not None and not header.error:
+            self._followed[header.seq] = waiting
+        if waiting.answered.called:  # cancelled
+            return
+        if header.error:
+            waiting.answered.errback(Failure(AgentError(header.error, body)))
+        else:
+            waiting.answered.callback(body)

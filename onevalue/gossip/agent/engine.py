@@ -1,0 +1,373 @@
+"""The external engine (`--engine agent`): the members and events of a Serf agent on this host, as an IMembership.
+
+The agent gossips. This engine follows its events, compares what it knows with the agent's figures every POLL_S, and has
+the agent tell others where this node serves HTTP. While the agent is away, the members last known stay.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import Final
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IStreamClientEndpoint
+from twisted.internet.task import deferLater
+from twisted.logger import Logger, LogLevel
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from onevalue.common.addresses import is_loopback
+from onevalue.common.errors import AgentError, AwayError, LocalProtocolError
+from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.members import (
+    CLUSTER_TAG,
+    EVENT_NAME,
+    HTTP_TAG,
+    KEYS_TAG,
+    VERSION_TAG,
+    Happening,
+    Member,
+    MemberFilter,
+    UserEvent,
+)
+from onevalue.common.membership import EngineFigures, IEngine
+from onevalue.common.observers import MemberNotifier, Observed, Observers
+from onevalue.common.secret_files import AuthFile
+from onevalue.common.types import Reactor, Rng, host_port
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.client import AgentConnection, AgentLink
+from onevalue.gossip.agent.own_tag import OwnTag
+from onevalue.gossip.agent.requests import AgentRequests
+from onevalue.gossip.agent.screened import ScreenedMembers
+from onevalue.gossip.agent.views import AgentMembers, AgentStats
+
+POLL_S: Final = 2.0
+"""Seconds between two looks at the agent's figures. They also show whether the agent still answers."""
+
+RENEW_S: Final = 60.0
+"""All members are listed again after so many seconds, even if the figures show no difference."""
+
+PAYLOAD_SHOWN_MAX: Final = 128
+"""Bytes of a user event's payload that the log shows."""
+
+STOP_TIME_MAX_S: Final = 2.0
+"""Seconds for the agent to remove this node's tag when the node stops."""
+
+
+@implementer(IEngine)
+class AgentEngine(AgentRequests, Observed, Service):
+    """Membership by a Serf agent.
+
+    Args:
+        reactor: clock and threads.
+        name: of this node, which must be the agent's.
+        endpoint: of the agent's RPC.
+        at: the same, for people.
+        auth_file: with the agent's key; None if it has none.
+        http_tag: returns the text of the tag `http` for a node at this address.
+        rng: chooses members to join.
+        peers: members of the last run, which count until the agent has shown its own.
+        clocks: Lamport times to begin with, of members, events and queries.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        *,
+        reactor: Reactor,
+        name: str,
+        endpoint: IStreamClientEndpoint,
+        at: str,
+        auth_file: AuthFile | None,
+        http_tag: Callable[[str], str],
+        rng: Rng,
+        peers: Sequence[Member] = (),
+        clocks: tuple[int, int, int] = (0, 0, 0),
+    ) -> None:
+        self.local_name = name
+        self._reactor = reactor
+        self._at = at
+        self._demands_key = auth_file is not None
+        self._clocks = clocks
+        self._lines = LimitedLog(self.log, reactor.seconds)
+        link = AgentLink(
+            reactor=reactor,
+            endpoint=endpoint,
+            auth_key=lambda: None if auth_file is None else auth_file.read(),
+            begin=self._begin,
+            hold=self._hold,
+            changed=self._link_changed,
+            ended=partial(self._give_up_queries, "the agent is away"),
+        )
+        super().__init__(link, reactor.seconds)
+        self._tag = OwnTag(http_tag, reactor.seconds, self.log)
+        self._members = AgentMembers(name, peers, rng)
+        self._screened = ScreenedMembers(name, self._members.sorted())
+        self._stats = AgentStats({})
+        self._renewed_at = float("-inf")
+        self._heard_at: float | None = None
+        self._connections = 0
+        self._observers = Observers(self._guarded)
+        self._telling = MemberNotifier(reactor, lambda: len(self._members), lambda: self._observers.of_members)
+        self._answers: dict[str, Callable[[bytes], bytes]] = {}
+
+    # The service
+
+    def startService(self) -> None:
+        """Connect to the agent, and try again whenever that fails."""
+        super().startService()
+        self._members_changed()
+        self._link.start()
+
+    def stopService(self) -> Deferred[None]:
+        """Remove this node's tag from the agent, if it answers; fire when no connection is left."""
+        super().stopService()
+        return Deferred.fromCoroutine(self._stop())
+
+    async def _stop(self) -> None:
+        if self._link.is_connected:
+            try:
+                untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG, KEYS_TAG, CLUSTER_TAG)))
+                await untagged.addTimeout(STOP_TIME_MAX_S, self._reactor)
+            except Exception as error:  # noqa: BLE001  # whatever it is, the node stops
+                self.log.info("the tag http could not be removed from the agent: {why}", why=str(error))
+        self._link.stop()
+        self._telling.stop()
+        self._give_up_queries("this node is stopping")
+
+    # What the agent knows
+
+    def members(self) -> Sequence[Member]:
+        """See IMembership."""
+        return self._screened.members
+
+    def filter_members(self, member_filter: MemberFilter) -> None:
+        """See IEngine."""
+        self._screened.filter = member_filter
+
+    def lost(self) -> Sequence[Member]:
+        """See IMembership: the members that an agent without its cluster is asked to join."""
+        return self._members.lost()
+
+    def absent(self) -> Mapping[str, str]:
+        """See IMembership. The agent does not say whom it joins, so only refused members are returned."""
+        return self._screened.absent()
+
+    def namesakes(self) -> Mapping[str, Sequence[str]]:
+        """See IMembership. Return nothing: agents of one name vote, and the loser stops."""
+        return {}
+
+    def last_contact_s(self) -> float | None:
+        """See IMembership."""
+        return None if self._heard_at is None else max(0.0, self._reactor.seconds() - self._heard_at)
+
+    def exchanged(self, name: str) -> None:  # noqa: ARG002  # any member shows that this node is not alone
+        """See IMembership."""
+        self._heard_at = self._reactor.seconds()
+
+    def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
+        """Do nothing: the agent probes the members."""
+
+    def trouble(self) -> str | None:
+        """See IMembership."""
+        if self._link.why_away is None:
+            return self._tag.trouble
+        why = self._link.why_away.rstrip(".")
+        return f"The Serf agent at {self._at} is away: {why}. The members are those last known."
+
+    def exposure(self) -> list[str]:
+        """See IEngine: gossip without encryption, and an RPC without a key."""
+        own = self._members.get(self.local_name)
+        if own is None or is_loopback(own.address):
+            return []
+        sentences = []
+        if self._stats.encrypted is False:
+            gossip = f"the gossip of the Serf agent at {host_port(own.address, own.port)}"
+            sentences.append(f"{gossip} is not encrypted: whoever reaches it can join, and write the value")
+        if not self._demands_key and not is_loopback(self._at.rpartition(":")[0].strip("[]")):
+            sentences.append(f"the RPC of the Serf agent at {self._at} needs no key: whoever reaches it can control it")
+        return sentences
+
+    def rtt_s(self, one: str, other: str) -> float | None:  # noqa: ARG002  # the agent would have to be asked
+        """See IMembership. Return None; `serf rtt` shows round trips."""
+        return None
+
+    def clocks(self) -> tuple[int, int, int]:
+        """See IMembership: the agent's, so that a node which changes to the embedded engine goes on from there."""
+        return self._clocks
+
+    def unreached(self) -> str | None:
+        """See IMembership: the address is the agent's."""
+        return None
+
+    def status(self) -> Mapping[str, object]:
+        """See IMembership."""
+        return {
+            "engine": "agent",
+            "agent": self._at,
+            "connected": self._link.why_away is None,
+            "trouble": self.trouble(),
+            "since_s": round(self._reactor.seconds() - self._link.since, 3),
+            "connections": self._connections,
+            "stats": dict(self._stats.sections),
+        }
+
+    def figures(self) -> EngineFigures:
+        """See IMembership."""
+        return EngineFigures(
+            health_score=self._stats.health_score,
+            counters={"agent_connections": self._connections},
+            queues=self._stats.queues,
+            agent_connected=self._link.why_away is None,
+        )
+
+    # What the agent is asked to do
+
+    def send_value_event(self, payload: bytes, direct: Sequence[Member]) -> None:  # noqa: ARG002  # agents only gossip
+        """See IMembership. While the agent is away, anti-entropy alone spreads the value."""
+        sent = self._link.request("event", rpc.Event(EVENT_NAME, payload, coalesce=False))
+        sent.addErrback(self._not_sent)
+
+    def relay_value_event(self, raw: bytes, direct: Sequence[Member]) -> None:
+        """Do nothing: the agent has relayed the event."""
+
+    def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
+        """Do nothing: an agent only gossips."""
+
+    def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
+        """See IMembership."""
+        self._answers[name] = answer
+
+    # The connection, see AgentLink
+
+    async def _begin(self, connection: AgentConnection) -> None:
+        """Follow the agent's events, and only then list its members: so no change falls between the two."""
+        await self._read_stats(connection)
+        await connection.request("stream", rpc.Stream("*"), on_record=partial(self._heard, connection))
+        await self._renew(connection)
+        self._tag.begin()
+        await self._keep_tag(connection)
+        self._connections += 1
+        self._note_contact()
+
+    async def _hold(self, connection: AgentConnection) -> None:
+        while True:
+            await deferLater(self._reactor, POLL_S, lambda: None)
+            stats = await self._read_stats(connection)
+            if stats.counts != self._members.counts() or self._reactor.seconds() >= self._renewed_at + RENEW_S:
+                await self._renew(connection)
+            elif self._screened.refused:  # refusals expire from the health report unless they are repeated
+                self._members_changed()
+            self._note_contact()
+            await self._keep_tag(connection)
+            self._rejoin()
+
+    async def _read_stats(self, connection: AgentConnection) -> AgentStats:
+        """Ask for the agent's figures. Raise AgentError if it is the agent of another node."""
+        stats = AgentStats((await connection.request("stats")).sections)
+        if stats.name != self.local_name:
+            raise AgentError(
+                f"it calls itself {stats.name}, and this node is {self.local_name}: start this node with --name "
+                f"{stats.name}, or give it the agent of its own host"
+            )
+        self._stats = stats
+        self._clocks = tuple(map(max, self._clocks, stats.clocks))  # type: ignore[assignment]  # of three, both
+        return stats
+
+    async def _renew(self, connection: AgentConnection) -> None:
+        listed: rpc.Members = await connection.request("members")
+        self._renewed_at = self._reactor.seconds()
+        if self._members.renew(listed.members):
+            self._members_changed()
+
+    def _note_contact(self) -> None:
+        """Count a member that the agent calls alive as heard just now."""
+        if any(member.is_present for member in self._members.others()):
+            self._heard_at = self._reactor.seconds()
+
+    async def _keep_tag(self, connection: AgentConnection) -> None:
+        own, before = self._members.get(self.local_name), self._tag.trouble
+        if own is not None and self.running:
+            await self._tag.keep(connection, own, self._screened.tag)
+        if self._tag.trouble not in {None, before}:
+            self._tell_happenings([Happening("agent-away", str(self._tag.trouble))])
+
+    def _rejoin(self) -> None:
+        addresses = self._members.to_join(self._reactor.seconds())
+        if addresses:
+            line = "the agent knows no other member any more, and is asked to join {addresses}"
+            self.log.info(line, addresses=", ".join(addresses))
+            self.join(addresses).addErrback(lambda failure: failure.trap(LocalProtocolError) and None)
+
+    def _link_changed(self) -> None:
+        trouble = None if self._link.why_away is None else self.trouble()
+        if trouble is not None:
+            self.log.error("{trouble}", trouble=trouble)
+            self._tell_happenings([Happening("agent-away", trouble)])
+        else:
+            connected = f"connected to the Serf agent at {self._at}, which has {len(self._members)} members"
+            self.log.info("{connected}", connected=connected)
+            self._tell_happenings([Happening("agent", connected)])
+            for sentence in self.exposure():
+                self.log.emit(LogLevel.warn, "{sentence}", sentence=sentence)
+        self._telling.changed()
+
+    # Events
+
+    def _heard(self, connection: AgentConnection, record: rpc.StreamRecord) -> None:
+        """Take an event of the agent. Raise RemoteProtocolError if it makes no sense, which ends the connection."""
+        if record.event == rpc.USER:
+            self._heard_user_event(record)
+        elif record.event == rpc.QUERY:
+            answer = self._answers.get(record.name)
+            if answer is not None and (payload := answer(record.payload)):
+                answered = connection.request("respond", rpc.Respond(record.query_id, payload))
+                answered.addErrback(self._not_sent)
+        elif record.event in rpc.MEMBER_EVENTS:
+            self._tell_happenings(self._members.apply(record), log=True)
+            self._members_changed()
+
+    def _heard_user_event(self, record: rpc.StreamRecord) -> None:
+        if record.name != EVENT_NAME:
+            payload = shown(record.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace"))
+            line = f"user event {shown(record.name)} at {record.ltime}: {payload}"
+            self._tell_happenings([Happening("event", line)], log=True)
+        self._observers.tell_events(
+            [UserEvent(record.name, record.payload, b"", relay_wanted=False)]
+        )  # the agent relays
+
+    def _not_sent(self, failure: Failure) -> None:
+        """Log why an event or an answer was not sent. Anti-entropy, or another query, makes up for it."""
+        failure.trap(AgentError, LocalProtocolError)
+        if not failure.check(AwayError):  # that is in the log already
+            self._lines.info("the agent did not take an event or an answer: {why}", why=failure.getErrorMessage())
+
+    # Observers
+
+    def _members_changed(self) -> None:
+        """Tell observers of members; and once, when the first others appear, those that wait for the join addresses.
+
+        An agent that shows no others may not have joined yet: a node whose agent is alone waits for the join timeout.
+        """
+        self._screened.update(self._members.sorted())
+        self._telling.changed()
+        if not self._observers.know_of_addresses and any(self._members.others()):
+            self._telling.tell_now()  # first the members themselves
+            self._observers.tell_addresses_tried(nobody_else=False)
+
+    def _tell_happenings(self, happenings: Iterable[Happening], *, log: bool = False) -> None:
+        """Tell observers in words, at most HAPPENINGS_PER_TURN; with `log` write the words to the log too."""
+        self._observers.begin_turn()
+        for happening in happenings:
+            if log:
+                self._lines.info("{what}", what=happening.text)
+            self._observers.tell_happenings(partial(list, [happening]))
+
+    @contextmanager
+    def _guarded(self, what: str) -> Iterator[None]:
+        try:
+            yield
+        except Exception:  # noqa: BLE001  # an observer must not harm the engine
+            self._lines.failure("{what} failed, and goes on", Failure(), what=what)

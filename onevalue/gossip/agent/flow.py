@@ -1,0 +1,180 @@
+"""Bounds for what one connection of the agent RPC keeps in memory, and for how long it holds up the reactor.
+
+Both sides read by `Incoming`. The server writes by `ClientOutput`, and works in turns.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.error import ConnectionDone
+from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTime
+from zope.interface import implementer
+
+from onevalue.common.scheduler import cancel
+from onevalue.gossip.wire.msgpack_dialect import Splitter
+
+UNSENT_SIZE_MAX = 8 << 20
+"""Bytes of records that may wait for a client that does not read. With more the client is cut off.
+
+Serf drops records instead. A client that has lost its connection knows that it has missed something.
+"""
+
+BEHIND_TIME_MAX_S = 30.0
+"""A client is cut off if it has not read after so many seconds what was written to it."""
+
+
+class Incoming:
+    """The msgpack objects that a peer sends. Reading pauses while any of them waits.
+
+    Args:
+        transport: from the peer.
+        size_max: largest size of one object in bytes.
+    """
+
+    def __init__(self, transport: Any, size_max: int) -> None:
+        self._transport = transport
+        self._splitter = Splitter(size_max)
+        self._objects: deque[Iterator[bytes]] = deque()
+        self._wanted: Deferred[None] | None = None  # fires when more has come
+        self._paused = self._finished = False
+
+    def feed(self, data: bytes) -> None:
+        """Take what has come."""
+        if self._finished:
+            return
+        self._objects.append(self._splitter.feed(data))
+        self._wake()
+        if self._wanted is None and not (self._paused or self._finished):
+            self._paused = True
+            self._transport.pauseProducing()
+
+    def finish(self) -> None:
+        """Expect no more."""
+        self._finished = True
+        self._wake()
+
+    def close(self) -> None:
+        """Forget what waits, and expect no more."""
+        self._objects.clear()
+        self.finish()
+
+    async def next(self) -> bytes:
+        """Return the next object, when it has come.
+
+        Raises:
+            RemoteProtocolError: no object begins like this, or it is too large.
+            ConnectionDone: nothing more will come.
+        """
+        while True:
+            while self._objects:
+                item = next(self._objects[0], None)
+                if item is not None:
+                    return item
+                self._objects.popleft()
+            if self._finished:
+                raise ConnectionDone
+            if self._paused:
+                self._paused = False
+                self._transport.resumeProducing()
+            self._wanted = Deferred()
+            await self._wanted
+
+    def _wake(self) -> None:
+        wanted, self._wanted = self._wanted, None
+        if wanted is not None:
+            wanted.callback(None)
+
+
+@implementer(IPushProducer)
+class ClientOutput:
+    """What is written to one client.
+
+    Twisted pauses this producer while more than 64 KiB are unsent, and resumes it when all has gone. Records that are
+    written meanwhile are counted.
+
+    Args:
+        reactor: time, and delayed calls.
+        transport: to the client.
+        too_slow: called when a client is cut off because it did not read.
+    """
+
+    def __init__(self, reactor: IReactorTime, transport: Any, too_slow: Callable[[], object]) -> None:
+        self._reactor = reactor
+        self._transport = transport
+        self._too_slow = too_slow
+        self._unsent = 0
+        self._caught_up: Deferred[None] | None = None  # fires when the client has taken all; None if it is not behind
+        self._deadline: IDelayedCall | None = None
+        self._ended = False
+        transport.registerProducer(self, True)
+
+    async def wait_for_room(self) -> None:
+        """Return when the client is not behind."""
+        if self._caught_up is not None:
+            await self._caught_up
+
+    def respond(self, data: bytes) -> None:
+        """Write a response, however long. Call `wait_for_room` before each."""
+        if not self._ended:
+            self._transport.write(data)
+
+    def send_record(self, data: bytes) -> None:
+        """Write a record, or cut the client off if more than UNSENT_SIZE_MAX would wait for it."""
+        if self._ended:
+            return
+        if self._caught_up is not None:
+            self._unsent += len(data)
+            if self._unsent > UNSENT_SIZE_MAX:
+                self._give_up()
+                return
+        self._transport.write(data)
+
+    def finish(self) -> None:
+        """Write nothing more, and close the connection when all has gone."""
+        if not self._ended:
+            self._end()
+            self._transport.loseConnection()
+
+    def cut_off(self) -> None:
+        """Close the connection at once."""
+        self._end()
+        self._transport.abortConnection()
+
+    def gone(self) -> None:
+        """Note that the connection has ended, and wake whoever waits for room."""
+        self._ended = True
+        self.resumeProducing()
+
+    def pauseProducing(self) -> None:
+        """Give the client BEHIND_TIME_MAX_S to take what was written."""
+        if self._caught_up is not None:  # Twisted calls this after each write
+            return
+        self._caught_up = Deferred()
+        self._unsent = 0
+        self._set_deadline(BEHIND_TIME_MAX_S)
+
+    def resumeProducing(self) -> None:
+        """Go on: the client has taken all."""
+        self._set_deadline(None)
+        caught_up, self._caught_up = self._caught_up, None
+        if caught_up is not None:
+            caught_up.callback(None)
+
+    def stopProducing(self) -> None:
+        """Do nothing: the protocol hears of the lost connection too."""
+
+    def _end(self) -> None:
+        if not self._ended:
+            self._ended = True
+            self._transport.unregisterProducer()
+            self._set_deadline(BEHIND_TIME_MAX_S)  # for what was written
+
+    def _set_deadline(self, time_s: float | None) -> None:
+        cancel(self._deadline)
+        self._deadline = None if time_s is None else self._reactor.callLater(time_s, self._give_up)
+
+    def _give_up(self) -> None:
+        self.cut_off()
+        self._too_slow()

@@ -1,0 +1,110 @@
+"""The tags by which a Serf agent tells others where the node beside it serves HTTP, and its version."""
+
+from collections.abc import Callable
+from typing import Final
+
+from twisted.logger import Logger, LogLevel
+
+from onevalue import __version__
+from onevalue.common.errors import AgentError
+from onevalue.common.members import CLUSTER_TAG, HTTP_TAG, MERGES_BY_KEY, UNREACHABLE, VERSION_TAG, Member
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.client import AgentConnection
+
+TAG_PATIENCE_S: Final = 10.0
+"""Seconds for an agent to show its new tag, before the tag is set again."""
+
+CONTESTED_MAX: Final = 3
+"""After so many changes of the tag by somebody else, each soon after the one before, people are warned."""
+
+CONTESTED_PAUSE_S: Final = 60.0
+"""Changes that are further apart are not counted together."""
+
+
+class OwnTag:
+    """The agent's tags for this node's HTTP port, version and cluster name. Its other tags are left alone.
+
+    Args:
+        http_tag: returns the text of the tag for a node at this address.
+        seconds: of the reactor.
+        log: for people.
+
+    Attributes:
+        trouble: a sentence that says why others cannot find this node by the tag; None if they can, as far as is known.
+    """
+
+    def __init__(self, http_tag: Callable[[str], str], seconds: Callable[[], float], log: Logger) -> None:
+        self.trouble: str | None = None
+        self._http_tag = http_tag
+        self._version = dict([(VERSION_TAG, __version__), MERGES_BY_KEY])
+        self._seconds = seconds
+        self._log = log
+        self._set = ""
+        self._set_at = float("-inf")
+        self._contested = 0
+        self._contested_at = float("-inf")
+
+    def begin(self) -> None:
+        """Set the tag at once if it is missing: a new connection may lead to a new agent."""
+        self._set_at = float("-inf")
+        self._contested = 0
+
+    async def keep(self, connection: AgentConnection, own: Member, cluster: str = "") -> None:
+        """Set the tag if the agent shows another or none. Raise AwayError if the connection is lost.
+
+        Args:
+            connection: to the agent.
+            own: this node as the agent shows it.
+            cluster: the value of CLUSTER_TAG; "" for none.
+        """
+        tag, now = self._http_tag(own.address), self._seconds()
+        present = own.tags.get(HTTP_TAG)
+        has_optional = self._version.items() <= own.tags.items() and own.tags.get(CLUSTER_TAG, "") == cluster
+        if present == tag and (has_optional or not self._version):
+            if now > self._contested_at + CONTESTED_PAUSE_S:
+                self._set_trouble(None)
+            return
+        if now < self._set_at + TAG_PATIENCE_S:
+            return
+        if present not in {None, tag} and self._set == tag and self._set_at > float("-inf"):
+            self._note_change(now)
+        try:
+            await self._tell(connection, tag, cluster, own)
+        except AgentError as error:
+            why = f"The Serf agent does not take the tag {HTTP_TAG} ({error}), so others cannot find this node."
+            self._set_trouble(why)
+        else:
+            if tag == UNREACHABLE and tag != self._set:
+                line = "others cannot reach this node over HTTP: the agent is at {host}, where --http does not serve"
+                self._log.emit(LogLevel.warn, line, host=own.address)
+            if self._contested < CONTESTED_MAX:
+                self._set_trouble(None)
+        self._set, self._set_at = tag, now
+
+    async def _tell(self, connection: AgentConnection, http: str, cluster: str, own: Member) -> None:
+        """Set the tags. Raise AgentError if the agent does not take the tag `http`."""
+        if self._version:
+            named = {CLUSTER_TAG: cluster} if cluster else {}
+            stale = (CLUSTER_TAG,) if CLUSTER_TAG in own.tags and not cluster else ()
+            try:
+                await connection.request("tags", rpc.Tags({HTTP_TAG: http, **self._version, **named}, stale))
+            except AgentError:
+                self._version = {}  # there may be no room beside the agent's other tags
+            else:
+                return
+        await connection.request("tags", rpc.Tags({HTTP_TAG: http}))
+
+    def _note_change(self, now: float) -> None:
+        """Count a change by somebody else."""
+        soon = now < self._contested_at + CONTESTED_PAUSE_S
+        self._contested = self._contested + 1 if soon else 1
+        self._contested_at = now
+        if self._contested >= CONTESTED_MAX:
+            self._set_trouble(
+                f"Somebody else changes the tag {HTTP_TAG} of the Serf agent: has another node the same agent?"
+            )
+
+    def _set_trouble(self, trouble: str | None) -> None:
+        if trouble is not None and trouble != self.trouble:
+            self._log.error("{trouble}", trouble=trouble)
+        self.trouble = trouble

@@ -1,0 +1,419 @@
+"""The messages of the agent RPC (gossip-wire.md 6), and their bytes: modern msgpack.
+
+Example: `encode_request("force-leave", 7, ForceLeave("n2", prune=True))` gives the bytes of `{"Command": "force-leave",
+"Seq": 7}` and `{"Node": "n2", "Prune": true}`.
+
+Each message is a dataclass, and the types of its fields say how they travel. The key of a field is its name in Go's
+case (`filter_nodes` is `FilterNodes`), unless the type names another. A body does not say what it is: the command of
+the request does.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import field
+from operator import attrgetter
+from typing import Annotated, Any, Final, TypeVar
+
+from onevalue.common.frozen import frozen
+from onevalue.gossip.wire import schema
+from onevalue.gossip.wire.msgpack_dialect import Reader, pack_array, pack_modern
+from onevalue.gossip.wire.schema import Flag, Float64, Int64, UInt8, UInt16, UInt64
+
+REQUEST_SIZE_MAX: Final = 1 << 16
+"""Bytes of one object that a client sends. DEPARTURE (rpc-bounds): a Serf agent has no bound."""
+
+RESPONSE_SIZE_MAX: Final = 1 << 25
+"""Bytes of one object that an agent sends. The list of some 60,000 members fits."""
+
+REQUEST_ENTRIES_MAX: Final = 1 << 12
+"""Entries of all maps and arrays in one object that a client sends."""
+
+RESPONSE_ENTRIES_MAX: Final = 1 << 21
+"""Entries of all maps and arrays in one object that an agent sends."""
+
+VERSION: Final = 1
+"""The only version of the agent RPC."""
+
+MEMBER_EVENTS: Final = ("member-join", "member-leave", "member-failed", "member-update", "member-reap")
+USER: Final = "user"
+QUERY: Final = "query"
+
+ACK: Final = "ack"
+RESPONSE: Final = "response"
+DONE: Final = "done"
+
+
+class ErrorText:
+    """Error texts that clients of an agent compare letter by letter."""
+
+    UNSUPPORTED_COMMAND: Final = "Unsupported command"
+    UNSUPPORTED_VERSION: Final = "Unsupported IPC version"
+    DUPLICATE_HANDSHAKE: Final = "Handshake already performed"
+    HANDSHAKE_REQUIRED: Final = "Handshake required"
+    MONITOR_EXISTS: Final = "Monitor already exists"
+    INVALID_FILTER: Final = "Invalid event filter"
+    STREAM_EXISTS: Final = "Stream with given sequence exists"
+    NO_SUCH_QUERY: Final = "No pending queries matching ID"
+    AUTHENTICATION_REQUIRED: Final = "Authentication required"
+    INVALID_TOKEN: Final = "Invalid authentication token"  # noqa: S105  # a sentence, no secret
+
+
+# Types of fields
+
+_TEXT: Final = schema.Kind(schema.text(RESPONSE_SIZE_MAX).read, str, "")  # packed as text, not as bytes
+_I32: Final = schema.integer(-(1 << 31), (1 << 31) - 1)
+
+Text = Annotated[str, _TEXT]
+Octets = Annotated[bytes, schema.octets(RESPONSE_SIZE_MAX)]
+I32 = Annotated[int, _I32]
+Texts = Annotated[tuple[str, ...], schema.array(_TEXT)]
+TextMap = Annotated[Mapping[str, str], schema.mapping(_TEXT, _TEXT)]
+
+_T = TypeVar("_T")
+
+
+class _Struct(schema.Struct[_T]):
+    """Reads and writes a dataclass as a map whose keys are packed as text."""
+
+    def plain(self, value: _T) -> dict[Any, Any]:
+        """Return the map."""
+        return {key.decode(): each for key, each in super().plain(value).items()}
+
+
+# Headers
+
+
+@frozen
+class RequestHeader:
+    """Stands before each request. A client uses each `seq` once."""
+
+    command: Text
+    seq: UInt64
+
+
+@frozen
+class ResponseHeader:
+    """Stands before each response and each record, with the `seq` of the request. `error` is "" for success."""
+
+    error: Text
+    seq: UInt64
+
+
+# Requests
+
+
+@frozen
+class Handshake:
+    """The first request of a connection."""
+
+    version: I32 = VERSION
+
+
+@frozen
+class Auth:
+    """The second request, where the agent has a key."""
+
+    key: Annotated[Text, "AuthKey"] = field(repr=False)
+
+
+@frozen
+class Event:
+    """Send a user event."""
+
+    name: Text
+    payload: Octets
+    coalesce: Flag
+
+
+@frozen
+class ForceLeave:
+    """Make a failed member count as left. With `prune` it is forgotten."""
+
+    node: Text
+    prune: Flag
+
+
+@frozen
+class Join:
+    """Join these addresses. Without `replay`, streams leave out the user events from before."""
+
+    existing: Texts
+    replay: Flag
+
+
+@frozen
+class MembersFiltered:
+    """List the members whose tags, status and name match these regular expressions as a whole; "" matches any."""
+
+    tags: TextMap
+    status: Text
+    name: Text
+
+
+@frozen
+class Tags:
+    """Delete tags of the agent, then set some."""
+
+    tags: TextMap
+    delete_tags: Texts = ()
+
+
+@frozen
+class Stream:
+    """Follow events: a comma separated list of kinds of events, `user:NAME`, `query:NAME` or `*`."""
+
+    kinds: Annotated[Text, "Type"]
+
+
+@frozen
+class Monitor:
+    """Follow the agent's log from this level on."""
+
+    log_level: Text
+
+
+@frozen
+class Stop:
+    """End the stream or monitor that began with this `seq`."""
+
+    seq: Annotated[UInt64, "Stop"]
+
+
+@frozen
+class Query:
+    """Ask the members. With `timeout_ns` 0 the agent chooses a time that suits the size of the cluster."""
+
+    name: Text
+    payload: Octets = b""
+    filter_nodes: Texts = ()
+    filter_tags: TextMap = field(default_factory=dict)
+    request_ack: Flag = False
+    relay_factor: UInt8 = 0
+    timeout_ns: Annotated[Int64, "Timeout"] = 0
+
+
+@frozen
+class Respond:
+    """Answer a query that came as a record of a stream on this connection."""
+
+    query_id: Annotated[UInt64, "ID"]
+    payload: Octets
+
+
+@frozen
+class Key:
+    """Install, use or remove a key, in base64."""
+
+    key: Text = field(repr=False)
+
+
+@frozen
+class GetCoordinate:
+    """Ask for the network coordinate of a member."""
+
+    node: Text
+
+
+REQUESTS: Final[Mapping[str, type | None]] = {
+    "handshake": Handshake,
+    "auth": Auth,
+    "event": Event,
+    "force-leave": ForceLeave,
+    "join": Join,
+    "members": None,
+    "members-filtered": MembersFiltered,
+    "tags": Tags,
+    "stream": Stream,
+    "monitor": Monitor,
+    "stop": Stop,
+    "leave": None,
+    "query": Query,
+    "respond": Respond,
+    "install-key": Key,
+    "use-key": Key,
+    "remove-key": Key,
+    "list-keys": None,
+    "stats": None,
+    "get-coordinate": GetCoordinate,
+}
+"""The body of each command; None where a command has no body."""
+
+
+# Responses. An error comes with the body whose fields are all zero.
+
+
+@frozen
+class RpcMember:
+    """A member. The six versions are those of memberlist's and of Serf's protocol."""
+
+    name: Text = ""
+    addr: Octets = b""
+    port: UInt16 = 0
+    tags: TextMap = field(default_factory=dict)
+    status: Text = ""
+    protocol_min: UInt8 = 0
+    protocol_max: UInt8 = 0
+    protocol_cur: UInt8 = 0
+    delegate_min: UInt8 = 0
+    delegate_max: UInt8 = 0
+    delegate_cur: UInt8 = 0
+
+
+MemberList = Annotated[tuple[RpcMember, ...], schema.array(schema.nested(_Struct(RpcMember)))]
+
+
+@frozen
+class Joined:
+    """The number of addresses that answered."""
+
+    num: I32 = 0
+
+
+@frozen
+class Members:
+    """The members that were asked for."""
+
+    members: MemberList = ()
+
+
+@frozen
+class KeyReply:
+    """The answers of the members to a command about keys.
+
+    Attributes:
+        messages: by member.
+        num_nodes: members that were asked.
+        num_resp: members that answered.
+        num_err: members that refused.
+        keys: how many members have each key, in base64; None unless keys were listed.
+    """
+
+    messages: TextMap = field(default_factory=dict)
+    num_nodes: I32 = 0
+    num_resp: I32 = 0
+    num_err: I32 = 0
+    keys: Annotated[Mapping[str, int] | None, schema.optional(schema.mapping(_TEXT, _I32))] = field(
+        default=None, repr=False
+    )
+
+
+@frozen
+class RpcCoordinate:
+    """A network coordinate in Vivaldi's space, in seconds."""
+
+    adjustment: Float64 = 0.0
+    error: Float64 = 0.0
+    height: Float64 = 0.0
+    vec: Annotated[tuple[float, ...], schema.array(schema.FLOAT64)] = ()
+
+
+@frozen
+class CoordinateReply:
+    """The coordinate of a member. `ok` is false if the coordinate is not known."""
+
+    coord: Annotated[RpcCoordinate, schema.nested(_Struct(RpcCoordinate))] = RpcCoordinate()
+    ok: Flag = False
+
+
+@frozen
+class Stats:
+    """Names and texts, by section. The sections are the keys of the body."""
+
+    sections: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+
+
+REPLIES: Final[Mapping[str, type]] = {
+    "join": Joined,
+    "members": Members,
+    "members-filtered": Members,
+    **dict.fromkeys(("install-key", "use-key", "remove-key", "list-keys"), KeyReply),
+    "stats": Stats,
+    "get-coordinate": CoordinateReply,
+}
+"""The body of the response to each command that has one."""
+
+
+# Records
+
+
+@frozen
+class LogRecord:
+    """A line of the agent's log."""
+
+    log: Text
+
+
+@frozen
+class StreamRecord:
+    """An event. `event` is one of MEMBER_EVENTS, USER or QUERY, and says which other fields count."""
+
+    event: Text
+    members: MemberList = ()
+    query_id: Annotated[UInt64, "ID"] = 0
+    ltime: Annotated[UInt64, "LTime"] = 0
+    name: Text = ""
+    payload: Octets = b""
+    coalesce: Flag = False
+
+
+@frozen
+class QueryRecord:
+    """An answer to a query, or its end: `kind` is ACK, RESPONSE or DONE."""
+
+    sender: Annotated[Text, "From"]
+    payload: Octets
+    kind: Annotated[Text, "Type"]
+
+
+RECORDS: Final[Mapping[str, type]] = {"monitor": LogRecord, "stream": StreamRecord, "query": QueryRecord}
+"""The records that follow the response to each of these commands."""
+
+_MEMBER_KEYS: Final = ("Event", "Members")
+_STREAM_KEYS: Final = {
+    USER: ("Coalesce", "Event", "LTime", "Name", "Payload"),
+    QUERY: ("Event", "ID", "LTime", "Name", "Payload"),
+}
+
+
+# Bytes
+
+
+_STATS: Final = schema.converted(schema.mapping(_TEXT, schema.mapping(_TEXT, _TEXT)), Stats, attrgetter("sections"))
+
+_BODIES: Final[Mapping[type, Any]] = {
+    message: _STATS if message is Stats else _Struct(message)
+    for message in (RequestHeader, ResponseHeader, *REQUESTS.values(), *REPLIES.values(), *RECORDS.values(), RpcMember)
+    if message is not None
+}
+"""What reads and writes the messages of each class, with the methods `read` and `plain`."""
+
+
+def encode(message: Any) -> bytes:
+    """Return a header, or the body of a request, a response or a record.
+
+    Raises:
+        LocalProtocolError: a field, which is named, has a value that the wire cannot carry.
+    """
+    plain = _BODIES[type(message)].plain(message)
+    if isinstance(message, StreamRecord):
+        plain = {key: plain[key] for key in _STREAM_KEYS.get(message.event, _MEMBER_KEYS)}
+    return pack_modern(plain)
+
+
+def encode_request(command: str, seq: int, body: object | None = None) -> bytes:
+    """Return a request: its header, and its body if the command has one. Raise as `encode`."""
+    return encode(RequestHeader(command, seq)) + (b"" if body is None else encode(body))
+
+
+def encode_members(members: Sequence[bytes]) -> bytes:
+    """Return the body of the response to `members`. Thousands of members take long, so each is encoded before."""
+    return b"\x81" + pack_modern("Members") + pack_array(members)  # a map with one entry
+
+
+def decode(message: type[_T], data: bytes, entries_max: int = REQUEST_ENTRIES_MAX) -> _T:
+    """Return a message of this class.
+
+    Raises:
+        RemoteProtocolError: `data` is none, or has more than `entries_max` entries. A wrong field is named.
+    """
+    found: _T = _BODIES[message].read(Reader(data, 0, entries_max))
+    return found

@@ -1,0 +1,194 @@
+"""What a Serf agent says, in the terms of this node: its members, those that it has lost, and its figures."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.logs import shown
+from onevalue.common.members import HTTP_TAG, UNREACHABLE, Happening, Member, Status, count_by_status
+from onevalue.common.types import Rng, host_port
+from onevalue.gossip.agent.rpc import MEMBER_EVENTS, RpcMember, StreamRecord
+from onevalue.gossip.swim.members import is_addr, to_address
+
+REJOIN_AFTER_S: Final = 10.0
+"""An agent that has known no other member for so many seconds is asked to join some."""
+
+REJOIN_PAUSE_S: Final = 30.0
+"""Seconds until the agent is asked again."""
+
+REJOIN_MAX: Final = 3
+"""Members that the agent is asked to join at once."""
+
+KNOWN_MAX: Final = 256
+"""Members that are remembered for that."""
+
+JOIN, LEAVE, FAILED, UPDATE, REAP = MEMBER_EVENTS
+
+_HAPPENINGS: Mapping[str, tuple[str, str]] = {
+    JOIN: ("joined", "member joined"),
+    LEAVE: ("left", "member left"),
+    FAILED: ("failed", "member failed"),
+    UPDATE: ("changed", "member changed its tags"),
+    REAP: ("forgotten", "member forgotten"),
+}
+"""The kind of happening for each event, and its words."""
+
+_NOWHERE = "0.0.0.0"  # noqa: S104  # shown, never bound
+"""Shown as the address of this node until the agent has told it."""
+
+_STATUS = {status.value: status for status in Status}
+
+
+class AgentMembers:
+    """The members that the agent showed last, by name. This node is always among them.
+
+    An agent that starts again knows nobody, unless it was started with `-join`, `-retry-join` or `-snapshot`. So
+    members are remembered beyond that, for the agent to join them, unless they have left on purpose.
+
+    Args:
+        local_name: of this node.
+        remembered: members of the last run, which count until the agent has shown its own.
+        rng: chooses the members to join, so that the nodes of a cluster do not all ask the same ones.
+    """
+
+    def __init__(self, local_name: str, remembered: Sequence[Member], rng: Rng) -> None:
+        self._unplaced = Member(local_name, _NOWHERE, 0, Status.ALIVE, suspect=False, tags={HTTP_TAG: UNREACHABLE})
+        self._members = {**{member.name: member for member in remembered}, local_name: self._unplaced}
+        self._sorted: Sequence[Member] | None = None
+        self._rng = rng
+        self._to_join: dict[str, Member] = {}
+        self._alone_since: float | None = None
+        for member in remembered:
+            self._remember(member)
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def get(self, name: str) -> Member | None:
+        """Return a member; None if there is none, and for this node until the agent has shown it."""
+        member = self._members.get(name)
+        return None if member is self._unplaced else member
+
+    def sorted(self) -> Sequence[Member]:
+        """Return all members by name: the same object as before while nothing has changed."""
+        if self._sorted is None:
+            self._sorted = tuple(self._members[name] for name in sorted(self._members))
+        return self._sorted
+
+    def others(self) -> Iterator[Member]:
+        """Yield all members but this node."""
+        return (member for member in self._members.values() if member.name != self._unplaced.name)
+
+    def counts(self) -> tuple[int, int, int]:
+        """Return the numbers that `AgentStats.counts` has."""
+        counts = count_by_status(self.sorted())
+        return len(self._members), counts[Status.FAILED], counts[Status.LEFT]
+
+    # What the agent shows
+
+    def renew(self, listed: Sequence[RpcMember]) -> bool:
+        """Take over the agent's list of members. Return whether anything has changed."""
+        members = {each.name: self._member(each) for each in listed if each.status in _STATUS}
+        members.setdefault(self._unplaced.name, self._unplaced)
+        if members == self._members:
+            return False
+        self._members, self._sorted = members, None
+        for member in members.values():
+            self._remember(member)
+        return True
+
+    def apply(self, record: StreamRecord) -> Iterator[Happening]:
+        """Take over the members of an event, and yield each change in words."""
+        for each in record.members:
+            kind, words = _HAPPENINGS[record.event]
+            if record.event == REAP and each.name != self._unplaced.name:
+                self._members.pop(each.name, None)
+                self._to_join.pop(each.name, None)
+            elif each.status in _STATUS:
+                self._members[each.name] = self._member(each)
+                self._remember(self._members[each.name])
+            self._sorted = None
+            yield Happening(kind, f"{words}: {shown(each.name)}", each.name)
+
+    def _member(self, listed: RpcMember) -> Member:
+        """Convert a member. One that has not changed stays the same object, so that observers find changes quickly.
+
+        Raises:
+            RemoteProtocolError: the member has no address.
+        """
+        if not is_addr(listed.addr):
+            raise RemoteProtocolError(f"the agent tells of {listed.name!r} without an address")
+        host, port = to_address(listed.addr, listed.port)
+        member = Member(listed.name, host, port, _STATUS[listed.status], suspect=False, tags=listed.tags)
+        old = self._members.get(listed.name)
+        return old if old is not None and old == member else member
+
+    # What the agent has lost
+
+    def lost(self) -> Sequence[Member]:
+        """Return the members that an agent has lost, as failed; none while it knows any that has not left."""
+        return [] if self._has_others else [replace(each, status=Status.FAILED) for each in self._to_join.values()]
+
+    def to_join(self, now: float) -> Sequence[str]:
+        """Return the addresses that the agent is to join now: none while it knows another member.
+
+        A failed member counts: the agent itself goes on looking for it.
+        """
+        if self._has_others:
+            self._alone_since = None
+        elif self._alone_since is None:
+            self._alone_since = now
+        elif self._to_join and now >= self._alone_since + REJOIN_AFTER_S:
+            self._alone_since = now + REJOIN_PAUSE_S - REJOIN_AFTER_S
+            some = self._rng.sample(sorted(self._to_join), min(REJOIN_MAX, len(self._to_join)))
+            return [host_port(self._to_join[name].address, self._to_join[name].port) for name in some]
+        return ()
+
+    @property
+    def _has_others(self) -> bool:
+        return any(member.status is not Status.LEFT for member in self.others())
+
+    def _remember(self, member: Member) -> None:
+        """Remember a member that is present, and forget one that has left."""
+        has_room = member.name in self._to_join or len(self._to_join) < KNOWN_MAX
+        if member.status is Status.LEFT:
+            self._to_join.pop(member.name, None)
+        elif member.is_present and member.name != self._unplaced.name and has_room:
+            self._to_join[member.name] = member
+
+
+_CLOCKS = ("member_time", "event_time", "query_time")
+_COUNTS = ("members", "failed", "left")
+_QUEUES = {"intent_queue": "intents", "event_queue": "events", "query_queue": "queries"}
+
+
+class AgentStats:
+    """Figures of an agent. What it does not tell is 0, or None. A text that is no number counts as 0.
+
+    Args:
+        sections: the agent's answer to `stats`.
+
+    Attributes:
+        sections: the argument.
+        name: of the agent.
+        clocks: Lamport times of members, events and queries.
+        counts: all members that it remembers, those that failed, and those that left.
+        health_score: 0 is best.
+        encrypted: whether its gossip is.
+        queues: how many messages wait, by queue.
+    """
+
+    def __init__(self, sections: Mapping[str, Mapping[str, str]]) -> None:
+        serf = sections.get("serf", {})
+        self.sections = sections
+        self.name = sections.get("agent", {}).get("name", "")
+        self.clocks = tuple(_number(serf.get(name)) for name in _CLOCKS)
+        self.counts = tuple(_number(serf.get(name)) for name in _COUNTS)
+        self.health_score = _number(serf["health_score"]) if "health_score" in serf else None
+        self.encrypted = serf["encrypted"] == "true" if "encrypted" in serf else None
+        self.queues = {queue: _number(serf[name]) for name, queue in _QUEUES.items() if name in serf}
+
+
+def _number(text: str | None) -> int:
+    return int(text) if text is not None and text.isascii() and text.isdecimal() and len(text) < 20 else 0

@@ -1,0 +1,94 @@
+"""What a program on this host says about the value that it reads: it is applied, or it has failed.
+
+`onevalue watch --exec` reports each run. Other members learn the last report by a query (`health/node_status.py`).
+"""
+
+from collections.abc import Callable
+
+from onevalue.store.heartbeats import STUCK_AFTER_S
+from onevalue.store.reports import Report
+from onevalue.store.store import Change, Store
+
+SILENT_S = 10.0
+"""If a value was current for this long without a report, the program has exited and its last report is discarded."""
+
+SERVED_TAGS_MAX = 16_384
+"""Versions of a rollout's new value that a node remembers. A report about an older one does not count."""
+
+
+class Applied:
+    """Keeps the last report of this host, and its verdict on the rollout.
+
+    Writes to other keys change the tag of a rollout's new value, possibly faster than a program can apply it. A report
+    therefore counts for the rollout if it names any value that this host has served as part of it.
+
+    Args:
+        seconds: of the reactor.
+        store: the value.
+
+    Attributes:
+        report: the last report; None before the first, and when the program has exited.
+        rollout_id: the rollout whose stage includes this host, or the last one if it failed here; else "".
+        verdict: the first failure with the rollout's new value, or else the last success; None without a report.
+    """
+
+    def __init__(self, *, seconds: Callable[[], float], store: Store) -> None:
+        self.report: Report | None = None
+        self.rollout_id = ""
+        self.verdict: Report | None = None
+        self._seconds = seconds
+        self._store = store
+        self._observers: list[Callable[[], object]] = []
+        self._read = store.here.value_tag  # tag of the value that programs here read
+        self._since_s = seconds()
+        self._unreported_since_s: float | None = None  # the first change after the last report
+        self._stage_key = ""
+        self._served: dict[str, None] = {}  # oldest first
+        self._follow_stage()
+        store.observe(self._changed)
+
+    @property
+    def failure(self) -> Report | None:
+        """The report that the rollout in progress has failed on this host; None if it has not."""
+        return self.verdict if self._stage_key and self.verdict is not None and not self.verdict.ok else None
+
+    def observe(self, observer: Callable[[], object]) -> None:
+        """Call `observer` after each report."""
+        self._observers.append(observer)
+
+    def take(self, report: Report) -> None:
+        """Replace the last report."""
+        self.report, self._unreported_since_s = report, None
+        self._update_verdict()
+        for observer in self._observers:
+            observer()
+
+    def _changed(self, _change: Change) -> None:
+        now, before, self._read = self._seconds(), self._read, self._store.here.value_tag
+        if before != self._read:
+            if self._unreported_since_s is None:
+                self._unreported_since_s = now
+            # Under a steady writer no value is current for SILENT_S.
+            is_silent = now - self._since_s >= SILENT_S or now - self._unreported_since_s >= STUCK_AFTER_S
+            if self.report is not None and self.report.etag != before and is_silent:
+                self.report = None
+            self._since_s = now
+        self._follow_stage()
+
+    def _follow_stage(self) -> None:
+        stage = self._store.current.stage
+        if stage is None or self._store.host not in stage.on:
+            if self.verdict is None or self.verdict.ok:  # a failure stays, so that the command can say who failed
+                self.rollout_id, self.verdict = "", None
+            self._stage_key, self._served = "", {}
+            return
+        if stage.key != self._stage_key:
+            self._stage_key, self._served, self.rollout_id, self.verdict = stage.key, {}, stage.id, None
+        self._served[self._read] = None
+        if len(self._served) > SERVED_TAGS_MAX:
+            del self._served[next(iter(self._served))]
+        self._update_verdict()
+
+    def _update_verdict(self) -> None:
+        if self.report is not None and self.report.etag in self._served and self.failure is None:
+            self.verdict = self.report

@@ -1,0 +1,79 @@
+"""Respond to status queries from members, pages and commands, in the format of `node_status.py`."""
+
+from collections.abc import Callable
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.members import EVENT_NAME
+from onevalue.common.membership import IMembership
+from onevalue.health.applied import Applied
+from onevalue.health.fleet import FOLLOWING_S
+from onevalue.health.node_status import TROUBLE_NAME, encode_holding
+from onevalue.health.report import HealthReport
+from onevalue.replication.core import Spread
+from onevalue.store.journal.journal import Journal
+from onevalue.store.reports import fails_on
+from onevalue.store.state import generation_of
+from onevalue.store.store import Change, Store
+
+
+class OwnHolding:
+    """Says which state this node holds since when, how its host is, and what a program here has reported.
+
+    Args:
+        seconds: of the reactor.
+        membership: asks for the answers.
+        store, spread, applied, journal, health: those of this node.
+    """
+
+    def __init__(
+        self,
+        *,
+        seconds: Callable[[], float],
+        membership: IMembership,
+        store: Store,
+        spread: Spread,
+        applied: Applied,
+        journal: Journal,
+        health: HealthReport,
+    ) -> None:
+        self._seconds = seconds
+        self._store = store
+        self._spread = spread
+        self._applied = applied
+        self._journal = journal
+        self._health = health
+        self._since_s = seconds()
+        store.observe(self._changed)
+        membership.answer_query(EVENT_NAME, self.answer)
+        membership.answer_query(TROUBLE_NAME, self.answer_trouble)
+
+    def _changed(self, _change: Change) -> None:
+        self._since_s = self._seconds()
+
+    def answer(self, _payload: bytes) -> bytes:
+        """Return the answer."""
+        return encode_holding(
+            self._store.current,
+            learning=self._spread.learning,
+            held_s=self._seconds() - self._since_s,
+            report=self._applied.report,
+            trouble=self._journal.trouble,
+            worry=self._health.worry(),
+            rollout=self._applied.rollout_id,
+            works=None if self._applied.verdict is None else self._applied.verdict.ok,
+        )
+
+    def answer_trouble(self, payload: bytes) -> bytes:
+        """Return the answer if something is wrong here, or if this node holds another state than that of this tag."""
+        current, report = self._store.current, self._applied.report
+        has_trouble = self._journal.trouble or self._health.worry() or fails_on(current, self._store.host, report)
+        return self.answer(payload) if has_trouble or self._differs(payload.decode("ascii", "replace")) else b""
+
+    def _differs(self, tag: str) -> bool:
+        current = self._store.current
+        try:
+            is_ahead = generation_of(tag) < current.generation
+        except RemoteProtocolError:
+            return False
+        # A write may have overtaken the question. Then all hosts are ahead for a moment, and that is no trouble.
+        return self._seconds() - self._since_s >= FOLLOWING_S if is_ahead else tag != current.tag

@@ -1,0 +1,145 @@
+"""Delta-encode the causal context.
+
+It does not fit in a gossip event, so an event names a base state and the intent of the write. A receiver that holds the
+base, or did recently, derives the context. The others fetch it from the sender.
+"""
+
+from collections import deque
+from collections.abc import Mapping
+from dataclasses import replace
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.document.values import Value, canonical
+from onevalue.store.crdt.causal import stamps_to_json
+from onevalue.store.crdt.causal_parser import paths_from_json, seconds_from_json, stamps_from_json, timer_from_json
+from onevalue.store.crdt.local_writes import PERMANENT, Intent, apply_write, intent_of
+from onevalue.store.crdt.merging import leads_to
+from onevalue.store.state import State, context_of
+from onevalue.store.store import writer_of
+
+KNOWN_MAX = 8
+"""States that a node remembers as bases: some MB at most."""
+
+
+@frozen
+class Basis:
+    """What an event says about the context of its state.
+
+    Attributes:
+        on: the digest of the base; "" if the context does not follow from one, so that receivers must fetch it.
+        start: see Store.
+        intent: of the write. Its `at` is None if the stamp has the time of the state.
+    """
+
+    on: str
+    start: str
+    intent: Intent = PERMANENT
+
+    @property
+    def bare(self) -> "Basis":
+        """The shortest form, which makes receivers fetch the context."""
+        return Basis("", self.start, Intent(deepens=self.intent.deepens))
+
+
+class Bases:
+    """The states on which events may build, at one node.
+
+    Args:
+        host: name of the node.
+        start: see Store.
+        current: the state that it holds.
+    """
+
+    def __init__(self, host: str, start: str, current: State) -> None:
+        self._start = start
+        self._writer = writer_of(host, start)
+        self._shared = current  # the newest state that others have from this node, or it from them
+        self._known: deque[State] = deque(maxlen=KNOWN_MAX)  # digests take time, so they are made when an event comes
+        self.note(current)
+
+    def note(self, *states: State) -> None:
+        """Remember these states."""
+        for state in states:
+            if state.context is not None and state is not (self._known[-1] if self._known else None):
+                self._known.append(state)
+
+    def share(self, current: State) -> None:
+        """Note that others have all that led to this state."""
+        self._shared = current
+
+    @property
+    def shared(self) -> State:
+        """The base of this node's next event."""
+        return self._shared
+
+    def base_of(self, basis: Basis) -> State | None:
+        """Return the base that an event names; None if this node does not know it."""
+        return next((each for each in self._known if each.digest == basis.on), None) if basis.on else None
+
+    def has_led_to(self, current: State, write: State) -> bool:
+        """Return whether a write of this node is part of a state."""
+        return leads_to(write, self._writer, current)
+
+    def basis_of(self, state: State) -> Basis | None:
+        """Return what the event of an own write says about its context; None in a strict cluster."""
+        if state.context is None:
+            return None
+        basis = Basis(self._shared.digest, self._start, intent_of(self._shared, state, self._writer))
+        derived = context_of(_derived(self._shared, state, basis))
+        if derived == state.context:
+            return basis
+        also = {path: stamp for path, stamp in state.context.stamps.items() if derived.stamps.get(path) != stamp}
+        basis = replace(basis, intent=replace(basis.intent, also=also))
+        is_own = all(stamp.writer == self._writer for stamp in also.values())
+        return basis if is_own and _derived(self._shared, state, basis).context == state.context else basis.bare
+
+    def derived(self, state: State, basis: Basis) -> State | None:
+        """Return the state of an event with its past; None if this node does not know the base."""
+        base = self.base_of(basis)
+        if base is None:
+            return None
+        self._known.remove(base)
+        self.note(base)  # others may have built on it, too
+        return _derived(base, state, basis)
+
+
+def _derived(base: State, state: State, basis: Basis) -> State:
+    intent = replace(basis.intent, at=state.time) if basis.intent.at is None else basis.intent
+    return apply_write(base, state, writer_of(state.origin, basis.start), intent)
+
+
+def basis_texts(basis: Basis) -> dict[str, bytes]:
+    """Return a basis as fields of an event, each as canonical JSON. Release 0.2 only reads `on`, not `base`."""
+    intent = basis.intent
+    optional: dict[str, Value] = {
+        "also": stamps_to_json(intent.also),
+        "at": intent.at,
+        "expires": None if intent.expires is None else [*intent.expires],
+        "for": intent.for_s,
+        "named": [[*path] for path in intent.named],
+    }
+    fields = {"base" if intent.deepens else "on": basis.on, "start": basis.start}
+    return {name: canonical(each) for name, each in (*fields.items(), *optional.items()) if each or name in fields}
+
+
+def basis_from_json(obj: Mapping[str, Value]) -> Basis | None:
+    """Return the basis in an event; None for an event of a release before 0.2.
+
+    Raises:
+        RemoteProtocolError: it is malformed.
+    """
+    if "on" not in obj and "base" not in obj:
+        return None
+    on, start = obj.get("base", obj.get("on")), obj.get("start", "")
+    if not (isinstance(on, str) and isinstance(start, str)):
+        raise RemoteProtocolError("base, on and start of a value event must be strings")
+    intent = Intent(
+        named=paths_from_json(obj.get("named", ())),
+        for_s=seconds_from_json(obj.get("for", 0.0)),
+        expires=timer_from_json(obj["expires"]) if "expires" in obj else None,
+        deepens="base" in obj,
+        at=seconds_from_json(obj["at"]) if "at" in obj else None,
+        also=stamps_from_json(obj.get("also", ())),
+    )
+    return Basis(on, start, intent)

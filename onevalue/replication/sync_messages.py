@@ -1,0 +1,215 @@
+"""Statements: the JSON that two nodes exchange in `POST /notify`, and what a node answers to a Serf query.
+
+A request, and an answer from a node that also has the value 42:
+
+    {"name": "n1", "learning": false, "state": {"generation": 4, "value": 42, "origin": "n2", "time": 1700000000.0}}
+    {"name": "n2", "learning": false, "state": {...}, "changed": false, "refused": null}
+
+- The state has its causal context (store/crdt/causal.py): `"context"` if that is deep, `"past"` if it is two-level.
+  Releases before 0.2 send none. `"keys": true` says that the node understands deep contexts.
+- `"tag"` stands in place of `"state"` where that is large, with `"context_digest"` or `"digest"`. The node with the
+  older state gets the whole state in the response, so a node fetches a state by sending its own.
+- `"confirm": true` in a request asks the receiver to answer only when the state that it then holds is on its disk. The
+  answer says so with `"durable": true`.
+- `"before": "4-6b86b273ff34fce1"` in a request asks which state stood before this write of the receiver. The answer has
+  that state as `"before"`, if the receiver's history still has both. Its context has only the overrides.
+- `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
+- `"cluster"` is the sender's cluster name, if it has one (cluster_name.py).
+- `"changed"` and `"refused"` say what the receiver did with the request's state.
+"""
+
+from dataclasses import field, replace
+from typing import Any
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.frozen import frozen
+from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, object_text, parse_json
+from onevalue.replication.peers import Contact
+from onevalue.store.countdown import Remainders, remainders_from_json
+from onevalue.store.crdt.causal import CONTEXT_SIZE_MAX, DIGEST_LENGTH, OVERRIDES_SIZE_MAX
+from onevalue.store.crdt.causal_parser import seconds_from_json
+from onevalue.store.state import ORIGIN_LENGTH_MAX, State, context_of, generation_of, is_text, state_from_json
+from onevalue.store.store import Source
+
+STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_MAX + 8 * 1024
+"""Largest statement or answer that a node reads, in bytes of JSON."""
+
+STATE_SENT_SIZE_MAX = 1024
+"""Largest value that is part of every statement, in bytes of JSON, and the largest past. The tag stands for more."""
+
+NO_TAG = f"0-{0:016}"
+"""Stands for the state in a response to a node of another cluster."""
+
+_DEPTH_MAX = VALUE_DEPTH_MAX + 6  # an override is nested so deep in a statement
+
+
+@frozen
+class Statement:
+    """What a node says about itself.
+
+    Attributes:
+        name: name of the node.
+        learning: True if the node takes no writes yet, because its cluster may hold a newer state.
+        state: the state that the node holds; None if the statement has only the tag.
+        named: the tag, if `state` is None.
+        named_digest: the digest, if `state` is None; "" from an older version.
+        confirm: asks the receiver to answer when its state is on its disk.
+        durable: the state is on the node's disk. Only an answer to `confirm` says so.
+        before: in a request the tag of a write of the receiver; in the answer the state that stood before that write.
+        is_deep: `named_digest` is that of a deep context.
+        merges_by_key: the node understands deep contexts.
+        remainders: of the node's pending TTLs.
+        clock: the node's wall clock; None from an older version.
+        cluster: see `ClusterName.token`.
+    """
+
+    name: str
+    learning: bool
+    state: State | None
+    named: str = ""
+    confirm: bool = False
+    durable: bool = False
+    before: str | State | None = None
+    named_digest: str = ""
+    is_deep: bool = False
+    merges_by_key: bool = True
+    remainders: Remainders = field(default_factory=dict, compare=False)
+    clock: float | None = field(default=None, compare=False)
+    cluster: str = ""
+
+    @property
+    def tag(self) -> str:
+        """Tag of the state that the node holds."""
+        return self.named if self.state is None else self.state.tag
+
+    @property
+    def digest(self) -> str:
+        """Digest of that state; "" from an older version."""
+        return self.named_digest if self.state is None else self.state.digest
+
+    @property
+    def generation(self) -> Generation:
+        """Generation of the state that the node holds."""
+        return generation_of(self.named) if self.state is None else self.state.generation
+
+
+@frozen
+class Exchange:
+    """An exchange of statements that this node begins.
+
+    Attributes:
+        contact: the member to call.
+        source: the reason of the call, for the history.
+        confirm: ask the member to answer when its state is on its disk.
+        our_tag: tag of the state that this node held when the exchange began.
+    """
+
+    contact: Contact
+    source: Source
+    confirm: bool = False
+    our_tag: str = ""
+
+
+@frozen
+class PushOutcome:
+    """What a node did with a state that it was sent: whether its own state changed, or why the state was refused."""
+
+    changed: bool
+    refused: str | None = None
+
+
+def stating(state: State, *, whole: bool) -> dict[str, Any]:
+    """Return the fields of a Statement for a state: itself if it is small or the `whole` is wanted, else its tag."""
+    if whole or max(len(state.text), len(state.context_text)) <= STATE_SENT_SIZE_MAX:
+        return {"state": state, "named": "", "named_digest": ""}
+    return {"state": None, "named": state.tag, "named_digest": state.digest, "is_deep": context_of(state).is_deep}
+
+
+def encode_statement(statement: Statement) -> bytes:
+    """Return the JSON body of a request."""
+    return object_text(_fields(statement))
+
+
+def encode_answer(statement: Statement, *, changed: bool, refused: str | None) -> bytes:
+    """Return the JSON body of an answer."""
+    return object_text({**_fields(statement), "changed": canonical(changed), "refused": canonical(refused)})
+
+
+def decode_statement(body: bytes) -> Statement:
+    """Return the statement in the body of a request or of an answer. Unknown fields are ignored.
+
+    Raises:
+        RemoteProtocolError: the body is too long or no JSON, or a field is missing or wrong.
+    """
+    obj = load_json(body, "a statement")
+    if not isinstance(obj, dict):
+        raise RemoteProtocolError("a statement is a JSON object")
+    if not is_text(cluster := obj.get("cluster", ""), ORIGIN_LENGTH_MAX):
+        raise RemoteProtocolError(f"cluster must be a string of at most {ORIGIN_LENGTH_MAX} characters")
+    clock = seconds_from_json(obj["clock"]) if "clock" in obj else None
+    remainders = remainders_from_json(obj.get("remainders", {}))
+    return replace(
+        _statement(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock, cluster=cluster
+    )
+
+
+def _statement(obj: dict[str, Value]) -> Statement:
+    name, learning = obj.get("name"), obj.get("learning")
+    confirm, durable = obj.get("confirm", False), obj.get("durable", False)
+    if not is_text(name, ORIGIN_LENGTH_MAX) or not name:
+        raise RemoteProtocolError(f"name must be a text of 1 to {ORIGIN_LENGTH_MAX} characters")
+    if not (isinstance(learning, bool) and isinstance(confirm, bool) and isinstance(durable, bool)):
+        raise RemoteProtocolError("learning, confirm and durable must be true or false")
+    before = _before(obj["before"]) if "before" in obj else None
+    if "state" in obj:
+        return Statement(name, learning, state_from_json(obj["state"]), "", confirm, durable, before)
+    tag, digest = obj.get("tag"), obj.get("context_digest", obj.get("digest", ""))
+    generation_of(tag)  # raises if this is no tag
+    if not is_text(digest, DIGEST_LENGTH):
+        raise RemoteProtocolError(f"digest must be a text of {DIGEST_LENGTH} characters")
+    return Statement(name, learning, None, str(tag), confirm, durable, before, digest, "context_digest" in obj)
+
+
+def _before(found: Value) -> str | State:
+    if not isinstance(found, str):
+        return state_from_json(found)
+    generation_of(found)  # as above
+    return found
+
+
+def load_json(body: bytes, what: str, size_max: int = STATEMENT_SIZE_MAX) -> Value:
+    """Return the JSON value that a peer sent. `what` names it in errors.
+
+    Raises:
+        RemoteProtocolError: the body has more than `size_max` bytes, or is not strict JSON (`parse_json`).
+    """
+    if len(body) > size_max:
+        raise RemoteProtocolError(f"{what} has at most {size_max} bytes")
+    try:
+        return parse_json(body, _DEPTH_MAX)
+    except RemoteProtocolError as error:
+        raise RemoteProtocolError(f"{what} must be JSON: {error}") from None
+
+
+def _fields(statement: Statement) -> dict[str, bytes]:
+    """Return the fields of the JSON object, each as its canonical text."""
+    fields = {"name": canonical(statement.name), "learning": canonical(statement.learning)}
+    if statement.state is not None:
+        fields["state"] = statement.state.json_with_context
+    else:
+        fields["tag"] = canonical(statement.named)
+        if statement.named_digest:
+            fields["context_digest" if statement.is_deep else "digest"] = canonical(statement.named_digest)
+    if statement.before is not None:
+        before = statement.before
+        fields["before"] = canonical(before) if isinstance(before, str) else before.json_with_context
+    if statement.merges_by_key:
+        fields["keys"] = b"true"
+    if statement.remainders:
+        fields["remainders"] = canonical(dict(statement.remainders))
+    if statement.cluster:
+        fields["cluster"] = canonical(statement.cluster)
+    if statement.clock is not None:
+        fields["clock"] = canonical(statement.clock)
+    return fields | {key: b"true" for key in ("confirm", "durable") if getattr(statement, key)}

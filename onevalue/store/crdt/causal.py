@@ -1,0 +1,273 @@
+"""The causal context of a state: a version vector, a stamp per register, unresolved conflicts and pending TTLs.
+
+Two contexts are enough to distinguish concurrent writes from sequential ones (merging.py), without a history or a
+common ancestor.
+
+A context is *deep*: it has a register for every key. Only while the cluster has nodes of release 0.2 is it *two-level*,
+the format that those nodes merge. upgrade.py converts it.
+"""
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from dataclasses import field, replace
+from itertools import chain
+from typing import Self
+
+from onevalue.common.frozen import frozen
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, canonical
+from onevalue.store.crdt.registers import TWO_LEVELS, Patch, patch_to_json
+from onevalue.store.crdt.stamps import Conflict, Override, Stamp, Temporary, Timer
+
+WRITERS_MAX = 512
+"""Entries of a version vector. Each start of a node that writes adds one; the writes of pruned ones count as seen."""
+
+STAMPS_MAX = 512
+"""Registers whose stamp a context keeps."""
+
+CONFLICTS_MAX = 32
+"""Conflicts that a context lists."""
+
+CONFLICT_SIZE_MAX = 256
+"""Bytes of an overwritten value. A longer one is only in the history of the hosts that had it."""
+
+POSSIBLE_LOSSES_MAX = 16
+"""Possible losses that a context remembers. Dismissed ones are pruned first."""
+
+CONTEXT_SIZE_MAX = 160 * 1024
+"""Bytes of a context's JSON that every release accepts from a peer."""
+
+OVERRIDES_SIZE_MAX = 96 * 1024
+"""Bytes of the JSON of `overrides`. They are never pruned. With `hidden`, they add at most twice this to a state."""
+
+PRUNED_SIZE_MAX = 128 * 1024
+"""Bytes to which a context is pruned. Authors do not count: an event may lack them, and all nodes must prune alike."""
+
+_ENTRY_OVERHEAD = 64
+"""Upper bound on the bytes of numbers and punctuation that one stamp or one writer adds to the JSON."""
+
+_NAME_OVERHEAD = 3
+"""Bytes of punctuation around each name in a path."""
+
+DIGEST_LENGTH = 16
+"""Hex digits of a digest."""
+
+
+@frozen
+class CausalContext:
+    """See the module.
+
+    Attributes:
+        versions: the version vector: the generation of each writer's last write that the state contains.
+        versions_floor: writes up to this generation count as seen, whatever `versions` says.
+        stamps: the last permanent write of each register, including removals.
+        stamps_floor: a register without a stamp was written at this generation or earlier.
+        cluster: two-level only: the time of the cluster's first write; 0.0 before it.
+        conflicts: overwritten changes that nobody has dismissed or resolved by writing the key.
+        temporary: two-level only: the registers that have a TTL.
+        possible_losses: merges that may have overwritten changes which `conflicts` does not list, by the tag of the
+            smaller state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
+        is_deep: see the module. The remaining attributes are empty in a two-level context.
+        inherited: second-level stamps from before the conversion. They apply to all keys below that have none.
+        overrides: the layer of writes with a TTL.
+        hidden: turns the visible document into the permanent one.
+        latest: the newest write that named a key. One fast clock would dominate a maximum over all stamps.
+    """
+
+    versions: Mapping[str, int] = field(default_factory=dict)
+    versions_floor: int = 0
+    stamps: Mapping[Path, Stamp] = field(default_factory=dict)
+    stamps_floor: int = 0
+    cluster: float = 0.0
+    conflicts: frozenset[Conflict] = frozenset()
+    temporary: frozenset[Temporary] = frozenset()
+    possible_losses: Mapping[str, bool] = field(default_factory=dict)
+    is_deep: bool = False
+    inherited: Mapping[Path, Stamp] = field(default_factory=dict)
+    overrides: frozenset[Override] = frozenset()
+    hidden: Patch = field(default_factory=dict)
+    latest: Stamp | None = None
+
+    # Causality --------------------------------------------------------------------------------------------------------
+
+    def has_seen(self, stamp: Stamp) -> bool:
+        """Return whether the state contains the write with this stamp."""
+        return self._has(stamp.writer, stamp.generation)
+
+    def contains(self, other: Self) -> bool:
+        """Return whether the state contains all writes of another one."""
+        return all(self._has(writer, last) for writer, last in other.versions.items())
+
+    def _has(self, writer: str, generation: int) -> bool:
+        return generation <= self.versions_floor or generation <= self.versions.get(writer, 0)
+
+    def recorded(self, path: Path) -> Stamp | None:
+        """Return the stamp of a register; None if it was pruned or the register was never written."""
+        return self.stamps.get(path) or self.inherited.get(path[:TWO_LEVELS])
+
+    def stamp(self, path: Path) -> Stamp:
+        """Return the stamp of a register, or an anonymous one at the pruning floor."""
+        return self.recorded(path) or Stamp(0.0, self.stamps_floor, "")
+
+    @property
+    def newest(self) -> Stamp | None:
+        """The stamp of the newest write that named a key; None if there is none."""
+        return self.latest or max(self.stamps.values(), key=lambda stamp: stamp.key, default=None)
+
+    @property
+    def timers(self) -> dict[Timer, Stamp]:
+        """The pending TTLs, each with the stamp of its write."""
+        timers = {each.timer: self.stamp(each.path) for each in self.temporary}
+        return timers | {each.timer: each.stamp for each in self.overrides}
+
+    # Conflicts --------------------------------------------------------------------------------------------------------
+
+    @property
+    def possibly_lost(self) -> list[str]:
+        """The tags in `possible_losses` that nobody has dismissed."""
+        return sorted(tag for tag, dismissed in self.possible_losses.items() if not dismissed)
+
+    def dismissed(self, path: Path) -> Self:
+        """Return the context without the conflicts at or below `path`. The empty path includes possible losses."""
+        conflicts = frozenset(each for each in self.conflicts if each.path[: len(path)] != path)
+        losses = self.possible_losses if path else dict.fromkeys(self.possible_losses, True)
+        return replace(self, conflicts=conflicts, possible_losses=losses)
+
+    def with_possible_losses(self, *others: Mapping[str, bool]) -> Self:
+        """Return the context with the union of its own and these possible losses. A dismissal wins."""
+        losses = dict(self.possible_losses)
+        for tag, dismissed in (item for other in others for item in other.items()):
+            losses[tag] = dismissed or losses.get(tag, False)
+        newest = sorted(losses, key=lambda tag: (not losses[tag], len(tag), tag), reverse=True)[:POSSIBLE_LOSSES_MAX]
+        return replace(self, possible_losses={tag: losses[tag] for tag in newest})
+
+    # Pruning ----------------------------------------------------------------------------------------------------------
+
+    @property
+    def has_pruned_writers(self) -> bool:
+        """Whether `versions_floor` may come from pruning. Otherwise it comes from a state without a context."""
+        return len(self.versions) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
+
+    def bounded(self) -> Self:
+        """Return the context pruned to its limits on entries and bytes, oldest entries first."""
+        seen, parts = len(self.versions), len(self.stamps) + len(self.inherited)
+        lost, temporary = len(self.conflicts), len(self.temporary)
+        if seen > WRITERS_MAX or parts > STAMPS_MAX or lost > CONFLICTS_MAX:
+            return self._pruned(seen=WRITERS_MAX, parts=STAMPS_MAX, lost=CONFLICTS_MAX, temporary=temporary).bounded()
+        if self._is_clearly_small():
+            return self
+        counts = {"seen": seen, "parts": parts, "lost": lost, "temporary": temporary}
+        sizes = {name: len(canonical(each)) for name, each in self.to_json(with_authors=False).items()}
+        sizes["parts"] = sizes.get("parts", 0) + sizes.get("inherited", 0)
+        if sum(sizes.get(name, 0) for name in counts) <= PRUNED_SIZE_MAX:
+            return self
+        largest = max(counts, key=lambda name: sizes.get(name, 0))
+        return self._pruned(**{**counts, largest: counts[largest] * 7 // 8}).bounded()
+
+    def _is_clearly_small(self) -> bool:
+        """Return whether a cheap upper bound on the size is within the limit. This runs for every write."""
+        names = [*chain.from_iterable(self.stamps), *chain.from_iterable(self.inherited)]
+        writers = [stamp.writer for stamp in chain(self.stamps.values(), self.inherited.values())]
+        size = len(canonical("".join(chain(self.versions, names, writers))))
+        size += _ENTRY_OVERHEAD * (len(self.versions) + len(writers)) + _NAME_OVERHEAD * len(names)
+        if self.conflicts or self.temporary:
+            size += len(canonical(CausalContext(conflicts=self.conflicts, temporary=self.temporary).to_json()))
+        return size <= PRUNED_SIZE_MAX
+
+    def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> Self:
+        """Return the context with at most so many entries of each kind, named as in its JSON."""
+        versions, versions_floor = self.versions, self.versions_floor
+        if len(versions) > seen:
+            versions_floor = max(versions_floor, sorted(versions.values(), reverse=True)[seen])
+            versions = {writer: last for writer, last in versions.items() if last > versions_floor}
+        ttls = sorted(self.temporary, key=lambda each: (sum(map(len, each.path)), each))[:temporary]
+        expiring = {each.path for each in ttls}  # without its stamp, such a TTL would end
+
+        def age(stamp: Stamp, path: Path) -> tuple[object, ...]:
+            return (stamp.generation, stamp.key, -len(path), path) if self.is_deep else (stamp.key, path)
+
+        # An inherited stamp goes before all others, or it would stand in for a newer one that was pruned.
+        entries = [(True, path, stamp) for path, stamp in self.stamps.items()]
+        entries += [(False, path, stamp) for path, stamp in self.inherited.items()]
+        entries.sort(key=lambda each: (each[0], each[1] in expiring, age(each[2], each[1])), reverse=True)
+        conflicts = sorted(self.conflicts, key=lambda each: age(each.stamp, each.path), reverse=True)[:lost]
+        return replace(
+            self,
+            versions=versions,
+            versions_floor=versions_floor,
+            stamps={path: stamp for is_own, path, stamp in entries[:parts] if is_own},
+            inherited={path: stamp for is_own, path, stamp in entries[:parts] if not is_own},
+            stamps_floor=max([self.stamps_floor, *(stamp.generation for _, _, stamp in entries[parts:])]),
+            conflicts=frozenset(conflicts),
+            temporary=frozenset(ttls),
+        )
+
+    # Serialization; causal_parser.py is the inverse -------------------------------------------------------------------
+
+    def encoded(self) -> bytes:
+        """Return the canonical JSON, without the authors if they would make it larger than peers accept."""
+        text = canonical(self.to_json())
+        return text if len(text) <= CONTEXT_SIZE_MAX else canonical(self.to_json(with_authors=False))
+
+    def digest(self, tag: str) -> str:
+        """Return 16 hex digits that identify this context of the state `tag`. Authors do not count.
+
+        Neither do dismissed possible losses: earlier releases drop the field, and would never agree on a digest again.
+        """
+        fields = self.to_json(with_authors=False)
+        fields.pop("possible_losses", None)
+        text = canonical([tag, fields, *self.possibly_lost])
+        return hashlib.sha256(text).hexdigest()[:DIGEST_LENGTH]
+
+    def to_json(self, *, with_authors: bool = True) -> dict[str, Value]:
+        """Return the context as a JSON object, without empty fields."""
+        conflicts = sorted(self.conflicts, key=lambda each: (each.path, each.stamp.key))
+        fields: dict[str, Value] = {
+            "cluster": self.cluster,
+            "deep": self.is_deep,
+            "forgotten": self.versions_floor,
+            "hidden": patch_to_json(self.hidden),
+            "inherited": stamps_to_json(self.inherited, with_authors=with_authors),
+            "latest": None if self.latest is None else _stamp_json(self.latest, with_authors),
+            "lost": [_conflict_json(each, with_authors) for each in conflicts],
+            "older": self.stamps_floor,
+            "overrides": overrides_to_json(self.overrides, with_authors=with_authors),
+            "parts": stamps_to_json(self.stamps, with_authors=with_authors),
+            "possible_losses": dict(self.possible_losses),
+            "seen": dict(self.versions),
+            "temporary": [[[*each.path], each.before.decode(), *each[2:]] for each in sorted(self.temporary)],
+        }
+        return {name: each for name, each in fields.items() if each}
+
+
+def stamps_to_json(stamps: Mapping[Path, Stamp], *, with_authors: bool = True) -> list[Value]:
+    """Serialize stamps, with one entry for all paths of a write."""
+    writes: dict[Stamp | tuple[float, int, str], list[Path]] = {}
+    for path, stamp in stamps.items():
+        writes.setdefault(stamp if with_authors else stamp.key, []).append(path)
+    return [
+        [*_stamp_json(Stamp(*stamp), with_authors), [[*path] for path in sorted(writes[stamp])]]
+        for stamp in sorted(writes)
+    ]
+
+
+def overrides_to_json(overrides: Iterable[Override], *, with_authors: bool = True) -> list[Value]:
+    """Serialize overrides, with one entry for all leaves of a write."""
+    writes: dict[tuple[Stamp, float, float], dict[Path, bytes]] = {}
+    for each in overrides:
+        stamp = each.stamp if with_authors else Stamp(*each.stamp.key)
+        writes.setdefault((stamp, each.until, each.for_s), {})[each.path] = each.text
+    return [
+        [_stamp_json(stamp, with_authors), until, for_s, patch_to_json(patch)]
+        for (stamp, until, for_s), patch in sorted(writes.items())
+    ]
+
+
+def _conflict_json(conflict: Conflict, with_author: bool) -> Value:
+    path, text, stamp, for_s = conflict
+    fields: list[Value] = [[*path], None if text is None else text.decode(), _stamp_json(stamp, with_author)]
+    return [*fields, for_s] if for_s else fields
+
+
+def _stamp_json(stamp: Stamp, with_author: bool) -> list[Value]:
+    return [*stamp] if with_author and stamp.author else [*stamp.key]

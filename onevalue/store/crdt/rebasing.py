@@ -1,0 +1,147 @@
+"""Keep a rollout running while other keys change.
+
+A rollout with an id is a patch: the difference between the value and `next`. It owns the registers that this patch
+touches. When other registers change, the patch is rebased onto the new value, so canaries see the change at once.
+Ownership is derived from the two documents and never stored.
+
+In a merge, a rollout is an element of an observed-remove set, identified by the stamp of its start: a side that has
+seen that write and does not hold the rollout has ended it. An ended rollout therefore never returns.
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
+
+from onevalue.common.errors import TooLargeError
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, canonical, demand_length, is_same
+from onevalue.store.crdt.local_writes import Intent
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.registers import (
+    changed_registers,
+    diff,
+    is_flag,
+    is_within,
+    json_at,
+    overlay,
+    register_of,
+    value_at,
+)
+from onevalue.store.stage import STAGE_PATH, Stage, UnfitRolloutError, staged
+from onevalue.store.state import State, context_of
+
+
+def owned_registers(stage: Stage, value: Value) -> set[Path]:
+    """Return the registers in which `next` differs from the value beneath the stage."""
+    return set(changed_registers(value, stage.next))
+
+
+def overlaps(owned: Collection[Path], written: Iterable[Path]) -> bool:
+    """Return whether a written register is an owned one, or is above or below one."""
+    paths = set(written)
+    return any(is_within(path, owned) for path in paths) or any(is_within(path, paths) for path in owned)
+
+
+def ends_rollout(stage: Stage, old: Value, new: Value, named: Collection[Path] = ()) -> bool:
+    """Return whether a client's write ends a rollout.
+
+    Args:
+        stage: the stage in progress.
+        old: the value beneath the stage.
+        new: the value that the write produces.
+        named: the leaf paths that a PATCH names.
+    """
+    if not stage.id or (not named and is_same(old, new)):  # rewriting the value is how earlier releases roll back
+        return True
+    owned = owned_registers(stage, old)
+    is_named = any(is_within(path, owned | {STAGE_PATH}) for path in named)
+    return is_named or overlaps(owned, changed_registers(old, new))
+
+
+def rebased(stage: Stage, old: Value, new: Value) -> Stage:
+    """Return the stage with the rollout's changes applied to `new` instead of `old`.
+
+    Where both change a key, as when an override of an owned key expires, the rollout's value stays in `next`. Inside a
+    flag this works by field, so that canaries see the expiry of a field that the rollout does not change.
+    """
+    patch: dict[Path, bytes] = {}
+    for path, text in diff(old, stage.next).items():
+        flag = register_of(old, path)
+        if flag == path or is_flag(value_at(new, flag), flag):
+            patch[path] = text
+        else:  # the flag is gone from `new`, and some of its fields would not be a valid flag
+            patch[flag] = json_at(stage.next, flag)
+    result = overlay(new, patch)
+    return replace(stage, next=result) if isinstance(result, dict) else stage
+
+
+def is_promoted(stage: Stage, old: Value, new: Value) -> bool:
+    """Return whether `new` has all the changes that a stage makes to `old`."""
+    return is_same(dict((rebased(stage, old, new) if stage.id else stage).next), new)
+
+
+# Writes ---------------------------------------------------------------------------------------------------------------
+
+
+def carry_over(
+    base: State, draft: State, intent: Intent, size_max: int, fits_schema: Callable[[Value], bool]
+) -> tuple[State, str]:
+    """Return a write with the rollout of `base` rebased onto it, unless the write ends that rollout.
+
+    The second result is a note for the write's message if size or schema have ended the rollout, and "" otherwise. A
+    limit that the rollout or the write exceeds by itself, because it was forced, does not count.
+    """
+    if (stage := base.stage) is None or intent.sets_stage:
+        return draft, ""
+    if intent.expires is None and ends_rollout(stage, base.value, draft.value, intent.named):
+        return draft, ""
+    stage = rebased(stage, base.value, draft.value)
+    if not fits_schema(dict(stage.next)) and fits_schema(base.newest) and fits_schema(draft.value):
+        return draft, "(rollout ended: the schema refuses its new value with this change)"
+    try:
+        if max(len(canonical(base.newest)), len(draft.text)) <= size_max:
+            demand_length(canonical(dict(stage.next)), size_max)
+        return replace(draft, whole=staged(draft.value, stage)), ""
+    except (TooLargeError, UnfitRolloutError):
+        return draft, "(rollout ended: its new value does not fit beside this change)"
+
+
+# Merges of deep contexts ----------------------------------------------------------------------------------------------
+
+
+def has_ended(state: State, stage: Stage | None) -> bool:
+    """Return whether a state has seen the start of a rollout with an id, and no longer holds it."""
+    if stage is None or not stage.id or not context_of(state).has_seen(stage.start):
+        return False
+    return state.stage is None or state.stage.start != stage.start
+
+
+def with_surviving_rollout(small: State, big: State, merged: State) -> State:
+    """Return the merged state with the later of the rollouts that neither side has ended or written into."""
+    held = [(side.stage, side, rest) for side, rest in ((small, big), (big, small)) if side.stage and side.stage.id]
+    ended = {stage.start for stage, side, rest in held if has_ended(rest, stage) or _is_hit(stage, side, rest, merged)}
+    start = max({stage.start for stage, *_ in held} - ended, default=None)
+    survivor: Stage | None = None
+    for stage, side, _ in held:
+        if stage.start == start:  # perhaps on both sides, at different stages
+            hosts = (
+                stage.on if survivor is None or survivor.on == stage.on else tuple(sorted({*survivor.on, *stage.on}))
+            )
+            onto = merged.value if survivor is None else dict(survivor.next)
+            survivor = replace(rebased(stage, side.value, onto), on=hosts)
+    try:
+        return merged if survivor is None else replace(merged, whole=staged(merged.value, survivor))
+    except (TooLargeError, UnfitRolloutError):
+        return merged
+
+
+def _is_hit(stage: Stage, side: State, rest: State, merged: State) -> bool:
+    """Return whether `rest` has written a register of the rollout concurrently. An expiry is not a write."""
+    ours, theirs = context_of(side), context_of(rest)
+    stamps = (
+        *theirs.stamps.items(),
+        *theirs.inherited.items(),
+        *((each.path, each.stamp) for each in theirs.overrides),
+    )
+    written = [path for path, stamp in stamps if not ours.has_seen(stamp)]
+    written += changed_registers(Layers.of(side).permanent, Layers.of(merged).permanent)  # its stamp may be pruned
+    return overlaps(owned_registers(stage, side.value), written)

@@ -1,0 +1,183 @@
+"""Split a document into registers, the units that merge, and into leaves, the units that an override covers.
+
+Every key is a register. A list is atomic, and so is a flag below the first level: a mix of two valid flags can be
+invalid. In a two-level context (causal.py) everything at the second level is atomic.
+"""
+
+import json
+from collections.abc import Container, Iterable, Iterator, Mapping
+from typing import Any, Final, TypeAlias
+
+from onevalue.document.paths import Path, with_json
+from onevalue.document.values import Value, canonical, is_same
+
+TWO_LEVELS = 2
+
+ABSENT: Final[Any] = object()
+"""In place of the value of a key that does not exist."""
+
+OBJECT = b"{...}"
+"""In place of the JSON of an object whose keys are registers of their own."""
+
+EMPTY_OBJECT = b"{}"
+
+Patch: TypeAlias = Mapping[Path, bytes]
+"""The canonical JSON of leaves, by path. b"" removes a key, and EMPTY_OBJECT only ensures that it is an object.
+
+Unlike a merge patch, it can set null.
+"""
+
+
+def value_at(document: Any, path: Path) -> Any:
+    """Return the value of a key, also inside a flag; ABSENT if there is none."""
+    for name in path:
+        if not isinstance(document, dict) or name not in document:
+            return ABSENT
+        document = document[name]
+    return document
+
+
+def json_at(document: Any, path: Path) -> bytes:
+    """Return the canonical JSON of a key; b"" if there is none."""
+    found = value_at(document, path)
+    return b"" if found is ABSENT else canonical(found)
+
+
+def is_within(path: Path, roots: Container[Path]) -> bool:
+    """Return whether a path is at or below one of `roots`."""
+    return any(path[:end] in roots for end in range(len(path) + 1))
+
+
+# Registers ------------------------------------------------------------------------------------------------------------
+
+
+def is_flag(value: Any, path: Path) -> bool:
+    """Return whether the value at `path` is a flag. At the first level it may be a group with a flag `variants`."""
+    return len(path) >= TWO_LEVELS and isinstance(value, dict) and isinstance(value.get("variants"), dict)
+
+
+def is_map(value: Any, path: Path, *, deep: bool = True) -> bool:
+    """Return whether the value at `path` is an object whose keys are registers of their own."""
+    return isinstance(value, dict) and (len(path) < TWO_LEVELS or (deep and not is_flag(value, path)))
+
+
+def register_of(document: Any, path: Path, *, deep: bool = True) -> Path:
+    """Return the register that holds a key: the atomic object around it, or else the key itself."""
+    for end, name in enumerate(path):
+        if not isinstance(document, dict):
+            break
+        if not is_map(document, path[:end], deep=deep):
+            return path[:end]
+        document = document.get(name)
+    return path
+
+
+def register_text(document: Any, path: Path, *, deep: bool = True) -> bytes:
+    """Return the content of a register: its JSON, OBJECT, or b"" if the document has no such register."""
+    found = value_at(document, path)
+    if found is ABSENT or register_of(document, path, deep=deep) != path:
+        return b""
+    return OBJECT if is_map(found, path, deep=deep) else canonical(found)
+
+
+def changed_registers(old: Any, new: Any, path: Path = (), *, deep: bool = True) -> list[Path]:
+    """Return the registers that differ, including all those of an object that is new or gone."""
+    if is_same(old, new):
+        return []
+    here, there = (each if is_map(each, path, deep=deep) else {} for each in (old, new))
+    found = [] if here is old and there is new else [path]
+    for name in _candidates(here, there):
+        found += changed_registers(here.get(name, ABSENT), there.get(name, ABSENT), (*path, name), deep=deep)
+    return found
+
+
+def restored(document: Value, texts: Mapping[Path, bytes], *, deep: bool = True) -> Value:
+    """Return the document with this content of some registers. A map stays while it holds other keys."""
+    removed = sorted((path for path, text in texts.items() if not text), key=len, reverse=True)
+    written = sorted((path for path, text in texts.items() if text), key=len)
+    for path in (*removed, *written):  # keys are removed before their object, and written after it
+        found = value_at(document, path)
+        has_parent = not path or register_text(document, path[:-1], deep=deep) == OBJECT
+        if has_parent and not (is_map(found, path, deep=deep) and found):
+            document = with_json(document, path, EMPTY_OBJECT if texts[path] == OBJECT else texts[path])
+    return document
+
+
+def _candidates(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object]:
+    """Return the names whose values may differ."""
+    # A patch leaves most of a large document shared, and identity is the cheapest comparison.
+    names = {name: None for name in old | new if old.get(name, ABSENT) is not new.get(name, ABSENT)}
+    unequal = {name: None for name in names if old.get(name, ABSENT) != new.get(name, ABSENT)}
+    rest = [name for name in names if name not in unequal]
+    # `!=` misses a change from 0 to false. One comparison of all other keys rules that out faster than one of each.
+    return unequal if is_same([old[name] for name in rest], [new[name] for name in rest]) else names
+
+
+# Leaves ---------------------------------------------------------------------------------------------------------------
+
+
+def leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
+    """Yield the path and value of everything that has no keys. Of a merge patch, these are the keys that it names."""
+    if isinstance(value, dict) and value:
+        for name, each in value.items():
+            yield from leaves(each, (*path, name))
+    else:
+        yield path, value
+
+
+def asserted(document: Any, named: Iterable[Path]) -> list[Path]:
+    """Return the named keys that are leaves after a write. An empty object in a merge patch names no existing keys."""
+    return [
+        path
+        for path in named
+        if isinstance(value_at(document, path[:-1]), dict) == bool(path)  # the root counts only if it is not an object
+        if not (isinstance(found := value_at(document, path), dict) and found)
+    ]
+
+
+def diff(old: Any, new: Any, path: Path = ()) -> dict[Path, bytes]:
+    """Return the patch that turns `old` into `new`."""
+    if is_same(old, new):
+        return {}
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return {leaf: b"" if each is ABSENT else canonical(each) for leaf, each in leaves(new, path)}
+    patch: dict[Path, bytes] = {}
+    for name in _candidates(old, new):
+        patch |= diff(old.get(name, ABSENT), new.get(name, ABSENT), (*path, name))
+    return patch
+
+
+def overlay(document: Value, patch: Patch) -> Value:
+    """Return the document with a patch applied in order. Setting a key creates its parents; removing one does not."""
+    root: dict[str, Any] = {"": document}
+    copies: dict[int, object] = {}  # the objects that may be changed in place
+    for path, text in patch.items():
+        if not text and (not path or value_at(root[""], path) is ABSENT):
+            continue
+        parent, (*names, last) = root, ("", *path)
+        for name in names:
+            if id(child := parent.get(name)) not in copies:
+                child = parent[name] = dict(child) if isinstance(child, dict) else {}
+                copies[id(child)] = child
+            parent = parent[name]
+        if not text:
+            del parent[last]
+        elif text != EMPTY_OBJECT or not isinstance(parent.get(last), dict):
+            parent[last] = json.loads(text)
+    result: Value = root[""]
+    return result
+
+
+def patch_to_json(patch: Patch) -> dict[str, Value]:
+    """Serialize a patch as two trees, so that it is no larger than the keys that it covers."""
+    trees = {
+        "set": {path: text for path, text in patch.items() if text},
+        "remove": {path: b"0" for path, text in patch.items() if not text},
+    }
+    return {name: overlay(None, tree) for name, tree in trees.items() if tree}
+
+
+def patch_from_json(obj: Mapping[str, Value]) -> dict[Path, bytes]:
+    """Parse the result of `patch_to_json`."""
+    removed = {path: b"" for path, _ in leaves(obj.get("remove")) if path}
+    return removed | ({path: canonical(each) for path, each in leaves(obj["set"])} if "set" in obj else {})

@@ -1,0 +1,136 @@
+"""The records that a causal context consists of: stamps, conflicts and TTLs."""
+
+from typing import NamedTuple
+
+from onevalue.document.paths import Path
+
+TICK_S = 0.001
+"""Least distance in seconds between a stamp and the stamps that it overwrites."""
+
+
+class Stamp(NamedTuple):
+    """Identifies a write, and orders concurrent ones: the larger stamp wins.
+
+    Attributes:
+        time: a hybrid logical clock, in seconds since 1970: the writer's clock, or just after the stamps that the write
+            overwrites if those are later.
+        generation: of the state that the write produced.
+        writer: the node and which of its starts, since a node that has lost its disk may use a generation twice.
+        author: "" if unknown.
+    """
+
+    time: float
+    generation: int
+    writer: str
+    author: str = ""
+
+    @property
+    def key(self) -> tuple[float, int, str]:
+        """The sort key. It excludes the author, which an event omits if it has no room."""
+        return self[:3]
+
+    @property
+    def host(self) -> str:
+        """The name of the node."""
+        return _host_of(self.writer)
+
+
+NO_STAMP = Stamp(0.0, 0, "")
+
+
+class Conflict(NamedTuple):
+    """A change that a concurrent write has overwritten.
+
+    Attributes:
+        path: of the key.
+        text: the canonical JSON of the overwritten value; b"" for a removal, None if it is too long to keep.
+        stamp: of the overwritten change.
+        for_s: its TTL; 0 if it was permanent, or in a two-level context.
+    """
+
+    path: Path
+    text: bytes | None
+    stamp: Stamp
+    for_s: float = 0.0
+
+
+class Timer(NamedTuple):
+    """The TTL of one write. All keys of that write expire together.
+
+    Attributes:
+        generation: of the write.
+        writer: see Stamp.
+        until: the deadline, in seconds since 1970 by the writer's clock.
+        for_s: the TTL.
+    """
+
+    generation: int
+    writer: str
+    until: float
+    for_s: float
+
+    @property
+    def host(self) -> str:
+        """The name of the node that accepted the write."""
+        return _host_of(self.writer)
+
+
+class Override(NamedTuple):
+    """One leaf of a write with a TTL, in a deep context (overrides.py).
+
+    Attributes:
+        path: of the leaf, which may be a field of a flag.
+        text: its content, as in a `registers.Patch`.
+        stamp: of the write.
+        until: see Timer.
+        for_s: the same.
+    """
+
+    path: Path
+    text: bytes
+    stamp: Stamp
+    until: float
+    for_s: float
+
+    @property
+    def timer(self) -> Timer:
+        """Its TTL."""
+        return Timer(self.stamp.generation, self.stamp.writer, self.until, self.for_s)
+
+
+class Temporary(NamedTuple):
+    """One register of a write with a TTL, in a two-level context (temporary.py).
+
+    Attributes:
+        path: of the register.
+        before: the content to which it reverts, as `registers.register_text` returns it.
+        until: see Timer.
+        for_s: the same.
+        generation: of the write. The TTL ends when the register gets another stamp.
+        writer: the same.
+    """
+
+    path: Path
+    before: bytes
+    until: float
+    for_s: float
+    generation: int
+    writer: str
+
+    @property
+    def timer(self) -> Timer:
+        """Its TTL."""
+        return Timer(self.generation, self.writer, self.until, self.for_s)
+
+    @property
+    def host(self) -> str:
+        """The name of the node that accepted the write."""
+        return _host_of(self.writer)
+
+    def is_of(self, stamp: Stamp) -> bool:
+        """Return whether the write with this stamp began the TTL."""
+        return (self.generation, self.writer) == stamp[1:3]
+
+
+def _host_of(writer: str) -> str:
+    return writer.rpartition("~")[0] or writer

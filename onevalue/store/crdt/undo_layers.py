@@ -1,0 +1,100 @@
+"""Undo a write that started or ended overrides: restore both layers of the document, not only what is visible."""
+
+from collections.abc import Callable, Iterable
+from math import ceil, inf
+
+from onevalue.common.limits import FOR_MIN_S
+from onevalue.document.paths import MergeConflictError, Path
+from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.registers import is_within, json_at
+from onevalue.store.crdt.stamps import Override, Stamp, Timer
+from onevalue.store.crdt.upgrade import deepened
+from onevalue.store.state import State, context_of
+
+UNWRITTEN = Stamp(inf, 0, "")
+"""The stamp of a recreated override until the undo is written."""
+
+
+def layers_only(state: State) -> CausalContext | None:
+    """Return the part of a state's context that the history keeps for undo; None if it has no overrides."""
+    if state.context is None or not state.context.timers:
+        return None
+    deep = context_of(deepened(state))
+    return CausalContext(versions_floor=state.generation, is_deep=True, overrides=deep.overrides, hidden=deep.hidden)
+
+
+def changes_overrides(before: State, write: State, current: State) -> bool:
+    """Return whether a write is known to have started or ended an override, and an undo can reverse that.
+
+    The history of an earlier release has no overrides, so they seem to start late, or to end although they remain.
+    """
+    old, new, now = (Layers.of(state) for state in (before, write, current))
+    started, ended = _only_in(new, old), _only_in(old, new)
+    if (
+        before.context is None
+        and not write.is_merged
+        and any(each.stamp.generation < write.generation for each in started)
+    ):
+        return False
+    return context_of(current).is_deep and bool(started or ended) and not set(ended) - set(_only_in(old, now))
+
+
+def before_newest(before: State, current: State, newest: Stamp, permanent: Value) -> Layers:
+    """Return the layers that a merged state would have without its newest write.
+
+    Args:
+        before: the state on which that write was made.
+        current: the merged state.
+        newest: the stamp of the write.
+        permanent: the permanent document without it.
+    """
+    context, now = context_of(current), Layers.of(current)
+    started = {each for each in now.overrides if each.stamp.key == newest.key}
+    written = {each.path for each in started} | {
+        path for path, each in context.stamps.items() if each.key == newest.key
+    }
+    ended = {each for each in _only_in(Layers.of(before), now) if is_within(each.path, written)}
+    return Layers(permanent, now.overrides - started | ended)
+
+
+def undone(old: Layers, new: Layers, now: Layers, permanent: Value, remaining_s: Callable[[Timer], float]) -> Layers:
+    """Return the layers after an undo.
+
+    Overrides that the write ended come back for their remaining time, unless that has run out. If the write did nothing
+    but end them, as an expiry does, they then start again in full.
+
+    Args:
+        old: the layers before the write.
+        new: those after it.
+        now: the current ones.
+        permanent: the permanent document after the undo.
+        remaining_s: of a timer, also of one that has ended.
+
+    Raises:
+        MergeConflictError: a later write has changed the key of an override that would come back.
+    """
+    started = _only_in(new, old)
+    restarts = not started and is_same(old.permanent, new.permanent)
+    recreated = []
+    for each in _only_in(old, new):
+        left_s = remaining_s(each.timer)
+        if left_s < FOR_MIN_S and not restarts:
+            continue
+        is_rewritten = json_at(new.permanent, each.path) != json_at(now.permanent, each.path)
+        if is_rewritten or _overlaps(each.path, _only_in(now, new)):
+            raise MergeConflictError(each.path)
+        for_s = each.for_s if left_s < FOR_MIN_S else float(ceil(left_s))
+        recreated.append(each._replace(stamp=UNWRITTEN, until=for_s, for_s=for_s))
+    return Layers(permanent, frozenset([*_only_in(now, Layers(None, frozenset(started))), *recreated]))
+
+
+def _only_in(one: Layers, other: Layers) -> list[Override]:
+    """Return the overrides that the other layers lack. Authors do not count, since an event may omit them."""
+    shared = {(each.path, each.timer) for each in other.overrides}
+    return sorted(each for each in one.overrides if (each.path, each.timer) not in shared)
+
+
+def _overlaps(path: Path, overrides: Iterable[Override]) -> bool:
+    return any(is_within(path, {each.path}) or is_within(each.path, {path}) for each in overrides)

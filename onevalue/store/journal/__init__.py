@@ -1,0 +1,1 @@
+"""The durable copy of the value and its history, in SQLite. Start with `journal.py`."""

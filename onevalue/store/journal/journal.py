@@ -1,0 +1,485 @@
+"""The journal is the durable copy of the value, with its history, the known peers and the Lamport clocks.
+
+How a write becomes durable: the writer calls `Journal.commit`, `Journal._write` puts all that waits into one
+transaction, and a thread (storage.py) runs `sqlite_file.write` and `sqlite_file.commit`.
+
+Nobody waits for the rest: learnt states, peers and clocks form a backlog that goes with the next transaction.
+"""
+
+import os
+import sqlite3
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.data_directory import lock_folder
+from onevalue.common.errors import JournalError
+from onevalue.common.logs import reason
+from onevalue.common.metrics import Histogram
+from onevalue.common.scheduler import cancel
+from onevalue.common.signals import Signal
+from onevalue.common.types import Reactor
+from onevalue.store.crdt.attribution import as_news, changes_of_others
+from onevalue.store.journal import sqlite_file
+from onevalue.store.journal.backlog import Backlog
+from onevalue.store.journal.durable_waiters import DurableWaiters
+from onevalue.store.journal.history_reads import HistoryReadings
+from onevalue.store.journal.records import (
+    EMPTY,
+    HISTORY_MAX_DEFAULT,
+    PEERS_MAX,
+    Contents,
+    HistoryEntry,
+    LamportClocks,
+    Peer,
+    Transaction,
+)
+from onevalue.store.journal.sqlite_file import InDoubtCommitError
+from onevalue.store.journal.storage import RESTART, FileStorage, GoneError, MemoryStorage, Storage
+from onevalue.store.state import State
+from onevalue.store.store import Source
+
+T = TypeVar("T")
+
+MEMORY_HISTORY_MAX = 100
+"""Accepted states that a journal in memory keeps: 13 MB at most."""
+
+LAZY_S = 1.0
+"""Delay before peers and clocks are written alone. They change often, and losing the last second does no harm."""
+
+RETRY_MIN_S = 0.5
+RETRY_MAX_S = 30.0
+"""Pause after a failed transaction: first RETRY_MIN_S, then doubled up to RETRY_MAX_S. Writes do not wait for it."""
+
+STALL_S = 10.0
+"""After this time a transaction has stalled: all that wait behind it fail, and so does all that comes."""
+
+DURABLE_TIME_MAX_S = 2 * STALL_S
+"""The longest wait of `when_durable`: the transaction under way and the next one end or stall within this time."""
+
+CLOSE_TIMEOUT_S = 2.0
+"""How long `close` waits for the disk."""
+
+_REPAIR = "Free space, make it writable or repair the disk; it tries again"
+_NO_ANSWER = f"the disk has not answered for {STALL_S:g} s. Repair it; the node waits for it"
+
+
+def open_journal(folder: Path, reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> "Journal":
+    """Open the journal in `folder`, and make folder and file if there are none.
+
+    This function blocks, at the start of the program. It leaves no thread and no open connection, so that twistd may
+    fork afterwards.
+
+    Args:
+        folder: used by this process alone until the journal is closed.
+        reactor: IReactorCore, IReactorTime and IReactorFromThreads in one; need not run yet.
+        history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
+
+    Raises:
+        JournalError: folder or file cannot be used. The message says what to do, and the file is as it was.
+    """
+    folder = folder.absolute()  # a daemon changes its working directory
+    lock = lock_folder(folder)
+    path = folder / sqlite_file.FILE_NAME
+    try:
+        contents = sqlite_file.open_file(path)
+    except BaseException:
+        os.close(lock)
+        raise
+    storage = FileStorage(path, reactor, history_max)
+    return Journal(storage, reactor, path=path, contents=contents, release=partial(os.close, lock))
+
+
+def memory_journal(reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> "Journal":
+    """Return the journal of a throw-away node (--no-journal). It ends with the process."""
+    return Journal(MemoryStorage(min(history_max, MEMORY_HISTORY_MAX)), reactor)
+
+
+class Journal:
+    """Writes all that waits in one transaction after the other. Call all methods in the reactor's thread.
+
+    Args:
+        storage: writes and reads the database.
+        reactor: time and delayed calls.
+        path: the file, for people; None: the journal ends with the process.
+        contents: what the database holds.
+        release: called once, when nothing will be written any more.
+
+    Attributes:
+        contents: what the journal held when it was opened.
+        history_max: number of accepted states that are kept.
+        trouble: why the last transaction failed, as a sentence; None after one that succeeded.
+        commit_times: seconds that each successful transaction took.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        storage: Storage,
+        reactor: Reactor,
+        *,
+        path: Path | None = None,
+        contents: Contents = EMPTY,
+        release: Callable[[], None] = lambda: None,
+    ) -> None:
+        self.contents = contents
+        self.history_max = storage.history_max
+        self.trouble: str | None = None
+        self.commit_times = Histogram()
+        self._storage = storage
+        self._reactor = reactor
+        self._path = path
+        self._name = "the journal in memory" if path is None else str(path)
+        self._release = release
+        self._written = contents.state  # the largest state in the database
+        self._replaces = False  # the state in the database does not count
+        self._decided: State | None = None  # the largest one that was given to `learn_decided`
+        self._states: Sequence[State] = ()  # own writes for the next transaction; `_next_commit` fires when they are in
+        self._next_commit: Deferred[None] | None = None
+        self._backlog = Backlog()
+        self._under_way: Deferred[None] | None = None  # `_next_commit` of the transaction under way
+        self._vote = ""  # for the next transaction; `_vote_waits` fires when it is in
+        self._vote_waits: Deferred[None] | None = None
+        self._waiters = DurableWaiters(reactor, DURABLE_TIME_MAX_S, self._name)
+        self._busy = False  # transactions are under way
+        self._is_time = False  # write what is in the backlog, or see whether the disk works again
+        self._timer: IDelayedCall | None = None  # sets `_is_time`
+        self._stalled = self._closed = False
+        self._closers: list[Deferred[None]] = []  # not empty: `close` was called
+        self._close_timer: IDelayedCall | None = None
+        self._retry_s = 0.0  # 0: the last transaction went well
+        self._readings = HistoryReadings(storage, reactor, STALL_S, self._name, _NO_ANSWER)
+        self._failures = 0
+        self._trouble_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
+
+    @property
+    def durable(self) -> State | None:
+        """The largest state that is known to survive a restart; None if there is none."""
+        return None if self._path is None else self._written
+
+    @property
+    def refusal(self) -> str | None:
+        """Why the journal takes no request now; None if it does."""
+        if self._closers:
+            return f"{self._name}: the journal is closed"
+        return self.trouble if self._stalled else None
+
+    def commit(self, states: Sequence[State]) -> Deferred[None]:
+        """Make the states of own writes durable, all in one transaction. The result fires when they are.
+
+        Call it again only when the result has fired. The result fails with JournalError, and then none of them is kept.
+        But if the error is `in_doubt`, a power cut may bring all of them back. Once the transaction runs there is no
+        deadline: only the disk knows its outcome.
+        """
+        assert self._next_commit is None, "one commit at a time"
+        if self.refusal is not None:
+            return fail(JournalError(self.refusal))
+        self._states, self._next_commit = states, Deferred()
+        committed = self._next_commit
+        self._go_on()
+        return committed
+
+    def save_vote(self, vote: str) -> Deferred[None]:
+        """Make the vote of a strict cluster durable. The result fires when it is, and fails with JournalError if not.
+
+        Call it again only when the result has fired. After a failure a power cut may bring the new vote back.
+        """
+        assert self._vote_waits is None, "one vote at a time"
+        if self.refusal is not None:
+            return fail(JournalError(self.refusal))
+        self._vote, self._vote_waits = vote, Deferred()
+        saved = self._vote_waits
+        self._go_on()
+        return saved
+
+    def learn(self, state: State, source: Source) -> None:
+        """Make a state from another node durable soon. Of several such states only the largest is written."""
+        known = [self._written, self._decided, None if self._backlog.learnt is None else self._backlog.learnt.state]
+        if all(each is None or each < state for each in known):
+            self._add(Backlog(learnt=HistoryEntry(state, source)))
+
+    def learn_decided(self, states: Sequence[State]) -> None:
+        """Make own writes durable soon that voters have decided. All of them are history, and not only the largest."""
+        self._decided = max(states) if self._decided is None else max(self._decided, *states)
+        self._add(Backlog(decided=tuple(HistoryEntry(state, Source.VOTE) for state in states)))
+
+    def explain(self, state: State) -> None:
+        """Write the author, message and causal context of a state that the journal has already."""
+        waiting = self._backlog.learnt or HistoryEntry(state, Source.ANTI_ENTROPY)
+        if waiting.state == state:  # else a larger state waits, and matters more
+            self._add(Backlog(learnt=HistoryEntry(state, waiting.source)))
+
+    def save_peers(self, peers: Sequence[Peer]) -> None:
+        """Replace the known peers soon by the first PEERS_MAX of `peers`."""
+        self._add(Backlog(peers=tuple(peers[:PEERS_MAX])))
+
+    def save_clocks(self, clocks: LamportClocks) -> None:
+        """Replace the Lamport clocks soon."""
+        self._add(Backlog(clocks=clocks))
+
+    def save_home(self, home: str) -> None:
+        """Replace the marks of who uses the journal, with the next transaction."""
+        self._backlog = Backlog(home=home).over(self._backlog)
+
+    def save_countdown(self, countdown: str) -> None:
+        """Replace the remainders of TTLs soon."""
+        self._add(Backlog(countdown=countdown))
+
+    def save_enforced(self, name: str) -> None:
+        """Replace the cluster name that this node enforces soon; "" for none."""
+        self._add(Backlog(enforced=name))
+
+    def doubt(self) -> None:
+        """Let the next state that somebody has written replace the one in the journal, however small it is."""
+        self._written, self._replaces = None, True
+
+    def trust(self, state: State) -> None:
+        """End `doubt`: this state, which the journal had, counts again."""
+        self._replaces = False
+        self.learn(state, Source.JOIN)
+
+    def when_durable(self, state: State) -> Deferred[None]:
+        """Return a Deferred that fires when `state` or a larger one is written. Call `learn` or `commit` to write it.
+
+        The result fails with JournalError if a transaction fails or stalls meanwhile, the journal closes, after
+        DURABLE_TIME_MAX_S, and at once if DURABLE_WAITERS_MAX callers wait already. The state may become durable later
+        all the same.
+        """
+        if self._written is not None and state <= self._written:
+            return succeed(None)
+        return self._waiters.add(state) if self.refusal is None else fail(JournalError(self.refusal))
+
+    def history(self, limit: int) -> Deferred[list[HistoryEntry]]:
+        """Read the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
+
+        The result fails with JournalError if too many readings wait, the file cannot be read, or the disk has not
+        answered for STALL_S.
+        """
+        return self.read(lambda connection: sqlite_file.read_history(connection, max(0, min(limit, self.history_max))))
+
+    def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
+        """Return what a function reads, in the thread that also writes. The result fails as that of `history` does."""
+        return self._readings.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
+
+    def status(self) -> Mapping[str, object]:
+        """Return what /v1/status shows of the journal."""
+        return {
+            "kind": "none" if self._path is None else "sqlite",
+            "path": None if self._path is None else str(self._path),
+            "healthy": self.trouble is None,
+            "trouble": self.trouble,
+            "durable": self.durable.tag if self.durable is not None else None,
+            "behind": bool(self._backlog),
+            "waiting": len(self._states),
+            "commits": self.commit_times.count,
+            "failures": self._failures,
+            "history_max": self.history_max,
+        }
+
+    def observe_trouble(self, observer: Callable[[], None]) -> None:
+        """Call `observer` after each change of `trouble`."""
+        self._trouble_changed.connect(observer)
+
+    def close(self) -> Deferred[None]:
+        """Write all that waits, then release file and folder. The result fires after about CLOSE_TIMEOUT_S at most.
+
+        From the call on, `commit`, `history` and `when_durable` fail, and the other methods have no effect. Further
+        calls of `close` do no harm.
+        """
+        if self._closed:
+            return succeed(None)
+        closer: Deferred[None] = Deferred()
+        self._closers.append(closer)
+        if len(self._closers) == 1:
+            self._close_timer = self._reactor.callLater(CLOSE_TIMEOUT_S, self._abandon)
+            self._go_on()
+        return closer
+
+    # Transactions ---------------------------------------------------------------------------------------------------
+
+    def _add(self, newer: Backlog) -> None:
+        if not self._closers:
+            self._backlog = newer.over(self._backlog)
+            self._go_on()
+
+    def _go_on(self) -> None:
+        if not self._busy:
+            Deferred.fromCoroutine(self._write_all()).addErrback(self._log_bug)
+
+    async def _write_all(self) -> None:
+        """Write what must be written now, one transaction after the other, and plan the rest."""
+        self._busy = True
+        while self._is_urgent:
+            await self._write()
+        self._busy = False
+        if self._closers:
+            await self._disconnect()
+        elif (self._backlog or self._retry_s) and self._timer is None:
+            self._timer = self._reactor.callLater(self._retry_s or LAZY_S, self._time_has_come)
+
+    @property
+    def _is_urgent(self) -> bool:
+        """Whether to begin a transaction now. After a failure only own writes do not wait for the pause."""
+        learnt = bool(self._backlog.learnt or self._backlog.decided) and self._retry_s == 0.0
+        waited_for = self._next_commit is not None or self._vote_waits is not None
+        return waited_for or learnt or self._is_time or (bool(self._closers) and bool(self._backlog))
+
+    def _time_has_come(self) -> None:
+        self._is_time = True
+        self._go_on()
+
+    async def _write(self) -> None:
+        """Write all that waits in one transaction, and report its end.
+
+        A transaction without anything in it shows whether the disk works again.
+        """
+        cancel(self._timer)
+        self._timer, self._is_time = None, False
+        entries = [HistoryEntry(state, Source.SET) for state in self._states]
+        self._under_way, self._states, self._next_commit = self._next_commit, (), None
+        backlog, self._backlog = self._backlog, Backlog()
+        if entries and backlog.learnt is not None and entries[-1].state < backlog.learnt.state:
+            # It came after the writes were judged, so it may lack them. After a crash it would stand in their place.
+            # The writer merges both when this transaction has ended.
+            backlog, self._backlog = replace(backlog, learnt=None), Backlog(learnt=backlog.learnt)
+        voted, self._vote_waits = self._vote_waits, None
+        learnt = () if backlog.learnt is None else (backlog.learnt,)
+        # In order: a learnt state may fall between two own writes, and then all three are history.
+        entries = sorted([*entries, *backlog.decided, *learnt], key=lambda entry: entry.state)
+        began_s = self._reactor.seconds()
+        stall = self._reactor.callLater(STALL_S, self._stall)
+        error: JournalError | None = None
+        try:
+            entries = self._attributed(entries)
+            vote = None if voted is None else self._vote
+            transaction = Transaction(
+                entries,
+                backlog.peers,
+                backlog.clocks,
+                vote,
+                backlog.home,
+                self._replaces,
+                backlog.countdown,
+                backlog.enforced,
+            )
+            await self._storage.write(transaction)
+        except Exception as reason:  # noqa: BLE001  # a fault of ours must not stop the journal either
+            self._stalled = False
+            error = self._failed(reason, backlog)
+        else:
+            self._stalled = False
+            self.commit_times.observe(self._reactor.seconds() - began_s)
+            self._succeeded(entries)
+        cancel(stall)
+        self._end_commit(error)
+        _end(voted, error)
+
+    def _attributed(self, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
+        """Return the entries with the changes of others: of writes that this node has missed, or of another side."""
+        before = [self._written, *(entry.state for entry in entries)]
+        return [
+            entry
+            if entry.state == older  # from `explain`: the history has it, with its changes
+            else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
+            for older, entry in zip(before, entries, strict=False)
+        ]
+
+    def _succeeded(self, entries: Sequence[HistoryEntry]) -> None:
+        for entry in entries:
+            if self._written is None or self._written <= entry.state:
+                self._written = entry.state
+            self._replaces &= not entry.state.generation
+        self._retry_s = 0.0
+        self._set_trouble(None)
+        if self._written is not None:
+            self._waiters.fire(self._written)
+
+    def _failed(self, error: Exception, backlog: Backlog) -> JournalError:
+        """Keep the backlog for the next transaction, and return the error for the own writes."""
+        if not isinstance(error, sqlite3.Error):
+            self._log_bug(Failure(error))
+        self._failures += 1
+        self._backlog = Backlog() if self._closers else self._backlog.over(backlog)
+        self._retry_s = min(RETRY_MAX_S, 2 * self._retry_s) or RETRY_MIN_S
+        remedy = RESTART if isinstance(error, GoneError) else _REPAIR
+        if sqlite_file.is_busy(error):
+            remedy = f"{sqlite_file.OTHER_PROGRAM}; the node tries again"
+        trouble = f"{self._name}: {reason(error)}. {remedy}"
+        self._set_trouble(trouble)
+        self._waiters.fail_all(trouble)  # all of them: the next transaction may be far off
+        return JournalError(trouble, in_doubt=isinstance(error, InDoubtCommitError))
+
+    def _end_commit(self, error: JournalError | None) -> None:
+        """Report the end of the transaction to the writer."""
+        committed, self._under_way = self._under_way, None
+        _end(committed, error)  # None: there were no own writes, or `_abandon` was earlier
+
+    def _refuse_waiting(self, trouble: str) -> None:
+        """Fail all that wait for the next transaction."""
+        self._waiters.fail_all(trouble)
+        committed, self._next_commit, self._states = self._next_commit, None, ()
+        voted, self._vote_waits = self._vote_waits, None
+        _end(committed, JournalError(trouble))
+        _end(voted, JournalError(trouble))
+
+    def _stall(self) -> None:
+        """Fail all that wait, except the own writes of the transaction under way: their outcome is open."""
+        self._stalled = True
+        trouble = f"{self._name}: {_NO_ANSWER}"
+        self._set_trouble(trouble)
+        self._refuse_waiting(trouble)
+
+    def _set_trouble(self, trouble: str | None) -> None:
+        """Log a change of the trouble, and call its observers."""
+        if trouble == self.trouble:
+            return
+        self.trouble = trouble
+        if trouble is None:
+            self._log.info("{path}: the journal works again", path=self._name)
+        else:
+            self._log.error("The journal cannot write. {trouble}", trouble=trouble)
+        self._trouble_changed.send()
+
+    # The end --------------------------------------------------------------------------------------------------------
+
+    async def _disconnect(self) -> None:
+        """Refuse all that waits; when the thread has closed the file, release the folder."""
+        self._refuse_waiting(f"{self._name}: the journal is closed")
+        await self._storage.close()
+        if not self._closed:  # else `_abandon` was earlier, and the end of the process releases the folder
+            self._release()
+            self._end()
+
+    def _abandon(self) -> None:
+        """Close without the disk, which has not answered in time. Thread and lock last until the process ends."""
+        trouble = f"{self._name}: the journal was closed before the disk answered; what was written may be there or not"
+        self._log.error("{trouble}", trouble=trouble)
+        self._storage.abandon()
+        self._refuse_waiting(trouble)
+        self._end_commit(JournalError(trouble, in_doubt=True))
+        self._backlog = Backlog()
+        self._end()
+
+    def _end(self) -> None:
+        self._closed = True
+        cancel(self._timer)
+        cancel(self._close_timer)
+        for closer in self._closers:
+            closer.callback(None)
+
+    def _log_bug(self, failure: Failure) -> None:
+        self._log.failure("A fault in the journal", failure=failure)
+
+
+def _end(waits: Deferred[None] | None, error: JournalError | None) -> None:
+    """Tell one who waits for a transaction how it has ended."""
+    if waits is not None:
+        waits.callback(None) if error is None else waits.errback(error)

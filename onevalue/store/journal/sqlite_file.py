@@ -1,0 +1,441 @@
+"""The journal's file: one SQLite database in the data folder. `write` and `commit` make a transaction durable.
+
+A new file gets its name only when it is whole. So a file with that name that is empty or cut short was damaged later.
+Opening a file only reads it, unless an older schema must be migrated. No function here removes or replaces the journal.
+
+The rules of SQLite that matter here are on sqlite.org: wal.html, pragma.html, and fileformat2.html, section 1.3.
+"""
+
+import os
+import sqlite3
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from onevalue.common.data_directory import FILE_MODE, USABLE, sync_folder
+from onevalue.common.errors import JournalError
+from onevalue.common.logs import reason
+from onevalue.store.journal.records import (
+    HISTORY_MAX_DEFAULT,
+    HISTORY_READ_SIZE_MAX,
+    PEERS_MAX,
+    Contents,
+    HistoryEntry,
+    LamportClocks,
+    Peer,
+    Transaction,
+)
+from onevalue.store.journal.sqlite_rows import (
+    changes_in,
+    credits_in,
+    damaged_text,
+    from_blob,
+    has_table,
+    layers_in,
+    row_of,
+    state_in,
+    to_blob,
+    with_stored_context,
+    write_annotations,
+    write_context,
+    write_credits,
+)
+from onevalue.store.state import State
+from onevalue.store.store import Source
+
+FILE_NAME = "journal.sqlite"
+
+WAL_PAGES = 256
+"""Pages (4 KiB) of write-ahead log after which SQLite moves them into the file."""
+
+LOG_SIZE_MAX = 1024 * 1024
+"""Bytes to which SQLite cuts the log when it starts it again. One transaction of many large values may need more."""
+
+BUSY_TIMEOUT_S = 2.0
+"""How long to wait for another program that has the file open."""
+
+
+class InDoubtCommitError(sqlite3.OperationalError):
+    """The disk failed at the end of a commit. A power cut may bring the transaction back, or not."""
+
+
+APPLICATION_ID = int.from_bytes(b"1val")
+
+CONNECTION_OPTIONS: Mapping[str, Any] = {
+    "uri": True,
+    "isolation_level": None,  # `write` begins transactions itself
+    "check_same_thread": False,  # adbapi closes a connection in another thread than it opened it in
+    "timeout": BUSY_TIMEOUT_S,
+}
+
+OTHER_PROGRAM = "Another program has it open (`fuser` tells which): end that one"
+
+_DAMAGED = (
+    "Nothing was changed. Restore it from a copy, or move it away: the node then learns the value from its cluster"
+)
+
+MIGRATIONS: tuple[tuple[str, ...], ...] = (
+    (
+        """CREATE TABLE current (
+            one INTEGER PRIMARY KEY CHECK (one = 1), generation INTEGER NOT NULL, value TEXT NOT NULL,
+            origin BLOB NOT NULL, time REAL NOT NULL, tag TEXT NOT NULL
+        )""",
+        """CREATE TABLE history (
+            id INTEGER PRIMARY KEY, generation INTEGER NOT NULL, value TEXT NOT NULL,
+            origin BLOB NOT NULL, time REAL NOT NULL, tag TEXT NOT NULL, source TEXT NOT NULL
+        )""",
+        """CREATE TABLE peers (
+            id INTEGER PRIMARY KEY, name BLOB NOT NULL, address BLOB NOT NULL, port INTEGER NOT NULL
+        )""",
+        # As text: Lamport times have 64 bits without a sign, one more than SQLite's integers.
+        """CREATE TABLE clocks (
+            one INTEGER PRIMARY KEY CHECK (one = 1), member TEXT NOT NULL, event TEXT NOT NULL, query TEXT NOT NULL
+        )""",
+    ),
+    ("ALTER TABLE peers ADD COLUMN http BLOB NOT NULL DEFAULT X''",),
+)
+"""The statements that lead from schema version n to n + 1. Never change a version that was released."""
+
+TEXT_TABLES = ("vote", "home", "countdown", "enforced")
+"""The fields of a Transaction that each have a table with one string. It is created on demand, as `credits` is."""
+
+COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
+"""The id of the last state in the history that the file had brought with it, when a smaller one took its place."""
+
+_TOUCH = f"PRAGMA user_version={len(MIGRATIONS)}"
+"""The smallest transaction: it writes the version that is there already, and so shows whether the disk works."""
+
+_NOT_WRITTEN = ("SQLITE_FULL", "SQLITE_IOERR_WRITE")
+"""Errors of a commit that did not write its last page to the log. No crash can bring such a transaction back."""
+
+_MAGIC = b"SQLite format 3\0"
+_HEADER_SIZE = 100
+
+
+def open_file(path: Path) -> Contents:
+    """Check the journal at `path` and return its contents. Make the file if there is none.
+
+    The caller must hold the lock of the folder.
+
+    Raises:
+        JournalError: the file is damaged, unreadable, of another program or of a newer version. It is as it was.
+    """
+    with _naming(path):
+        if not path.exists():
+            _create(path)
+        _check_header(path)
+        with closing(_connect_to_read(path)) as connection:
+            version = _check(path, connection)
+        if version < len(MIGRATIONS):
+            with closing(connect(path)) as connection:
+                _migrate(connection, version)
+        with closing(_connect_to_read(path)) as connection:
+            return _read(connection)
+
+
+def write(connection: sqlite3.Connection, transaction: Transaction, history_max: int = HISTORY_MAX_DEFAULT) -> None:
+    """Begin a transaction and write everything into it; `commit` must follow.
+
+    Without anything to write the transaction still touches the file, so that its commit shows whether the disk works.
+
+    Args:
+        connection: from `connect`, or one that `configure` has set up.
+        transaction: what to write.
+        history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
+
+    Raises:
+        sqlite3.Error: the caller must roll the transaction back.
+    """
+    connection.rollback()  # without effect, unless the rollback of a failed transaction failed too
+    connection.execute("BEGIN IMMEDIATE")
+    if transaction.replaces and transaction.entries:
+        _make_room(connection, transaction.entries[-1].state)
+    write_credits(connection, _write_entries(connection, transaction.entries))
+    write_context(connection, [entry.state for entry in transaction.entries])
+    write_annotations(connection, transaction.entries)
+    # Also without new entries: `history_max` may be smaller than at the last start.
+    connection.execute("DELETE FROM history WHERE id <= (SELECT max(id) FROM history) - ?", (history_max,))
+    if not history_max and has_table(connection, "copied"):
+        connection.execute("DELETE FROM copied")  # the ids of an empty history begin again at 1
+    if transaction.peers is not None:
+        _write_peers(connection, transaction.peers[:PEERS_MAX])
+    if transaction.clocks is not None:
+        clocks = transaction.clocks
+        times = (str(clocks.member), str(clocks.event), str(clocks.query))
+        connection.execute("INSERT OR REPLACE INTO clocks VALUES (1, ?, ?, ?)", times)
+    for name in TEXT_TABLES:
+        if (text := getattr(transaction, name)) is not None:
+            columns = f"one INTEGER PRIMARY KEY CHECK (one = 1), {name} TEXT NOT NULL"
+            connection.execute(f"CREATE TABLE IF NOT EXISTS {name} ({columns})")
+            connection.execute(f"INSERT OR REPLACE INTO {name} VALUES (1, ?)", (text,))  # noqa: S608  # a constant
+    if replace(transaction, replaces=False) == Transaction():
+        connection.execute(_TOUCH)
+
+
+def commit(connection: sqlite3.Connection) -> None:
+    """Make the transaction durable that `write` has begun. SQLite calls fsync here, before it returns.
+
+    Raises:
+        InDoubtCommitError: a power cut may bring the transaction back.
+        sqlite3.Error: nothing of the transaction is kept.
+    """
+    try:
+        connection.commit()
+    except sqlite3.Error as error:
+        if getattr(error, "sqlite_errorname", None) in _NOT_WRITTEN:
+            raise
+        # The log holds the whole transaction, and the next process would read it there. So write another one in its
+        # place. That helps even if the disk refuses it too: only a power cut can bring the first one back then.
+        with suppress(sqlite3.Error):
+            connection.execute(_TOUCH)
+        raise InDoubtCommitError(reason(error)) from error
+
+
+def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntry]:
+    """Return the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
+
+    Damaged entries are left out.
+    """
+    credit_of, changes_of, layers_of = credits_in(connection), changes_in(connection), layers_in(connection)
+    entries: list[HistoryEntry] = []
+    size = 0
+    is_copy = has_table(connection, "copied")
+    copied = connection.execute("SELECT coalesce(max(last), 0) FROM copied").fetchone()[0] if is_copy else 0
+    query = "SELECT id, source, generation, value, origin, time, tag FROM history ORDER BY id DESC LIMIT ?"
+    with closing(connection.execute(query, (limit,))) as rows:  # an open cursor would hold up checkpoints
+        for number, source, *row in rows:
+            with suppress(sqlite3.DatabaseError, ValueError):
+                came_by = Source.COPY if number <= copied else Source(source)
+                state = state_in(row)
+                entries.append(HistoryEntry(credit_of(state), came_by, changes_of(state) or {}, layers_of(state)))
+            size += len(str(row[1]).encode())
+            if size >= HISTORY_READ_SIZE_MAX:
+                break
+    # Gossip may have brought a newer write before the voters' answer to an own one.
+    return sorted(entries, key=lambda entry: (entry.source is not Source.COPY, entry.state.generation), reverse=True)
+
+
+def connect(path: Path) -> sqlite3.Connection:
+    """Open an existing journal to read and write."""
+    connection: sqlite3.Connection = sqlite3.connect(connection_uri(path), **CONNECTION_OPTIONS)
+    configure(connection)
+    return connection
+
+
+def connect_to_memory() -> sqlite3.Connection:
+    """Return a new journal in memory."""
+    connection: sqlite3.Connection = sqlite3.connect(":memory:", **CONNECTION_OPTIONS)
+    _migrate(connection, 0)
+    return connection
+
+
+def connection_uri(path: Path) -> str:
+    """Return the URI of an existing file. Without mode=rw SQLite would make an empty file where there is none."""
+    return f"{path.as_uri()}?mode=rw"
+
+
+def configure(connection: sqlite3.Connection) -> None:
+    """Set up a connection so that each commit is on the disk, and no other program can write in between.
+
+    Raises:
+        sqlite3.Error: the file cannot be written. The connection is closed.
+    """
+    try:
+        # With an exclusive lock SQLite keeps the index of the log in memory, and needs no shared-memory file on a disk
+        # that may be full. The pragma also fails if SQLite could open the file only to read; such a connection would
+        # stay so, and is closed.
+        connection.execute("PRAGMA locking_mode=EXCLUSIVE")
+        connection.execute("PRAGMA synchronous=FULL")
+        connection.execute("PRAGMA fullfsync=ON")  # else macOS leaves writes in the memory of the disk
+        connection.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES}")
+        connection.execute(f"PRAGMA journal_size_limit={LOG_SIZE_MAX}")
+        connection.execute("PRAGMA temp_store=MEMORY")
+        connection.text_factory = damaged_text
+    except sqlite3.Error:
+        connection.close()
+        raise
+
+
+def is_busy(error: BaseException | None) -> bool:
+    """Return whether SQLite failed because another program has the file open."""
+    return getattr(error, "sqlite_errorname", "").startswith("SQLITE_BUSY")
+
+
+@contextmanager
+def _naming(path: Path) -> Iterator[None]:
+    """Turn errors into a JournalError that names the file and says what to do."""
+    try:
+        yield
+    except (sqlite3.OperationalError, OSError) as error:
+        remedy = f"Nothing was changed. {OTHER_PROGRAM}" if is_busy(error) else USABLE
+        raise JournalError(f"{path}: cannot be opened: {reason(error)}. {remedy}") from error
+    except (sqlite3.Error, ValueError) as error:
+        raise JournalError(f"{path}: is damaged: {reason(error)}. {_DAMAGED}") from error
+
+
+def _create(path: Path) -> None:
+    """Make a new journal beside `path`, and rename it when it is whole."""
+    log = path.with_name(f"{path.name}-wal")
+    if log.exists():
+        raise JournalError(f"{path}: is gone, but its {log.name} is there. Restore both, or move that away too")
+    for leftover in path.parent.glob(f"{path.name}.new*"):
+        leftover.unlink()  # from a start that was cut short: no write in it was ever acknowledged
+    new = path.with_name(f"{path.name}.new")
+    os.close(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE))
+    with closing(sqlite3.connect(connection_uri(new), **CONNECTION_OPTIONS)) as connection:
+        connection.execute("PRAGMA synchronous=FULL")
+        connection.execute(f"PRAGMA application_id={APPLICATION_ID}")
+        _migrate(connection, 0)
+        connection.execute("PRAGMA journal_mode=WAL")  # last: a log could not be renamed together with the file
+    new.rename(path)
+    sync_folder(path.parent)
+
+
+def _check_header(path: Path) -> None:
+    """Check the first 100 bytes, before SQLite touches the file."""
+    with path.open("rb") as file:
+        header = file.read(_HEADER_SIZE)
+    if len(header) < _HEADER_SIZE or not header.startswith(_MAGIC):
+        raise sqlite3.DatabaseError("it is no SQLite database" if header else "it is empty")
+    if int.from_bytes(header[68:72]) != APPLICATION_ID:
+        raise JournalError(f"{path}: belongs to another program. Nothing was changed. Give onevalue its own folder")
+
+
+def _connect_to_read(path: Path) -> sqlite3.Connection:
+    """Open the journal so that SQLite cannot change the file, its log or the folder.
+
+    An ordinary connection would move the log into the file when it closes. Without the locks of SQLite (`unix-none`) a
+    connection that only reads may keep the index of the log in memory. The folder's lock stands in for them.
+    """
+    connection: sqlite3.Connection = sqlite3.connect(f"{path.as_uri()}?mode=ro&vfs=unix-none", **CONNECTION_OPTIONS)
+    connection.execute("PRAGMA locking_mode=EXCLUSIVE")
+    connection.text_factory = damaged_text
+    return connection
+
+
+def _check(path: Path, connection: sqlite3.Connection) -> int:
+    """Check that the file is sound and not of a newer onevalue; return its schema version."""
+    version = int(connection.execute("PRAGMA user_version").fetchone()[0])
+    if version > len(MIGRATIONS):
+        raise JournalError(
+            f"{path}: has schema version {version}, and this onevalue knows none above {len(MIGRATIONS)}."
+            " Nothing was changed. Run the newer onevalue that wrote it"
+        )
+    faults = [str(row[0]) for row in connection.execute("PRAGMA quick_check(3)")]
+    if faults != ["ok"]:
+        raise sqlite3.DatabaseError("; ".join(" ".join(fault.split()) for fault in faults))
+    if version < 1:
+        raise sqlite3.DatabaseError("it has no schema version")
+    return version
+
+
+def _migrate(connection: sqlite3.Connection, version: int) -> None:
+    """Bring the schema from `version` to the newest, one transaction a step."""
+    for number, statements in enumerate(MIGRATIONS[version:], version + 1):
+        connection.execute("BEGIN IMMEDIATE")
+        for statement in statements:
+            connection.execute(statement)
+        connection.execute(f"PRAGMA user_version={number}")
+        connection.execute("COMMIT")
+
+
+def _read(connection: sqlite3.Connection) -> Contents:
+    peers = connection.execute("SELECT name, address, port, http FROM peers ORDER BY id LIMIT ?", (PEERS_MAX,))
+    clocks = connection.execute("SELECT member, event, query FROM clocks").fetchone()
+    return Contents(
+        state=_read_current(connection),
+        peers=tuple(
+            Peer(from_blob(name), from_blob(addr), int(port), from_blob(http)) for name, addr, port, http in peers
+        ),
+        clocks=LamportClocks(*(int(time) for time in clocks)) if clocks else None,
+        changed=_read_changed(connection),
+        vote=_read_text(connection, "vote", "SELECT vote FROM vote"),
+        home=_read_text(connection, "home", "SELECT home FROM home"),
+        countdown=_read_text(connection, "countdown", "SELECT countdown FROM countdown"),
+        enforced=_read_text(connection, "enforced", "SELECT enforced FROM enforced"),
+    )
+
+
+def _read_current(connection: sqlite3.Connection) -> State | None:
+    row = connection.execute("SELECT generation, value, origin, time, tag FROM current").fetchone()
+    return with_stored_context(connection, credits_in(connection)(state_in(row))) if row else None
+
+
+def _read_text(connection: sqlite3.Connection, table: str, query: str) -> str:
+    """Return the text that the query finds; "" if there is none, or no such table."""
+    if not has_table(connection, table):
+        return ""
+    row = connection.execute(query).fetchone()
+    return str(row[0]) if row else ""
+
+
+def _read_changed(connection: sqlite3.Connection) -> State | None:
+    row = connection.execute(
+        "SELECT generation, value, origin, time, tag FROM history WHERE value = (SELECT value FROM current) AND id >"
+        " coalesce((SELECT id FROM history WHERE value != (SELECT value FROM current) ORDER BY id DESC LIMIT 1), 0)"
+        " ORDER BY id LIMIT 1"
+    ).fetchone()
+    with suppress(sqlite3.DatabaseError, ValueError):  # a damaged entry; the node can do without
+        return credits_in(connection)(state_in(row)) if row else None
+    return None
+
+
+def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> list[State]:
+    """Write the largest state as the current one, and the accepted states into the history.
+
+    A state from elsewhere was accepted if it is above all before it. An own write always was, even if a larger state
+    was learnt while it waited, and so was one that voters have decided. That one may have come by gossip already.
+
+    Returns:
+        The states whose author and message to write. An identical concurrent write has the tag of a stored state, but
+        another origin or time, and must not replace its author.
+    """
+    current: State | None = None
+    credited: list[State] = []
+    others: list[State] = []
+    for entry in entries:
+        is_above = current < entry.state if current is not None else _is_above_current(connection, entry.state)
+        if is_above:
+            current = entry.state
+        if is_above or entry.source is Source.SET or (entry.source is Source.VOTE and not _is_known(connection, entry)):
+            connection.execute(
+                "INSERT INTO history (generation, value, origin, time, tag, source) VALUES (?, ?, ?, ?, ?, ?)",
+                (*row_of(entry.state), entry.source.value),
+            )
+        (credited if is_above or entry.source in {Source.SET, Source.VOTE} else others).append(entry.state)
+    if current is not None:
+        connection.execute("INSERT OR REPLACE INTO current VALUES (1, ?, ?, ?, ?, ?)", row_of(current))
+    stored = connection.execute("SELECT origin, time, tag FROM current").fetchone() if others else None
+    return credited + [state for state in others if row_of(state)[2:] == stored]
+
+
+def _make_room(connection: sqlite3.Connection, state: State) -> None:
+    """Remove the current state if it is another one than this, which somebody has written. The history keeps it."""
+    if state.generation and connection.execute("DELETE FROM current WHERE tag != ?", (state.tag,)).rowcount:
+        connection.execute(COPIED)
+        connection.execute("INSERT OR REPLACE INTO copied SELECT 1, coalesce(max(id), 0) FROM history")
+
+
+def _is_known(connection: sqlite3.Connection, entry: HistoryEntry) -> bool:
+    """Return whether the history has a write that voters have decided. Each of their generations has one write."""
+    known = connection.execute("SELECT 1 FROM history WHERE generation = ?", (entry.state.generation,))
+    return known.fetchone() is not None
+
+
+def _is_above_current(connection: sqlite3.Connection, state: State) -> bool:
+    """Return whether `state` is above the one in the file. Read that one's value only if the generations are equal."""
+    row = connection.execute("SELECT generation FROM current").fetchone()
+    if row is not None and row[0] == state.generation:
+        found = _read_current(connection)
+        return found is None or found < state
+    return row is None or row[0] < state.generation
+
+
+def _write_peers(connection: sqlite3.Connection, peers: Sequence[Peer]) -> None:
+    connection.execute("DELETE FROM peers")
+    connection.executemany(
+        "INSERT INTO peers (name, address, port, http) VALUES (?, ?, ?, ?)",
+        [(to_blob(peer.name), to_blob(peer.address), peer.port, to_blob(peer.http)) for peer in peers],
+    )

@@ -1,0 +1,161 @@
+"""States as rows of the journal's file (sqlite_file.py), and who wrote them and why."""
+
+import json
+import sqlite3
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, TypeVar
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.types import Generation
+from onevalue.document.paths import Path
+from onevalue.store.crdt.causal import CausalContext, stamps_to_json
+from onevalue.store.crdt.causal_parser import context_from_json, stamps_from_json
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.crdt.undo_layers import layers_only
+from onevalue.store.journal.records import HistoryEntry
+from onevalue.store.state import CONTEXT_NAMES, GENERATION_MAX, State
+
+T = TypeVar("T")
+
+CREDITS = """CREATE TABLE IF NOT EXISTS credits (
+    generation INTEGER NOT NULL, tag TEXT NOT NULL, author BLOB NOT NULL, message BLOB NOT NULL,
+    PRIMARY KEY (generation, tag)
+) WITHOUT ROWID"""
+"""Who wrote a state and why. The table is made when the first such state is written, and is no part of the schema: the
+versions before can open the file.
+"""
+
+
+ANNOTATION = """CREATE TABLE IF NOT EXISTS {0} (
+    generation INTEGER NOT NULL, tag TEXT NOT NULL, {0} TEXT NOT NULL, PRIMARY KEY (generation, tag)
+) WITHOUT ROWID"""
+"""JSON about a few states of the history, created as `credits` is. `changes` says who changed which keys if that was
+not the state's own write, and `layers` has the overrides that were pending.
+"""
+
+CONTEXT = (
+    "CREATE TABLE IF NOT EXISTS {0} (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL, {0} TEXT NOT NULL)"
+)
+"""The causal context of the current state as JSON, in the table `State.context_name`. It is created as `credits` is."""
+
+
+def row_of(state: State) -> tuple[int, str, bytes, float, str]:
+    """Return a state as generation, value, origin, time and tag."""
+    return (state.generation, state.text.decode(), to_blob(state.origin), state.time, state.tag)
+
+
+def state_in(row: Sequence[object]) -> State:
+    """Return the state that `row_of` stored. Its tag shows damage that quick_check cannot see."""
+    generation, value, origin, time, tag = row
+    if not (isinstance(generation, int) and isinstance(value, str) and isinstance(time, float)):
+        raise sqlite3.DatabaseError("a state has fields of the wrong type")
+    state = State(Generation(generation), json.loads(value), from_blob(origin), time)
+    if state.tag != tag:
+        raise sqlite3.DatabaseError(f"a state does not match its tag {tag}")
+    return state
+
+
+def write_credits(connection: sqlite3.Connection, states: Sequence[State]) -> None:
+    """Write authors and messages, and remove those of states that the history no longer has."""
+    rows = [(s.generation, s.tag, to_blob(s.author), to_blob(s.message)) for s in states if s.author or s.message]
+    if rows:
+        connection.execute(CREDITS)
+        connection.executemany("INSERT OR REPLACE INTO credits VALUES (?, ?, ?, ?)", rows)
+        connection.execute(
+            "DELETE FROM credits WHERE generation < min((SELECT generation FROM current),"
+            " coalesce((SELECT generation FROM history ORDER BY id LIMIT 1), ?))",
+            (GENERATION_MAX,),
+        )
+
+
+def credits_in(connection: sqlite3.Connection) -> Callable[[State], State]:
+    """Return a function that adds author and message to a state, if the file has them."""
+    if not has_table(connection, "credits"):
+        return lambda state: state
+
+    def credited(state: State) -> State:
+        wanted = (state.generation, state.tag)
+        row = connection.execute("SELECT author, message FROM credits WHERE generation = ? AND tag = ?", wanted)
+        found = row.fetchone()
+        return state if found is None else state.changed(author=from_blob(found[0]), message=from_blob(found[1]))
+
+    return credited
+
+
+def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
+    """Write the causal context of the current state, if it is one of these."""
+    row = connection.execute("SELECT tag FROM current").fetchone()
+    found = next((state for state in reversed(states) if state.context is not None and row == (state.tag,)), None)
+    if found is not None:
+        connection.execute(CONTEXT.format(found.context_name))
+        insert = f"INSERT OR REPLACE INTO {found.context_name} VALUES (1, ?, ?)"  # noqa: S608  # a constant name
+        connection.execute(insert, (found.tag, found.context_text.decode()))
+
+
+def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
+    """Return a state with its causal context, if the file has it. Another release may have written since."""
+    for name in CONTEXT_NAMES:
+        query = f"SELECT {name} FROM {name} WHERE tag = ?"  # noqa: S608  # a constant name
+        if has_table(connection, name) and (row := connection.execute(query, (state.tag,)).fetchone()):
+            with suppress(ValueError, RemoteProtocolError):  # damaged; the node can do without
+                return state.changed(context=context_from_json(json.loads(row[0])))
+    return state
+
+
+def write_annotations(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> None:
+    """Write the changes and layers of these entries, and remove those of states that the history no longer has."""
+    changes = [(each.state, {"parts": stamps_to_json(each.changes)}) for each in entries if each.changes]
+    layers = [(each.state, kept.to_json()) for each in entries if (kept := layers_only(each.state)) is not None]
+    for table, annotations in (("changes", changes), ("layers", layers)):
+        if rows := [(state.generation, state.tag, json.dumps(obj)) for state, obj in annotations]:
+            oldest = "SELECT coalesce((SELECT generation FROM history ORDER BY id LIMIT 1), ?)"
+            connection.execute(ANNOTATION.format(table))
+            connection.executemany(f"INSERT OR REPLACE INTO {table} VALUES (?, ?, ?)", rows)  # noqa: S608  # a constant
+            connection.execute(f"DELETE FROM {table} WHERE generation < ({oldest})", (GENERATION_MAX,))  # noqa: S608  # the same
+
+
+def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Stamp] | None]:
+    """Return a function that says who has changed what in a state of the history."""
+    return _annotations(connection, "changes", lambda obj: stamps_from_json(obj["parts"]))
+
+
+def layers_in(connection: sqlite3.Connection) -> Callable[[State], CausalContext | None]:
+    """Return a function that finds the overrides of a state of the history."""
+    return _annotations(connection, "layers", context_from_json)
+
+
+def _annotations(connection: sqlite3.Connection, table: str, parse: Callable[[Any], T]) -> Callable[[State], T | None]:
+    if not has_table(connection, table):
+        return lambda _: None
+    query = f"SELECT {table} FROM {table} WHERE generation = ? AND tag = ?"  # noqa: S608  # a constant name
+
+    def annotation_of(state: State) -> T | None:
+        row = connection.execute(query, (state.generation, state.tag)).fetchone()
+        with suppress(ValueError, TypeError, KeyError, RemoteProtocolError):  # damaged: the history says less
+            return None if row is None else parse(json.loads(row[0]))
+        return None
+
+    return annotation_of
+
+
+def has_table(connection: sqlite3.Connection, name: str) -> bool:
+    """Return whether the file has a table that is made only when it is needed."""
+    return connection.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchone() is not None
+
+
+def to_blob(text: str) -> bytes:
+    """Return a name as the file keeps it. Names on the wire need not be UTF-8."""
+    return text.encode("utf-8", "surrogatepass")
+
+
+def from_blob(data: object) -> str:
+    """Return the name that `to_blob` made. Raise DatabaseError if it is none."""
+    if not isinstance(data, bytes):
+        raise sqlite3.DatabaseError("a name is not stored as bytes")
+    return data.decode("utf-8", "surrogatepass")
+
+
+def damaged_text(data: bytes) -> str:
+    """Decode a text that may be damaged. An error here would end the whole reading; the tag shows the damage."""
+    return data.decode("utf-8", "replace")

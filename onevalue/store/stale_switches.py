@@ -1,0 +1,98 @@
+"""Switches that were left off: parts of the value that somebody turned from true to false, and nobody on again.
+
+The past of the value says who has changed each part last, and when. What the part was before, and why it was turned
+off, is in the history. So a node names the switches of which it has seen the write itself.
+"""
+
+import json
+import sqlite3
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from math import inf
+from typing import NamedTuple
+
+from onevalue.document.paths import PartError, Path, part_of
+from onevalue.document.values import Value
+from onevalue.store.crdt.registers import is_within, leaves, register_of
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.journal.sqlite_rows import from_blob, has_table
+from onevalue.store.stage import plain
+from onevalue.store.state import State, context_of
+
+LEFT_OFF_S = 3 * 86400.0
+"""A switch that is off for so long may have been forgotten."""
+
+MEANT_S = 30 * 86400.0
+"""A switch that is off for so long is meant to be off."""
+
+
+class TurnedOff(NamedTuple):
+    """What a write has turned off.
+
+    Attributes:
+        paths: the parts that were true before it.
+        message: why, "" if the author did not say.
+    """
+
+    paths: frozenset[Path] = frozenset()
+    message: str = ""
+
+
+def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
+    """Return the parts that are false since LEFT_OFF_S, but not since MEANT_S, by the write that changed them last.
+
+    A change for a while ends by itself, and so does not count. Neither does a part that a stage is turning on.
+    """
+    context, found = context_of(state), dict[Stamp, list[Path]]()
+    overridden = {*(each.path for each in context.temporary), *(each.path for each in context.overrides)}
+    for path, value in leaves(state.newest):
+        if value is False and not is_within(path, overridden):
+            stamp = context.stamp(register_of(state.value, path, deep=context.is_deep))
+            if LEFT_OFF_S <= now - stamp.time < MEANT_S:
+                found.setdefault(stamp, []).append(path)
+    return found
+
+
+def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, TurnedOff]:
+    """Return what each write has turned off of these parts; nothing if the history lacks it or the state before."""
+    generations = ", ".join(str(stamp.generation) for stamp in wanted)
+    query = f"SELECT origin, generation, time, id, tag FROM history WHERE generation IN ({generations})"  # noqa: S608  # integers
+    found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}
+    message_of = _messages(connection)
+    result = dict.fromkeys(wanted, TurnedOff())
+    for stamp, paths in wanted.items():
+        time, number, tag = found.get((stamp.host, stamp.generation), (inf, 0, ""))
+        # In a two-level context, the stamp of an expiry is older than its state.
+        if time <= stamp.time:
+            before = _value_before(connection, number)
+            off = frozenset(path for path in paths if _is_true(before, path))
+            result[stamp] = TurnedOff(off, message_of(stamp.generation, tag) if off else "")
+    return result
+
+
+def _value_before(connection: sqlite3.Connection, number: int) -> Value:
+    """Return the value of the state before the one with this number; None if it is damaged, or there is none."""
+    query = "SELECT value FROM history WHERE id = (SELECT max(id) FROM history WHERE id < ?)"
+    for (text,) in connection.execute(query, (number,)):
+        with suppress(ValueError):
+            return plain(json.loads(text))
+    return None
+
+
+def _messages(connection: sqlite3.Connection) -> Callable[[int, str], str]:
+    """Return a function that finds why a state was written."""
+    if not has_table(connection, "credits"):
+        return lambda _, __: ""
+
+    def message_of(generation: int, tag: str) -> str:
+        query = "SELECT message FROM credits WHERE generation = ? AND tag = ?"
+        return "".join(from_blob(message) for (message,) in connection.execute(query, (generation, tag)))
+
+    return message_of
+
+
+def _is_true(value: Value, path: Path) -> bool:
+    try:
+        return part_of(value, path) is True
+    except PartError:
+        return False

@@ -1,1 +1,0 @@
-"""Strict clusters (`--voters`): how the node gets what `strict/` has."""

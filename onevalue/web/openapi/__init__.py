@@ -1,0 +1,1 @@
+"""The OpenAPI description of the HTTP API, served at /v1/openapi.json."""

@@ -1,0 +1,333 @@
+"""The description of the HTTP interface for programs (OpenAPI 3.1.0), and the route that serves it.
+
+`_operations` describes the routes, in the order of docs/http.md, `openapi_parts` their parameters and errors, and
+`openapi_schemas` all JSON. Guests describe their own (`feature.Description`).
+tests/unit/web/test_openapi.py checks that the description fits the routes and their answers.
+"""
+
+import hashlib
+import json
+import re
+from collections.abc import Mapping, Sequence
+from functools import cached_property
+from typing import TypeAlias
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.web.context import Context
+from onevalue.web.feature import Description
+from onevalue.web.openapi.components import ANYWHERE, CREDIT, PARAMETERS, answer, errors, text_answer
+from onevalue.web.openapi.schemas import (
+    FLAG,
+    OBJECT,
+    TEXT,
+    Part,
+    record,
+    ref,
+    schemas,
+)
+from onevalue.web.requests import MERGE_PATCH, client_has
+from onevalue.web.responses import answer_json_bytes
+from onevalue.web.security import Need, need_of
+
+ABOUT = """\
+One value, the same on every host of a fleet. Where there is GET there is HEAD; `/get`, `/set` and
+`/notify/{curVal}/{curGeneration}` take any method. Where the node has a token file, `Authorization: Bearer TOKEN` is
+needed; reading needs none as long as there is no token to read. Errors are problem documents under `/v1` (RFC 9457),
+elsewhere a line of text."""
+
+
+class OpenApiRoutes:
+    """GET /v1/openapi.json."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def add_to(self, app: Klein) -> None:
+        """Register the route on `app`."""
+        app.route("/v1/openapi.json", methods=["GET"])(self.describe)
+
+    def describe(self, request: IRequest) -> bytes:
+        """Answer with the description, or 304 if the client has it."""
+        body, tag = self._description
+        return b"" if client_has(request, tag) else answer_json_bytes(request, body)
+
+    @cached_property
+    def _description(self) -> tuple[bytes, str]:
+        """The body and its tag, made for the first client that asks."""
+        guests = [feature.description() for feature in self._context.features]
+        body = json.dumps(document(self._context.version, self._context.value_size_max, guests)).encode()
+        return body, hashlib.sha256(body).hexdigest()[:16]
+
+
+Operation: TypeAlias = tuple[str, str, Part]
+"""Method, path and description."""
+
+
+def document(version: str, value_size_max: int, guests: Sequence[Description]) -> Part:
+    """Return the whole description, for a node of this version that takes values up to this size."""
+    paths: dict[str, Part] = {}
+    for method, path, described in [*_operations(), *(each for guest in guests for each in guest.operations)]:
+        paths.setdefault(path, {})[method] = described
+    return {
+        "openapi": "3.1.0",
+        "info": {"title": "OneValue", "version": version, "description": ABOUT, "license": {"name": "MIT"}},
+        "paths": paths,
+        "components": {
+            "schemas": schemas(value_size_max, guests),
+            "responses": errors(),
+            "headers": {"ETag": {"required": True, "schema": {"type": "string", "pattern": '^"[^"]+"$'}}},
+            "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}},
+        },
+        "security": [{"bearer": []}, {}],
+    }
+
+
+def operation(
+    route: str,
+    name: str,
+    summary: str,
+    done: Part,
+    failures: Sequence[int] = (),
+    *,
+    parameters: Sequence[str] = (),
+    body: str | None = None,
+    others: Mapping[int, Part] | None = None,
+) -> Operation:
+    """Return an operation. What follows from method, path and parameters is added.
+
+    Args:
+        route: method and path, such as "GET /get".
+        name: the operationId.
+        summary: what the operation does, in one line.
+        done: the response of status 200.
+        failures: statuses of errors that not all such operations have.
+        parameters: names of parameters beside those in the path. With If-None-Match, answers have an ETag.
+        body: name of the schema of the JSON that the client sends.
+        others: responses that are not the usual ones of their status.
+    """
+    method, path = route.split()
+    reads, under_v1 = method == "GET", path.startswith("/v1/")
+    etag: Part = {"headers": {"ETag": ref("ETag", "headers")}} if "If-None-Match" in parameters else {}
+    needs_token = need_of(method.encode(), path.encode()) is not Need.NOTHING
+    of_writes = () if reads else (403, 415) if under_v1 else (403,)
+    statuses = {*ANYWHERE, *failures, *of_writes, *([401] if needs_token else [])}
+    responses = {status: ref(f"{'Problem' if under_v1 else 'Text'}{status}", "responses") for status in statuses}
+    responses |= {200: {**done, **etag}, **(others or {})}
+    if etag and reads:
+        responses |= {304: {"description": "the client has it", **etag}, 412: ref("Problem412", "responses")}
+    described: Part = {"operationId": name, "summary": summary}
+    described["parameters"] = [_parameter(each) for each in (*re.findall(r"{(\w+)}", path), *parameters)]
+    if body is not None:
+        types = [*([MERGE_PATCH] if (method, path) == ("PATCH", "/v1/value") else []), "application/json"]
+        described["requestBody"] = {"required": True, "content": {each: {"schema": ref(body)} for each in types}}
+    described["responses"] = {str(status): responses[status] for status in sorted(responses)}
+    return method.lower(), path, described if needs_token else {**described, "security": []}
+
+
+def _parameter(name: str) -> Part:
+    place, schema, text = PARAMETERS[name]
+    return {"name": name, "in": place, "required": place == "path", "description": text, "schema": schema}
+
+
+def _operations() -> list[Operation]:
+    refused, late = (
+        answer(why, ref("KeysProblem"), "application/problem+json")
+        for why in ("a member refused, or has failed and would miss the change", "some members did not reply in time")
+    )
+    keys, keys_failed = answer("what the members said", ref("KeysResult")), {409: refused, 504: late}
+    return [
+        operation("GET /get", "getValue", "The value, as JSON text", text_answer("the value")),
+        operation(
+            "GET /set/{newVal}",
+            "setValue",
+            "Write an integer; the answer repeats it once it is on disk",
+            text_answer("the value that was written"),
+            (403, 404, 409, 413, 422, 503, 504),
+            parameters=CREDIT,
+        ),
+        operation(
+            "GET /notify/{curVal}/{curGeneration}",
+            "pushValue",
+            "Push a state, as the original program does",
+            answer("this node's state, and whether the push changed it", ref("Pushed")),
+            (403, 404),
+            parameters=("notifier",),
+        ),
+        operation(
+            "POST /notify",
+            "exchangeStates",
+            "Exchange states with another node",
+            answer("the state of this node", ref("StatementAnswer")),
+            parameters=("notifier", NONCE_HEADER, SIGNATURE_HEADER),
+            body="Statement",
+        ),
+        operation(
+            "POST /strict",
+            "decide",
+            "Decide writes of a strict cluster with another node",
+            answer("what this node says", OBJECT),
+            (404, 503),
+            parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+            body="StrictCall",
+        ),
+        operation(
+            "GET /v1/value",
+            "readValue",
+            "Read the state: the value, its generation, where and when it was written",
+            answer("the state", ref("HeldState")),
+            (409, 503, 504),
+            parameters=("If-Match", "If-None-Match", "wait", "min_generation", "max_stale", "consistent"),
+        ),
+        operation(
+            "PUT /v1/value",
+            "writeValue",
+            "Write the value; the answer comes once it is on disk here, and on as many nodes as `ack` says",
+            answer("the state that was written", ref("WrittenState")),
+            (409, 412, 422, 503, 504),
+            parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
+            body="Value",
+        ),
+        operation(
+            "PATCH /v1/value",
+            "patchValue",
+            "Change some members of the value by a JSON Merge Patch (RFC 7396); null removes a member",
+            answer("the state that was written", ref("WrittenState")),
+            (409, 412, 422, 503, 504),
+            parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
+            body="Patch",
+        ),
+        operation(
+            "GET /v1/value.json",
+            "readBareValue",
+            "Read the value alone, or a part. The ETag depends only on that, not on the state's generation",
+            answer("the value", ref("Value")),
+            (404,),
+            parameters=("pointer", "If-Match", "If-None-Match"),
+        ),
+        operation(
+            "GET /v1/undo",
+            "proposeUndo",
+            "Preview the undo of a write",
+            answer("the value to write, and where it comes from", ref("Undo")),
+            (404, 409, 503),
+            parameters=("tag",),
+        ),
+        operation(
+            "POST /v1/undo",
+            "undo",
+            "Undo a write, and recreate the TTLs that it ended. Send the tag of the preview's `current` in If-Match",
+            answer("the state that was written", ref("WrittenState")),
+            (404, 409, 412, 503, 504),
+            parameters=("If-Match", "ack", "timeout", *CREDIT),
+            body="UndoRequest",
+        ),
+        operation(
+            "POST /v1/dismiss",
+            "dismissConflicts",
+            "Dismiss the conflicts of a key, or all of them, on every host",
+            answer("what was dismissed", ref("Dismissed")),
+            (409, 503, 504),
+            parameters=CREDIT,
+            body="Dismissal",
+        ),
+        operation(
+            "GET /v1/watch",
+            "watchValue",
+            "Watch the value: the state, then each change, as server-sent events",
+            answer(
+                "events: `id` is the tag, `data` the state",
+                {**TEXT, "x-events": {"message": ref("NodeState")}},
+                "text/event-stream",
+            ),
+            (503,),
+            parameters=("Last-Event-ID", "files"),
+        ),
+        operation(
+            "GET /v1/history",
+            "readHistory",
+            "List the states that this node has accepted, newest first",
+            answer("the newest states", ref("History")),
+            (503,),
+            parameters=("limit",),
+        ),
+        operation(
+            "GET /v1/members",
+            "listMembers",
+            "List the members, with round trips",
+            answer("the members, by name", ref("Members")),
+            (404,),
+            parameters=("rtt_from",),
+        ),
+        operation(
+            "GET /v1/fleet",
+            "tellFleet",
+            "Ask all hosts what they hold, and tell how the fleet is",
+            answer("the hosts, those in trouble first", ref("Fleet")),
+            parameters=("within",),
+        ),
+        operation(
+            "GET /v1/targets",
+            "listTargets",
+            "List the nodes as targets for Prometheus (http_sd_configs)",
+            answer("the nodes, also failed ones", ref("Targets")),
+        ),
+        operation(
+            "POST /v1/query",
+            "query",
+            "Send a query to the members; the answer comes when all have replied, or time is up",
+            answer("the replies", ref("QueryResult")),
+            (503,),
+            body="Query",
+        ),
+        operation(
+            "POST /v1/event",
+            "sendEvent",
+            "Send a user event to all members",
+            answer("the event has been sent", record({"sent": TEXT})),
+            body="Event",
+        ),
+        operation(
+            "POST /v1/force-leave",
+            "forceLeave",
+            "Mark a failed member as left; with `prune`, forget it",
+            answer("the members have been informed", record({"name": TEXT, "prune": FLAG})),
+            (404, 409),
+            body="ForceLeave",
+        ),
+        operation(
+            "GET /v1/keys",
+            "listKeys",
+            "List the fingerprints of the members' keys; only for clients on this host",
+            keys,
+            (403, 503),
+            others=keys_failed,
+        ),
+        operation(
+            "POST /v1/keys/{action}",
+            "changeKeys",
+            "Have all members install, use or remove a key; only for clients on this host",
+            keys,
+            (404, 503),
+            body="Key",
+            others=keys_failed,
+        ),
+        operation("GET /v1/status", "readStatus", "Describe this node", answer("its status", ref("Status"))),
+        operation(
+            "GET /v1/openapi.json",
+            "describe",
+            "Read this description",
+            answer("OpenAPI 3.1", record({"openapi": {"const": "3.1.0"}})),
+            parameters=("If-None-Match",),
+        ),
+        operation("GET /healthz", "checkHealth", "Check that the process answers", text_answer("ok")),
+        operation(
+            "GET /readyz",
+            "checkReadiness",
+            "Check that this node is ready; the answer names trouble with its disk",
+            text_answer("ready"),
+            others={503: text_answer("learning, or stopping")},
+        ),
+    ]

@@ -1,0 +1,466 @@
+"""The schemas of all JSON in requests and answers, for the OpenAPI description (JSON Schema, draft 2020-12)."""
+
+from collections.abc import Iterable, Sequence
+from typing import Any, TypeAlias
+
+from onevalue.common.limits import QUERY_TIME_MAX_S
+from onevalue.common.members import EVENT_NAME, Status
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_MAX, VALUE_MIN
+from onevalue.gossip.serf.filters import FILTERS_MAX
+from onevalue.gossip.serf.own_queries import RELAY_FACTOR_MAX
+from onevalue.health.hosts import CONDITIONS
+from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
+from onevalue.store.state import AUTHOR_SIZE_MAX, GENERATION_MAX, MESSAGE_SIZE_MAX, ORIGIN_LENGTH_MAX
+from onevalue.store.store import Source
+from onevalue.web.feature import Description
+
+Part: TypeAlias = dict[str, Any]
+"""A piece of the description, as JSON."""
+
+
+def ref(name: str, kind: str = "schemas") -> Part:
+    """Return a reference to a component."""
+    return {"$ref": f"#/components/{kind}/{name}"}
+
+
+def number(low: float, high: float | None = None, kind: str = "integer", **more: object) -> Part:
+    """Return the schema of numbers from `low` to `high`. Here and below, `more` are further keywords of the schema."""
+    return {"type": kind, "minimum": low, **({} if high is None else {"maximum": high}), **more}
+
+
+def words(found: Iterable[str]) -> Part:
+    """Return an enumeration of texts."""
+    return {"type": "string", "enum": list(found)}
+
+
+def listed(items: Part, **more: object) -> Part:
+    """Return an array."""
+    return {"type": "array", "items": items, **more}
+
+
+def mapped(values: Part, **more: object) -> Part:
+    """Return an object that may have any names."""
+    return {"type": "object", "additionalProperties": values, **more}
+
+
+def record(properties: Part, optional: Part | None = None, **more: object) -> Part:
+    """Return an object with required and optional properties."""
+    every = {**properties, **(optional or {})}
+    return {"type": "object", "required": list(properties), "properties": every, **more}
+
+
+def fields(required: Part, optional: Part) -> Part:
+    """Return the schema of the body of a request. Optional fields may be null, and unknown fields are refused."""
+    nullable = {name: {**schema, "type": [schema["type"], "null"]} for name, schema in optional.items()}
+    return record(required, nullable, additionalProperties=False)
+
+
+def both(one: Part, properties: Part, optional: Part | None = None) -> Part:
+    """Return the schema of `one` with further properties."""
+    return {"allOf": [one, record(properties, optional)]}
+
+
+TEXT: Part = {"type": "string"}
+NAME: Part = {"type": "string", "minLength": 1}
+FLAG: Part = {"type": "boolean"}
+OBJECT: Part = {"type": "object"}
+COUNT = number(0)
+INTEGER = number(VALUE_MIN, VALUE_MAX)
+GENERATION = number(0, GENERATION_MAX)
+SECONDS = number(0, kind="number")
+SECONDS_OR_NULL: Part = {"type": ["number", "null"], "minimum": 0}
+TAG: Part = {"type": "string", "pattern": "^[0-9]+-[0-9a-f]{16}$"}
+BASE64: Part = {
+    "type": "string",
+    "contentEncoding": "base64",
+    "pattern": "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$",
+}
+KEY: Part = {**BASE64, "pattern": "^([A-Za-z0-9+/]{22}==|[A-Za-z0-9+/]{32}|[A-Za-z0-9+/]{43}=)$"}  # 16, 24, 32 bytes
+HEALTH: Part = record(
+    {
+        "level": {**words(("good", "wait", "bad")), "description": "wait: something may pass in a moment"},
+        "troubles": listed(
+            record(
+                {
+                    "text": TEXT,
+                    "mend": {**TEXT, "description": "what to do; empty if the text says it, or if it passes by itself"},
+                    "here": {**FLAG, "description": "it concerns the host of this node"},
+                    "waits": {**FLAG, "description": "it may pass in a moment"},
+                }
+            ),
+            description="the worst first",
+        ),
+    },
+    description="whether all is well",
+)
+
+
+def schemas(value_size_max: int, guests: Sequence[Description]) -> Part:
+    """Return all schemas by name; `value_size_max` is the bound of this node."""
+    status = {name: schema for guest in guests for name, schema in guest.status.items()}
+    found = {**_value(value_size_max), **_errors(), **_cluster(status), **_bodies(), **_between_nodes(), **_fleet()}
+    return found | {name: schema for guest in guests for name, schema in guest.schemas.items()}
+
+
+def naming() -> Part:
+    """Return the properties of a state besides its value."""
+    return {
+        "generation": GENERATION,
+        "origin": {**TEXT, "maxLength": ORIGIN_LENGTH_MAX, "description": "the node where it was written"},
+        "time": {"type": "number", "description": "when it was written there, seconds since 1970"},
+    }
+
+
+def credit() -> Part:
+    """Return the properties that a state has if they are known."""
+    return {
+        "author": {**TEXT, "maxLength": AUTHOR_SIZE_MAX, "description": "who wrote it"},
+        "message": {**TEXT, "maxLength": MESSAGE_SIZE_MAX, "description": "why"},
+    }
+
+
+def _change() -> Part:
+    """Return the properties that say who has changed a part."""
+    return {
+        "author": {**TEXT, "description": "empty if unknown"},
+        "origin": {**TEXT, "description": "the node where it was written"},
+        "time": {"type": "number", "description": "when, seconds since 1970"},
+        "generation": {**COUNT, "description": "of the state that the write made"},
+    }
+
+
+def _conflicts() -> Part:
+    merges = "tags of states whose merge may have overwritten changes that `lost` does not list"
+    return {"lost": lost(ref("Value")), "possibly_lost": listed(TEXT, description=merges)}
+
+
+def lost(value: Part) -> Part:
+    """Return the schema of the changes that were lost."""
+    return listed(
+        record(
+            {
+                "path": {**TEXT, "description": "the part, such as .flags.checkout"},
+                "names": listed(TEXT, description="the same as a list"),
+                "removed": {**FLAG, "description": "the change had removed the part"},
+                **_change(),
+                "by": record(_change(), description="who made what stands now"),
+            },
+            {
+                "value": {**value, "description": "the lost value; missing if it was removed, or is long"},
+                "stands": {**value, "description": "what stands now; missing if the part is gone"},
+                "for_s": {**SECONDS, "description": "the TTL that the change had"},
+                "restore": listed(
+                    record({"names": listed(TEXT)}, {"value": {**value, "description": "missing: remove the key"}}),
+                    description="the keys to set to restore the change; empty if that is not possible or not safe",
+                ),
+            },
+        ),
+        description="changes that were lost, as somebody else changed the same part at the same time",
+    )
+
+
+def temporary(value: Part) -> Part:
+    """Return the schema of the parts that go back by themselves."""
+    return listed(
+        record(
+            {
+                "path": {**TEXT, "description": "the part, such as .debug"},
+                "names": listed(TEXT, description="the same as a list"),
+                "until": {"type": "number", "description": "the deadline, in seconds since 1970 on this host's clock"},
+                "for_s": {**SECONDS, "description": "from the change until then"},
+                "author": {**TEXT, "description": "who has changed it; empty if unknown"},
+                "origin": {**TEXT, "description": "the node that took the change"},
+            },
+            {"back": {**value, "description": "to what it goes back; missing if it goes away"}},
+        ),
+        description="parts that go back by themselves, the next one first",
+    )
+
+
+def left_off() -> Part:
+    """Return the schema of the switches that were left off."""
+    return listed(
+        record(
+            {
+                "path": {**TEXT, "description": "the part, such as .checkout"},
+                "names": listed(TEXT, description="the same as a list"),
+                **_change(),
+                "message": {**TEXT, "description": "why it was turned off; empty if the author did not say"},
+            }
+        ),
+        description="parts that went from true to false 3 to 30 days ago, the newest change first",
+    )
+
+
+def _value(value_size_max: int) -> Part:
+    state: Part = {"value": ref("Value"), **naming()}
+    return {
+        "Value": {
+            "description": f"Any JSON value, at most {value_size_max} bytes of JSON when it is written here and"
+            f" {VALUE_DEPTH_MAX} deep; integers have 64 bits, other numbers 64 bits of floating point."
+        },
+        "BareState": record(state, credit()),
+        "State": record({**state, "tag": ref("Tag")}, credit()),
+        "Tag": {**TAG, "description": "the generation of a state and a hash of its value; also the ETag"},
+        "NodeState": both(ref("State"), {"node": {**TEXT, "description": "name of the node that answers"}}),
+        "HeldState": both(ref("NodeState"), {"last_contact_s": ref("LastContact")}),
+        "LastContact": {
+            **SECONDS_OR_NULL,
+            "description": "seconds since this node heard any other member; null if it never did",
+        },
+        "Acks": record(
+            {"needed": number(1), "held": COUNT}, description="number of nodes that must hold the write, and that do"
+        ),
+        "WrittenState": both(
+            ref("HeldState"),
+            {},
+            {
+                "acks": ref("Acks"),
+                "superseded_by": ref("State"),
+                "timers": ref("TimerChanges"),
+                "warnings": listed(TEXT, description="what keeps programs from using the value"),
+            },
+        ),
+        "Undo": record(
+            {
+                "current": ref("State"),
+                "undoes": {"$ref": "#/components/schemas/State", "description": "the write that is taken back"},
+                "before": {"$ref": "#/components/schemas/State", "description": "what stood before that write"},
+                "value": {"$ref": "#/components/schemas/Value", "description": "what to write now"},
+            },
+            {"timers": ref("TimerChanges")},
+        ),
+        "TimerChanges": listed(
+            record(
+                {
+                    "path": {**TEXT, "description": "the key, such as .debug"},
+                    "names": listed(TEXT, description="the same as a list"),
+                    "change": words(("started", "extended", "shortened", "made_permanent", "ended")),
+                },
+                {"until": {**SECONDS, "description": "the new deadline, in seconds since 1970"}, "for_s": SECONDS},
+            ),
+            description="the keys whose TTL the write changes",
+        ),
+        "Dismissed": record(_conflicts()),
+        "History": record(
+            {
+                "history": listed(
+                    both(
+                        ref("State"),
+                        {"source": words(each.value for each in Source)},
+                        {
+                            "changes": listed(
+                                record({"path": TEXT, **_change()}),
+                                description="who has changed what, if that was not the write of this state",
+                            )
+                        },
+                    )
+                ),
+                "history_max": number(0, description="number of states that the node keeps"),
+            },
+            {"truncated": {"const": True, "description": "older states did not fit the answer"}},
+        ),
+    }
+
+
+def _errors() -> Part:
+    problem = record(
+        {
+            "type": {"const": "about:blank"},
+            "title": TEXT,
+            "status": number(400, 599),
+            "detail": {**TEXT, "description": "what was wrong, and what to do"},
+        },
+        {
+            "error_id": {**TEXT, "description": "with 500: the id of the error in the log"},
+            "excerpt": {**TEXT, "description": "of a body that is no JSON: the line, and a mark under the mistake"},
+            **dict.fromkeys(("current", "written", "winner"), ref("State")),
+            "parts": {**OBJECT, "description": "with /v1/undo: the parts that nobody else has changed, as they were"},
+            "candidates": listed(ref("State"), description="with /v1/undo: values that can be written again"),
+            "acks": ref("Acks"),
+            "last_contact_s": ref("LastContact"),
+        },
+        description="RFC 9457",
+    )
+    return {"Problem": problem, "KeysProblem": {"allOf": [ref("Problem"), record({}, _keys())]}}
+
+
+def _keys() -> Part:
+    return {
+        "nodes": number(0, description="members that were alive at the start"),
+        "answers": COUNT,
+        "errors": number(0, description="members that refused"),
+        "messages": mapped(TEXT, description="what members said, by name"),
+        "keys": mapped(
+            COUNT, description="number of members that have each key, by fingerprint; only when keys are listed"
+        ),
+        "primary_keys": mapped(COUNT, description="number of members that encrypt with each key"),
+    }
+
+
+def _cluster(of_guests: Part) -> Part:
+    member: Part = {
+        **dict.fromkeys(("name", "address"), TEXT),
+        "port": number(0, 65535),
+        "http": {"type": ["string", "null"], "description": "URL; null if the member announces none"},
+        "status": words(each.value for each in Status),
+        "suspect": FLAG,
+        "tags": mapped(TEXT),
+        "rtt_s": {**SECONDS_OR_NULL, "description": "estimated round trip from rtt_from; null if not known yet"},
+    }
+    status: Part = {
+        **dict.fromkeys(("name", "version"), TEXT),
+        "uptime_s": SECONDS,
+        **dict.fromkeys(("ready", "learning"), FLAG),
+        "not_ready": {"type": ["string", "null"], "description": "why this node takes no writes, its disk apart"},
+        "members": mapped(COUNT),
+        "state": record(
+            {**naming(), "tag": ref("Tag"), "value_size": COUNT},
+            {"value": ref("Value"), **credit()},
+            description="without the value if it is large",
+        ),
+        "changed": record(
+            {**naming(), "tag": ref("Tag")},
+            credit(),
+            description="the write that changed the value last; later ones wrote the same value again",
+        ),
+        **_conflicts(),
+        "temporary": temporary(ref("Value")),
+        "left_off": left_off(),
+        "value_size_max": COUNT,
+        "cluster_size": {"type": ["integer", "null"]},
+        "strict": {
+            "type": ["object", "null"],
+            "description": "the voters of a strict cluster, and whether they answer",
+        },
+        "last_contact_s": ref("LastContact"),
+        "reactor": record(
+            {"lag_s": SECONDS, "lag_max_s": SECONDS, "stalls": COUNT},
+            description="how late the reactor is: now, at most in the last minute, and how often by 0.25 s or more",
+        ),
+        **dict.fromkeys(("journal", "engine", "spread", "http"), OBJECT),
+        "exposure": listed(TEXT),
+        "health": HEALTH,
+    }
+    reply = record({"from": TEXT, "payload_base64": BASE64}, {"payload": {**TEXT, "description": "if it is UTF-8"}})
+    return {
+        "Members": record({"rtt_from": TEXT, "members": listed(ref("Member"))}),
+        "Member": record(member),
+        "Targets": listed(record({"targets": listed(TEXT), "labels": mapped(TEXT)})),
+        "Status": record(
+            status,
+            of_guests,
+            description="for people; later versions may add members",
+        ),
+        "QueryResult": record({"acks": listed(TEXT), "answers": listed(reply)}),
+        "KeysResult": record(_keys()),
+    }
+
+
+def _bodies() -> Part:
+    payload: Part = {"payload": TEXT, "payload_base64": BASE64}
+    both_payloads = record({"payload": TEXT, "payload_base64": TEXT})
+    relays: Part = {"relay_factor": number(0, RELAY_FACTOR_MAX)}
+    question: Part = {
+        **payload,
+        "nodes": listed(TEXT, description="ask only the members with these names"),
+        "tags": mapped(
+            TEXT, maxProperties=FILTERS_MAX, description="ask only members whose tags match these RE2 expressions"
+        ),
+        "ack": FLAG,
+        **relays,
+        "timeout_s": {"type": "number", "exclusiveMinimum": 0, "maximum": QUERY_TIME_MAX_S},
+    }
+    event_name: Part = {**NAME, "not": {"const": EVENT_NAME}, "description": f"not {EVENT_NAME}, which is the value's"}
+    return {
+        "Query": {**fields({"name": NAME}, question), "not": both_payloads},
+        "Patch": {**OBJECT, "description": "as RFC 7396: members to change; null removes one"},
+        "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
+        "Dismissal": fields({}, {"names": listed(TEXT, description="the path of a key; all keys if empty")}),
+        "UndoRequest": fields({}, {"tag": {**TEXT, "description": "the write to undo; the last change by default"}}),
+        "ForceLeave": fields({"name": NAME}, {"prune": FLAG}),
+        "Key": fields({"key": KEY}, {**relays, "force": FLAG}),
+    }
+
+
+def _between_nodes() -> Part:
+    """Return the schemas of `/notify`, through which nodes exchange states."""
+    held: Part = {
+        "anyOf": [
+            record({"state": both(ref("BareState"), {}, {"past": OBJECT})}),
+            record({"tag": TAG}, {"digest": {**TEXT, "description": "tells states of one tag with other pasts apart"}}),
+        ],
+        "description": f"the tag alone if the value has more than {STATE_SENT_SIZE_MAX} bytes",
+    }
+    outcome: Part = {
+        "changed": FLAG,
+        "refused": {"type": ["string", "null"], "description": "why the state was refused"},
+    }
+    timing: Part = {
+        "clock": {**SECONDS, "description": "the sender's wall clock, in seconds since 1970"},
+        "remainders": {"type": "object", "additionalProperties": SECONDS, "description": "of pending TTLs, by id"},
+    }
+    speaker: Part = {"name": {**NAME, "maxLength": ORIGIN_LENGTH_MAX}, "learning": FLAG}
+    return {
+        "StrictCall": record({"name": NAME, "do": words(("look", "prepare", "accept", "enter", "hand"))}),
+        "Statement": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
+        "StatementAnswer": record(
+            {**speaker, **outcome},
+            {"durable": FLAG, "before": {**OBJECT, **both(ref("BareState"), {}, {"context": OBJECT})}, **timing},
+            **held,
+        ),
+        "Pushed": both(ref("BareState"), outcome),
+    }
+
+
+def _fleet() -> Part:
+    return {"Fleet": record({**hosts(), "state": record(shown(), credit())})}
+
+
+def shown() -> Part:
+    """Return the properties of a state without its value."""
+    return {**naming(), "tag": ref("Tag"), "size": {**COUNT, "description": "bytes of the value's JSON"}}
+
+
+def hosts() -> Part:
+    """Return the properties that say how the hosts are."""
+    member: Part = {
+        **dict.fromkeys(("name", "address"), TEXT),
+        "http": {"type": ["string", "null"], "description": "URL of its page; null if the member announces none"},
+        "tags": mapped(TEXT),
+        "condition": {
+            **words(CONDITIONS),
+            "description": "; ".join(f"{word}: {meaning}" for word, meaning in CONDITIONS.items()),
+        },
+        "since": {
+            "type": ["number", "null"],
+            "description": "when it went down or left, seconds since 1970, if known",
+        },
+        "rtt_s": {**SECONDS_OR_NULL, "description": "estimated round trip from this node"},
+    }
+    few: Part = {
+        "failed": {**TEXT, "description": "why a program there has failed with the present value; missing if none has"},
+        "trouble": {**TEXT, "description": "what is wrong there, such as a full disk; missing if nothing is"},
+        "version": {**TEXT, "description": "version of OneValue there; missing if it is that of this node"},
+        "in_stage": {**FLAG, "description": "it has a new value before all others; missing while no host has"},
+    }
+    headline = record(
+        {
+            "level": words(("good", "wait", "bad")),
+            "text": {**TEXT, "description": "a sentence"},
+            "more": {**TEXT, "description": "further sentences"},
+        },
+        description="how the cluster is, for people",
+    )
+    return {
+        **dict.fromkeys(("name", "cluster", "version"), TEXT),
+        "headline": headline,
+        "health": HEALTH,
+        "not_ready": {"type": ["string", "null"], "description": "why this node takes no writes"},
+        "exposure": listed(TEXT, description="what is open to others"),
+        "expected": {**COUNT, "description": "hosts that should be there"},
+        "asked": {**COUNT, "description": "hosts that are up; in a fleet of more than 100 only some of them"},
+        "have": {**COUNT, "description": "those of them that have the value of this node, or a newer one"},
+        "count": {**COUNT, "description": "members, of which the list may leave out some"},
+        "members": listed(record(member, few), description="those in trouble first, then this node"),
+    }

@@ -1,0 +1,1 @@
+"""The Klein routes, one module per group. `web/service.py` registers them."""

@@ -1,0 +1,49 @@
+"""POST /v1/dismiss: accept the outcome of conflicts, for the whole fleet."""
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.common.errors import ConflictError
+from onevalue.document.paths import Path, path_text
+from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
+from onevalue.web.context import Context
+from onevalue.web.requests import Body
+from onevalue.web.responses import ProblemError, answer_json
+from onevalue.web.views.merges import lost_told
+from onevalue.web.write_request import credit_of
+
+
+class ConflictRoutes:
+    """POST /v1/dismiss."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    def add_to(self, app: Klein) -> None:
+        """Register the route on `app`."""
+        app.route("/v1/dismiss", methods=["POST"])(self.dismiss)
+
+    async def dismiss(self, request: IRequest) -> bytes:
+        """Dismiss the conflicts at or below a path, and respond with them. If there are none, write nothing."""
+        path = Body(request, ("names",)).texts("names")
+        author, reason = credit_of(request, self._context.access)
+        before = self._context.store.current
+        if any(_affected(before, path).values()):
+            what = f"dismissed the conflicts of {path_text(path)}" if path else "dismissed all conflicts"
+            message = shortened(f"{what}: {reason}" if reason else what, MESSAGE_SIZE_MAX)
+            try:
+                before = await self._context.writer.dismiss(path, author=author, message=message)
+            except ConflictError as error:
+                raise ProblemError(409, str(error)) from None
+        return answer_json(request, _affected(before, path))
+
+
+def _affected(state: State, path: Path) -> dict[str, object]:
+    """Return what a dismissal of `path` removes from a state, in the fields of /v1/status."""
+    causal = context_of(state)
+    after = causal.dismissed(path)
+    removed = {path_text(each.path) for each in causal.conflicts - after.conflicts}
+    return {
+        "lost": [each for each in lost_told(state) if each["path"] in removed],
+        "possibly_lost": [tag for tag in causal.possibly_lost if tag not in after.possibly_lost],
+    }

@@ -1,0 +1,59 @@
+"""The routes for calls between nodes at the port of gossip.
+
+They answer as the same routes do where programs read the value, in the envelope that is around gossip too.
+"""
+
+from collections.abc import Awaitable, Callable
+from io import BytesIO
+from typing import Any
+
+from klein import Klein
+from twisted.logger import Logger
+from twisted.web.iweb import IRequest
+
+from onevalue.common.errors import MislabelledError, UndecipherableError
+from onevalue.common.logs import LimitedLog
+from onevalue.web.context import Context
+from onevalue.web.responses import ProblemError
+from onevalue.web.routes.feature_calls import GuestRoutes
+from onevalue.web.routes.original import OriginalRoutes
+from onevalue.web.security import log_refusal
+
+
+class CallRoutes:
+    """POST /notify, and the paths of GuestRoutes."""
+
+    _log = Logger(namespace="onevalue.web")
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._notify = OriginalRoutes(context).notify
+        self._guests = GuestRoutes(context)
+        self._refusals = LimitedLog(self._log, context.clock.seconds)
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/notify", methods=["POST"])(self.notify)
+        for path in self._guests.paths:
+            app.route(path, methods=["POST"], endpoint=path)(self.call_guest)
+
+    async def notify(self, request: IRequest) -> bytes:
+        """Take the statement of another node. Answer with this node's statement."""
+        return await self._enveloped(request, self._notify)
+
+    async def call_guest(self, request: IRequest) -> bytes:
+        """Answer a call of a guest on another node."""
+        return await self._enveloped(request, self._guests.receive)
+
+    async def _enveloped(self, request: IRequest, answer: Callable[[Any], Awaitable[bytes]]) -> bytes:
+        envelope = self._context.signer.envelope
+        try:
+            request.content = BytesIO(envelope.open_request(request.content.read()))
+        except (MislabelledError, UndecipherableError) as error:
+            self._context.spread.counters["statements_unauthenticated"] += 1
+            log_refusal(self._refusals, request, str(error))
+            raise ProblemError(403, str(error)) from None
+        body = envelope.seal_reply(await answer(request))
+        request.setHeader(b"Content-Type", b"application/octet-stream")
+        request.setHeader(b"Content-Length", b"%d" % len(body))
+        return body

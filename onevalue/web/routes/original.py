@@ -1,0 +1,99 @@
+"""The routes of the original program: /get, /set/VALUE and /notify, for curl, scripts and old nodes.
+
+As in the original, they take any method and answer in text/plain. A malformed request gets 400 with the reason.
+One route is new: nodes of this program exchange their states by `POST /notify`, signed if the cluster has a key.
+"""
+
+from klein import Klein
+from twisted.logger import Logger
+from twisted.web.iweb import IRequest
+
+from onevalue.common.errors import UndecipherableError
+from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_MAX, VALUE_MIN
+from onevalue.replication.http_exchange import answer_statement
+from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.store.state import GENERATION_MAX, State
+from onevalue.web.context import Context
+from onevalue.web.requests import header, parse_integer
+from onevalue.web.responses import ProblemError, answer_json_bytes, answer_text, state_text
+from onevalue.web.security import log_refusal
+from onevalue.web.server.response_cache import mark_cacheable
+from onevalue.web.write_request import credit_of
+
+PUSHED_GENERATION_MAX = GENERATION_MAX - 1
+"""Largest generation that `/notify/VALUE/GENERATION` takes. GENERATION_MAX would make any further write impossible."""
+
+
+class OriginalRoutes:
+    """/get, /set/VALUE, /notify/VALUE/GENERATION and POST /notify."""
+
+    _log = Logger(namespace="onevalue.web")
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._refusals = LimitedLog(self._log, context.clock.seconds)
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/get")(self.get_value)
+        app.route("/set/<new_value>")(self.set_value)
+        app.route("/notify/<value>/<generation>")(self.notify_original)
+        app.route("/notify", methods=["POST"])(self.notify)
+
+    def get_value(self, request: IRequest) -> bytes:
+        """Answer with the value as JSON text."""
+        mark_cacheable(request)
+        return answer_text(request, self._context.store.here.text)
+
+    async def set_value(self, request: IRequest, new_value: str) -> bytes:
+        """Write an integer. Answer with the same integer when it is on disk."""
+        value = parse_integer(new_value, "the value", VALUE_MIN, VALUE_MAX)
+        author, message = credit_of(request, self._context.access)
+        await self._context.writer.write(value, author=author, message=message)
+        return answer_text(request, b"%d" % value)
+
+    def notify_original(self, request: IRequest, value: str, generation: str) -> bytes:
+        """Take a state that an original program pushes. Answer with this node's state, and whether that changed."""
+        if self._context.signer.demands_signatures:  # an original program cannot sign its push
+            raise self._refusal(
+                request,
+                "originals_refused",
+                "this cluster has a key, and takes states only from nodes that have it (signed POST /notify);"
+                " to write a value, use /set/VALUE or PUT /v1/value",
+            )
+        state = State(
+            Generation(parse_integer(generation, "the generation", 0, PUSHED_GENERATION_MAX)),
+            parse_integer(value, "the value", VALUE_MIN, VALUE_MAX),
+        )
+        outcome = self._context.spread.receive_original(state, self._context.now)
+        if outcome.changed:
+            self._log.info(
+                "NewVal: {value} Gen: {generation} Notifier: {notifier}",
+                value=state.value,
+                generation=state.generation,
+                notifier=shown(request.args.get(b"notifier", [b""])[0].decode("utf-8", "replace")),
+            )
+        result = {"changed": outcome.changed, "refused": outcome.refused}
+        return answer_json_bytes(request, state_text(self._context.store.current, result))
+
+    async def notify(self, request: IRequest) -> bytes:
+        """Take the statement of another node. Answer with this node's statement."""
+        nonce, signature = header(request, NONCE_HEADER), header(request, SIGNATURE_HEADER)
+        context, body = self._context, request.content.read()
+        try:
+            answer, headers = await answer_statement(
+                context.spread, context.signer, context.journal, nonce, signature, body, context.now
+            )
+        except UndecipherableError as error:
+            raise self._refusal(request, "statements_unauthenticated", str(error)) from None
+        for name, value in headers.items():
+            request.setHeader(name.encode(), value.encode())
+        return answer_json_bytes(request, answer)
+
+    def _refusal(self, request: IRequest, counter: str, detail: str) -> ProblemError:
+        """Count and log a refusal, and return the error to raise."""
+        self._context.spread.counters[counter] += 1
+        log_refusal(self._refusals, request, detail)
+        return ProblemError(403, detail)

@@ -1,0 +1,112 @@
+"""The routes about this node: /v1/status, and /healthz and /readyz for supervisors."""
+
+from dataclasses import asdict
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.common.members import count_by_status
+from onevalue.store.state import State, context_of
+from onevalue.web.context import Context
+from onevalue.web.counters import LastChangingWrite, Traffic
+from onevalue.web.responses import answer_json, answer_text
+from onevalue.web.server.response_cache import ShownContact
+from onevalue.web.views.hosts import health_told
+from onevalue.web.views.merges import lost_told
+from onevalue.web.views.overrides import temporary_told
+from onevalue.web.views.stale_switches import LeftOff
+
+STATUS_VALUE_SIZE_MAX = 1024
+"""Bytes of a value that /v1/status shows. Of a larger value it shows only the size."""
+
+NULL_WHEN_OFF = ("strict", "value_file", "rpc", "redis")
+"""Members of /v1/status that programs expect also if no option brings them."""
+
+
+class StatusRoutes:
+    """GET /v1/status, /healthz and /readyz."""
+
+    def __init__(
+        self,
+        context: Context,
+        contact: ShownContact,
+        traffic: Traffic,
+        last_change: LastChangingWrite,
+        left_off: LeftOff,
+    ) -> None:
+        self._context = context
+        self._contact = contact
+        self._traffic = traffic
+        self._last_change = last_change
+        self._left_off = left_off
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/v1/status", methods=["GET"])(self.status)
+        app.route("/healthz", methods=["GET"])(self.healthz)
+        app.route("/readyz", methods=["GET"])(self.readyz)
+
+    async def status(self, request: IRequest) -> bytes:
+        """Answer with all that an operator may want to know about this node."""
+        left_off = await self._left_off.told()
+        context, changed = self._context, self._last_change.state
+        members = context.membership.members()
+        counts = {status.value: count for status, count in count_by_status(members).items()}
+        document = {
+            "name": context.name,
+            "version": context.version,
+            "uptime_s": round(max(0.0, context.now - context.started_s), 3),
+            "health": health_told(context.health.health()),
+            "ready": context.writer.not_ready is None,
+            "not_ready": context.writer.not_ready,
+            "learning": context.spread.learning,
+            "members": {**counts, "suspect": sum(m.suspect for m in members)},
+            "state": _shown(context.store.current),
+            "changed": {**changed.facts(), "tag": changed.tag},
+            "lost": lost_told(context.store.current),
+            "possibly_lost": context_of(context.store.current).possibly_lost,
+            "temporary": temporary_told(context.store.current, context.countdown),
+            "left_off": left_off,
+            "value_size_max": context.value_size_max,
+            "schema": None if context.writer.schema is None else context.writer.schema.facts,
+            "cluster_size": context.cluster_size,
+            "last_contact_s": self._contact.last_contact_s(),
+            "journal": dict(context.journal.status()),
+            "reactor": dict(context.lag().status),
+            "engine": dict(context.membership.status()),
+            "spread": dict(context.spread.counters),
+            "http": asdict(self._traffic),
+            "exposure": list(context.exposure()),
+            **dict.fromkeys(NULL_WHEN_OFF),
+        }
+        for feature in context.features:
+            document |= feature.status()
+            if feature.clients is not None:
+                figures = feature.clients()
+                document[figures.server] = figures.status
+        return answer_json(request, document)
+
+    def healthz(self, request: IRequest) -> bytes:
+        """Answer 200: the process runs."""
+        return answer_text(request, b"ok\n")
+
+    def readyz(self, request: IRequest) -> bytes:
+        """Answer 200, or 503 with the reason while the node learns the value or stops."""
+        here = self._context.health.here()
+        if here.not_ready is not None:
+            request.setResponseCode(503)
+            return answer_text(request, f"{here.not_ready}\n".encode())
+        if here.disk is not None:  # still 200: most clients only read, and this node can serve them
+            return answer_text(request, f"ready, but own writes are refused: {here.disk}\n".encode())
+        if here.missed is not None:
+            return answer_text(request, f"ready, but {here.missed}\n".encode())
+        return answer_text(request, b"ready\n")
+
+
+def _shown(state: State) -> dict[str, object]:
+    """Return the state as JSON, with the size of its value, and without the value if that is large."""
+    size = len(state.text)
+    shown: dict[str, object] = {**state.to_json(), "tag": state.tag, "value_size": size}
+    if size > STATUS_VALUE_SIZE_MAX:
+        del shown["value"]
+    return shown

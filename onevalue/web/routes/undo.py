@@ -1,0 +1,76 @@
+"""/v1/undo: GET previews an undo, and POST writes it."""
+
+from functools import partial
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.common.errors import ConflictError, JournalError
+from onevalue.common.types import Generation
+from onevalue.replication.undo import CannotUndoError, Reversal, UnknownStateError
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Condition
+from onevalue.store.timer_changes import timer_changes
+from onevalue.web.context import Context
+from onevalue.web.requests import Body, text
+from onevalue.web.responses import ProblemError, answer_json_bytes, object_text
+from onevalue.web.views.overrides import serialize_timer_changes
+from onevalue.web.write_request import condition_of
+from onevalue.web.writes import Writes
+
+
+class UndoRoutes:
+    """GET and POST /v1/undo."""
+
+    def __init__(self, context: Context, writes: Writes) -> None:
+        self._context = context
+        self._writes = writes
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/v1/undo", methods=["GET"])(self.propose)
+        app.route("/v1/undo", methods=["POST"])(self.undo)
+
+    async def propose(self, request: IRequest) -> bytes:
+        """Respond with the value after the undo, its effect on TTLs, and the states that it comes from."""
+        found = await self._reversal(text(request.args, "tag"))
+        fields = {"current": found.current, "undoes": found.undoes, "before": found.before, "value": found.value}
+        if found.layers is None:
+            return answer_json_bytes(request, object_text(fields))
+        draft = State(Generation(found.current.generation + 1), found.value)
+        preview = apply_write(found.current, draft, "", Intent(restores=found.layers))
+        timers = serialize_timer_changes(timer_changes(found.current, preview), self._context.countdown)
+        return answer_json_bytes(request, object_text({**fields, "timers": timers}))
+
+    async def undo(self, request: IRequest) -> bytes:
+        """Write the undo, and respond as to any other write."""
+        tag, condition = Body(request, ("tag",)).optional("tag", (str,), None), condition_of(request)
+        _require(condition, self._context.store.current)  # first, as after another write there may be nothing to undo
+        found = await self._reversal(tag)
+        _require(condition, found.current)
+        return await self._writes.carry_out(request, partial(self._write, found))
+
+    async def _write(self, found: Reversal, *, author: str, message: str) -> State:
+        writer, condition = self._context.writer, Condition.of(found.current.tag)
+        if found.layers is None:
+            return await writer.write(found.value, condition, author=author, message=message, force=True)
+        # These keys decide whether a rollout ends, even if no visible value changes.
+        named = [each.path for each in found.layers.overrides ^ context_of(found.current).overrides]
+        draft, intent = writer.drafts.of(found.value, force=True), Intent(named, restores=found.layers)
+        return await writer.derive(lambda _: draft, condition, author, message, force=True, intent=intent)
+
+    async def _reversal(self, tag: str | None) -> Reversal:
+        try:
+            return await self._context.undo.propose(tag)
+        except UnknownStateError as error:
+            raise ProblemError(404, str(error)) from None
+        except CannotUndoError as error:
+            raise ProblemError(409, str(error), extras={"candidates": error.candidates, "parts": error.parts}) from None
+        except JournalError as error:
+            raise ProblemError(503, str(error)) from None
+
+
+def _require(condition: Condition | None, current: State) -> None:
+    if condition is not None and (refusal := condition.refusal(current)) is not None:
+        raise ConflictError(refusal)

@@ -1,0 +1,304 @@
+"""The routes of the value under /v1: read it, write it, list its history."""
+
+from collections.abc import Iterator, Sequence
+from functools import partial
+
+from klein import Klein
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IConsumer, IPushProducer
+from twisted.web.iweb import IRequest
+from zope.interface import implementer
+
+from onevalue.common.errors import ConflictError, JournalError
+from onevalue.common.limits import (
+    STALE_MAX_S,
+    WAIT_MAX_S,
+)
+from onevalue.common.members import Status
+from onevalue.common.voters import NO_CONSISTENT_READS
+from onevalue.document.paths import PartError, part_of, patched, path_of_pointer
+from onevalue.document.values import Value
+from onevalue.store.crdt.registers import leaves
+from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
+from onevalue.store.state import GENERATION_MAX, State
+from onevalue.web.context import Context
+from onevalue.web.requests import (
+    MERGE_PATCH,
+    client_has,
+    demand_json,
+    includes,
+    integer,
+    seconds,
+    tags_of,
+    text,
+)
+from onevalue.web.responses import JSON, ProblemError, answer_json_bytes, state_text
+from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
+from onevalue.web.server.request import LimitedRequest
+from onevalue.web.server.response_cache import ShownContact, mark_cacheable
+from onevalue.web.views.merges import changes_told
+from onevalue.web.watch import Watchers
+from onevalue.web.write_request import condition_of, forced, lasting_s
+from onevalue.web.writes import Writes
+
+
+class ValueRoutes:
+    """GET, PUT and PATCH /v1/value, the state, and GET /v1/value.json, the value alone or a part of it."""
+
+    def __init__(self, context: Context, contact: ShownContact, watchers: Watchers, writes: Writes) -> None:
+        self._context = context
+        self._writes = writes
+        self._contact = contact
+        self._watchers = watchers
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/v1/value", methods=["GET"])(self.read_value)
+        app.route("/v1/value", methods=["PUT"])(self.write_value)
+        app.route("/v1/value", methods=["PATCH"])(self.patch_value)
+        app.route("/v1/value.json", methods=["GET"])(self.read_bare_value)
+
+    def read_value(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
+        """Answer with the state, or 304 if the client has it; with `wait`, perhaps later."""
+        if request.args:
+            return Deferred.fromCoroutine(self._read_with_options(request))
+        return self._read_now(request)
+
+    def _read_now(self, request: IRequest) -> bytes:
+        state = self._context.store.current
+        known = client_has(request, state.tag)
+        # The tag stays while `last_contact_s` grows, so after a 304 a cache would answer with an old one.
+        request.setHeader(b"Cache-Control", b"no-store")
+        if known:
+            return b""
+        mark_cacheable(request)
+        return answer_json_bytes(request, state_text(state, self._facts()))
+
+    def _facts(self) -> dict[str, object]:
+        return {"node": self._context.name, "last_contact_s": self._contact.last_contact_s()}
+
+    async def _read_with_options(self, request: LimitedRequest) -> bytes:
+        wait_s = seconds(request.args, "wait", 0.0, WAIT_MAX_S) or 0.0
+        min_generation = integer(request.args, "min_generation", 0, GENERATION_MAX) or 0
+        stale_max_s = seconds(request.args, "max_stale", 0.0, STALE_MAX_S)
+        known, store = tags_of(request, "If-None-Match"), self._context.store
+        if (consistent := text(request.args, "consistent")) is not None:
+            if consistent != "yes":
+                raise ProblemError(400, "consistent is yes, or left out")
+            newest = next((each.newest for each in self._context.features if each.newest is not None), None)
+            if newest is None:
+                raise ProblemError(409, NO_CONSISTENT_READS)
+            await newest()
+
+        def wanted(state: State) -> bool:
+            return state.generation >= min_generation and not includes(known, state.tag)
+
+        self._demand_contact(stale_max_s)
+        if wait_s and known != ["*"] and not wanted(store.current):
+            request.channel.answer_within(wait_s + RESPONSE_TIME_MAX_S)
+            await self._watchers.wait(request, wanted, wait_s)
+            self._demand_contact(stale_max_s)
+        if store.current.generation < min_generation:
+            why = f"the generation here is still {store.current.generation}, not {min_generation}"
+            if stopping := request.channel.site.stopping:
+                why += ", and this node is stopping; ask another"
+            raise ProblemError(503 if stopping else 504, why, extras={"current": store.current})
+        return self._read_now(request)
+
+    def _demand_contact(self, stale_max_s: float | None) -> None:
+        """Raise ProblemError (503) if this node has heard no other member for longer than `stale_max_s`.
+
+        Or if it has known of a newer value for so long, and cannot get it. A node that is alone in its cluster always
+        passes.
+        """
+        if stale_max_s is None:
+            return
+        spread, now = self._context.spread, self._context.now
+        missed = spread.missed
+        if missed is not None and now - missed.since_s > stale_max_s and spread.is_present(missed.holder):
+            why = f"this node knows of generation {missed.generation} of {missed.holder}, and cannot get it"
+            raise ProblemError(503, f"{why}; ask another")
+        contact_s = self._context.membership.last_contact_s()
+        if (contact_s is not None and contact_s <= stale_max_s) or self._is_alone():
+            return
+        heard = "has heard no other member yet"
+        if contact_s is not None:
+            heard = f"last heard another member {contact_s:.3f} s ago"
+        raise ProblemError(503, f"this node {heard}; ask another", extras={"last_contact_s": contact_s})
+
+    def _is_alone(self) -> bool:
+        """Return whether this node was not started to join others, and every other member it knows has left."""
+        context = self._context
+        if context.membership.trouble() is not None:  # then the list of members may be old
+            return False
+        others = (m for m in context.membership.members() if m.name != context.name)
+        return not context.expects_others and all(m.status is Status.LEFT for m in others)
+
+    def read_bare_value(self, request: IRequest) -> bytes:
+        """Answer with the value alone, for programs that read their settings from a URL; 304 if the client has it.
+
+        With `pointer` the answer is that part of the value, and its ETag changes only when the part does.
+        """
+        state, pointer = self._context.store.here, text(request.args, "pointer")
+        if pointer is not None:
+            state = State(state.generation, _part(state.value, pointer))
+        if client_has(request, state.value_tag):
+            return b""
+        mark_cacheable(request)
+        return answer_json_bytes(request, state.text)
+
+    # Writing ----------------------------------------------------------------------------------------------------------
+
+    def write_value(self, request: IRequest) -> Deferred[bytes]:
+        """Write the value in the body if the conditions of the request hold. Answer when enough nodes hold it."""
+        demand_json(request)
+        writer, force = self._context.writer, forced(request)
+        draft = writer.drafts.read(request.content.read(), force=force)
+        write = partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
+        return self._writes.carry_out(request, write)
+
+    async def patch_value(self, request: IRequest) -> bytes:
+        """Change the members of the value that the JSON merge patch in the body names. Answer as `write_value` does."""
+        demand_json(request, MERGE_PATCH)
+        writer, force, condition = self._context.writer, forced(request), condition_of(request)
+        patch = writer.drafts.read(request.content.read(), force=force).whole
+        self._demand_object(patch, "the patch")
+
+        def compute(value: Value) -> Value:
+            self._demand_object(value, "the value")
+            return patched(value, patch)
+
+        named = [path for path, _ in leaves(patch)]
+        write = partial(writer.change, compute, condition, force=force, for_s=self._lasting_s(request), named=named)
+        try:
+            return await self._writes.carry_out(request, write)
+        except ConflictError as error:
+            if condition is not None:
+                raise
+            raise ProblemError(409, str(error), extras={"current": self._context.store.current}) from None
+
+    def _lasting_s(self, request: IRequest) -> float:
+        context = self._context
+        strict = context.writer.voters is not None or context.store.current.is_strict
+        return lasting_s(request, context.membership.members, strict=strict)
+
+    def _demand_object(self, found: Value, what: str) -> None:
+        if not isinstance(found, dict):
+            current = self._context.store.current
+            raise ProblemError(409, f"{what} is no JSON object; use PUT", extras={"current": current})
+
+
+def _part(value: Value, pointer: str) -> Value:
+    try:
+        path = path_of_pointer(pointer)
+    except PartError as error:
+        raise ProblemError(400, f"pointer: {error}") from None
+    try:
+        return part_of(value, path)
+    except PartError as error:
+        raise ProblemError(404, str(error)) from None
+
+
+HISTORY_LIMIT_DEFAULT = 100
+"""Entries of an answer when the client names no limit."""
+
+HISTORY_ANSWER_SIZE_MAX = HISTORY_READ_SIZE_MAX
+"""Bytes of the entries of an answer. The answer leaves out the oldest entries that do not fit, and says so.
+
+This must not exceed what the journal reads at once. An entry is at least as long in the answer as in the journal, so
+whenever the journal stopped reading early, the answer leaves something out too.
+"""
+
+HISTORY_ANSWERS_MAX = 3
+"""Answers that are sent at the same time, since each may hold HISTORY_ANSWER_SIZE_MAX; the next request gets 503."""
+
+PIECE_SIZE = 64 * 1024
+"""Bytes of an answer that are encoded at once. Twisted's transports pause the sender after as many unsent bytes."""
+
+
+class HistoryRoutes:
+    """GET /v1/history: the states that this node has accepted, newest first, as far as its journal keeps them.
+
+    An answer may have megabytes. It is encoded piece by piece, no faster than the client reads.
+    """
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._answers = 0
+
+    def add_to(self, app: Klein) -> None:
+        """Register the route on `app`."""
+        app.route("/v1/history", methods=["GET"])(self.history)
+
+    async def history(self, request: IRequest) -> bytes:
+        """Send the newest accepted states, each with its source."""
+        limit = integer(request.args, "limit", 1, HISTORY_MAX_LIMIT) or HISTORY_LIMIT_DEFAULT
+        if self._answers >= HISTORY_ANSWERS_MAX:
+            raise ProblemError(503, f"{self._answers} clients read the history already", {"Retry-After": "1"})
+        self._answers += 1
+        try:
+            entries = await self._context.journal.history(limit)
+            request.setHeader(b"Content-Type", JSON)
+            if request.method != b"HEAD":
+                await _Sending(IConsumer(request), _pieces(entries, self._context.journal.history_max)).done
+        except JournalError as error:
+            raise ProblemError(503, str(error)) from None
+        finally:
+            self._answers -= 1
+        return b""
+
+
+@implementer(IPushProducer)
+class _Sending:
+    """Writes pieces to a request while its client reads. `done` fires after the last piece.
+
+    When the client disconnects, Klein cancels the handler, and with it `done`.
+    """
+
+    def __init__(self, consumer: IConsumer, pieces: Iterator[bytes]) -> None:
+        self.done: Deferred[None] = Deferred()
+        self._consumer = consumer
+        self._pieces = pieces
+        self._reads = True
+        consumer.registerProducer(self, streaming=True)
+        self._write()
+
+    def resumeProducing(self) -> None:
+        """Go on: the client has read what was written."""
+        self._reads = True
+        self._write()
+
+    def pauseProducing(self) -> None:
+        """Write no more for now."""
+        self._reads = False
+
+    def stopProducing(self) -> None:
+        """Write no more: the client is gone."""
+        self._reads = False
+
+    def _write(self) -> None:
+        while self._reads:
+            piece = next(self._pieces, None)
+            if piece is None:
+                self._reads = False
+                self._consumer.unregisterProducer()
+                self.done.callback(None)
+            else:
+                self._consumer.write(piece)
+
+
+def _pieces(entries: Sequence[HistoryEntry], history_max: int) -> Iterator[bytes]:
+    """Yield the JSON of the answer in pieces of about PIECE_SIZE."""
+    piece, size, written = bytearray(b'{"history": ['), 0, 0
+    for entry in entries:
+        more = {"changes": changes_told(entry.changes)} if entry.changes else {}
+        text = state_text(entry.state, {"source": entry.source.value, **more})
+        if size + len(text) > HISTORY_ANSWER_SIZE_MAX:
+            break
+        piece += (b", " if written else b"") + text
+        size, written = size + len(text), written + 1
+        if len(piece) >= PIECE_SIZE:
+            yield bytes(piece)
+            piece.clear()
+    piece += b'], "history_max": %d' % history_max
+    yield bytes(piece) + (b', "truncated": true}' if written < len(entries) else b"}")

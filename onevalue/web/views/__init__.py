@@ -1,0 +1,1 @@
+"""The JSON representations that several routes and streams share."""

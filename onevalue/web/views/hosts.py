@@ -1,0 +1,111 @@
+"""Tell how the hosts are, as one JSON object: the event `hosts` of /v1/live, and the answer of GET /v1/fleet."""
+
+from twisted.internet.task import deferLater
+
+from onevalue.common.members import (
+    CALLS_TAG,
+    CLUSTER_TAG,
+    HAS_LEFT,
+    HTTP_TAG,
+    KEYS_TAG,
+    VERSION_TAG,
+    Member,
+    version_told,
+)
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, host_port
+from onevalue.health.checks import Health
+from onevalue.health.hosts import Hosts
+from onevalue.replication.peers import http_url
+from onevalue.web.context import Context
+
+MEMBERS_TOLD_MAX = 400
+"""Members in the list, those in trouble first."""
+
+MEMBERS_PER_TURN = 50
+"""Members that are encoded in one turn of the reactor, which takes about 2 ms."""
+
+URGENT = ("down", "suspect", "behind", "leaving")
+"""How a member is that stands first in the list."""
+
+
+async def hosts_told(context: Context) -> dict[str, object]:
+    """Return how this node and its fleet are, and the members: those in trouble first, then this node."""
+    fleet, health = context.fleet, context.health.health(asked=True)
+    hosts = health.hosts
+    members = fleet.members()
+    stage = context.store.current.stage
+    known = {member.name for member in members}
+    absent = {name: why for name, why in hosts.absent.items() if name not in known}
+    urgent = [_absent(name, why) for name, why in absent.items()]
+    here: list[dict[str, object]] = []
+    others: list[dict[str, object]] = []
+    for start in range(0, len(members), MEMBERS_PER_TURN):
+        if start:
+            await deferLater(context.clock, 0, lambda: None)
+        for member in members[start : start + MEMBERS_PER_TURN]:
+            name, condition = member.name, fleet.condition(member)
+            reasons = {"failed": hosts.failing.get(name), "trouble": _trouble(context, hosts, name)}
+            in_trouble = condition in URGENT or any(why is not None for why in reasons.values())
+            chosen = urgent if in_trouble else here if name == context.name else others
+            if len(chosen) < MEMBERS_TOLD_MAX:
+                on = None if stage is None else name in stage.on
+                chosen.append(_member(context, member, condition) | _known(in_stage=on, **reasons))
+    return {
+        "name": context.name,
+        "cluster": context.cluster_name,
+        "version": context.version,
+        "headline": {"level": health.level, "text": health.text, "more": health.more},
+        "health": health_told(health),
+        "not_ready": context.writer.not_ready or context.journal.trouble,
+        "exposure": list(context.exposure()),
+        "expected": hosts.count,
+        "have": hosts.have,
+        "asked": hosts.asked,
+        "count": len(members) + len(absent),
+        "members": [*urgent, *here, *others][:MEMBERS_TOLD_MAX],
+    }
+
+
+def health_told(health: Health) -> dict[str, object]:
+    """Return whether all is well, and if not, what is wrong and what mends it."""
+    return {"level": health.level, "troubles": [trouble._asdict() for trouble in health.troubles]}
+
+
+def _trouble(context: Context, hosts: Hosts, name: str) -> str | None:
+    """Return what is wrong at a member; None if nothing is known."""
+    if name == context.name:
+        return context.journal.trouble or context.health.worry() or None
+    stranger = hosts.absent.get(name, HAS_LEFT)
+    return hosts.stuck.get(name) or hosts.uneasy.get(name) or (None if stranger == HAS_LEFT else stranger)
+
+
+def _member(context: Context, member: Member, condition: str) -> dict[str, object]:
+    membership = context.membership
+    rtt_s = membership.rtt_s(membership.local_name, member.name)
+    away_s = context.fleet.away_s(member.name)
+    version = version_told(member.tags) if member.is_present else None
+    return {
+        "name": member.name,
+        "address": member.address if member.port == GOSSIP_PORT_DEFAULT else host_port(*member.gossip_address),
+        "http": http_url(member),
+        "tags": {
+            name: text
+            for name, text in member.tags.items()
+            if name not in {HTTP_TAG, VERSION_TAG, CALLS_TAG, KEYS_TAG, CLUSTER_TAG}
+        },
+        "condition": condition,
+        "since": None if away_s is None else round(context.wall_clock() - away_s),
+        "rtt_s": None if rtt_s is None else float(f"{rtt_s:.0e}"),  # one digit, so that it seldom changes
+        **_known(version=None if version == context.version else version),
+    }
+
+
+def _absent(name: str, why: str) -> dict[str, object]:
+    """Return a host that is no member."""
+    nothing: dict[str, object] = {"address": "", "http": None, "tags": {}, "since": None, "rtt_s": None}
+    return {"name": name, "condition": "absent", "trouble": why, **nothing}
+
+
+def _known(**facts: object) -> dict[str, object]:
+    """Return the facts that are not None: most members have neither of them."""
+    return {name: fact for name, fact in facts.items() if fact is not None}

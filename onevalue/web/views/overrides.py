@@ -1,0 +1,57 @@
+"""Serialize pending overrides, and what a write did to their TTLs."""
+
+import json
+from collections.abc import Sequence
+from math import inf
+
+from onevalue.document.paths import path_text
+from onevalue.store.countdown import Countdown
+from onevalue.store.crdt.overrides import Layers, reverts
+from onevalue.store.crdt.upgrade import deepened
+from onevalue.store.state import State, context_of
+from onevalue.store.timer_changes import TimerChange
+
+TIMER_CHANGES_MAX = 64
+"""Keys that a response lists in `timers`."""
+
+
+def temporary_told(state: State, countdown: Countdown, *, as_texts: bool = False) -> list[dict[str, object]]:
+    """Return the pending overrides, the next to expire first.
+
+    `back` is missing if the key will be removed. With `as_texts` it is a string: a browser rounds large integers.
+    """
+    if not context_of(state).timers:
+        return []
+    return [
+        {
+            "path": path_text(path),
+            "names": list(path),
+            "until": round(countdown.until(override.timer), 1),
+            "for_s": override.for_s,
+            **({"back": text.decode() if as_texts else json.loads(text)} if text else {}),
+            "author": override.stamp.author,
+            "origin": override.stamp.host,
+        }
+        for path, text, override in reverts(Layers.of(deepened(state)), lambda timer: countdown.due.get(timer, inf))
+    ]
+
+
+def serialize_timer_changes(changes: Sequence[TimerChange], countdown: Countdown) -> list[dict[str, object]]:
+    """Return the field `timers` of a response."""
+    return [
+        {
+            "path": path_text(each.path),
+            "names": list(each.path),
+            "change": _kind(each, countdown),
+            **({} if each.new is None else {"until": round(countdown.until(each.new), 1), "for_s": each.new.for_s}),
+        }
+        for each in changes[:TIMER_CHANGES_MAX]
+    ]
+
+
+def _kind(change: TimerChange, countdown: Countdown) -> str:
+    if change.new is None:
+        return "made_permanent" if change.keeps_value else "ended"
+    if change.old is None:
+        return "started"
+    return "extended" if countdown.remaining_s(change.new) >= countdown.remaining_s(change.old) else "shortened"

@@ -1,0 +1,65 @@
+"""Tell clients which switches were left off: once somebody asks, from the history, and from then on from memory."""
+
+from collections.abc import Callable
+from functools import partial
+
+from twisted.internet.defer import TimeoutError as LateError
+from twisted.internet.interfaces import IReactorTime
+
+from onevalue.common.errors import JournalError
+from onevalue.document.paths import path_text
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.journal.journal import Journal
+from onevalue.store.stale_switches import TurnedOff, long_false, turned_off
+from onevalue.store.store import Store
+from onevalue.web.views.merges import stamp_told
+
+WRITES_READ_MAX = 32
+"""Writes that are looked up at a time: own writes wait for the same thread."""
+
+READ_TIME_MAX_S = 1.0
+"""Seconds to wait for the history. Who asks for the status while the disk hangs, wants the rest of it."""
+
+TOLD_MAX = 100
+"""Switches that are told."""
+
+
+class LeftOff:
+    """Remembers what the writes that are looked up have turned off.
+
+    Args:
+        clock: of the reactor.
+        wall_clock: returns seconds since 1970.
+        store: has the value.
+        journal: has the history.
+    """
+
+    def __init__(self, clock: IReactorTime, wall_clock: Callable[[], float], store: Store, journal: Journal) -> None:
+        self._clock = clock
+        self._wall_clock = wall_clock
+        self._store = store
+        self._journal = journal
+        self._known: dict[Stamp, TurnedOff] = {}
+
+    async def told(self) -> list[dict[str, object]]:
+        """Return the switches that were left off, those that are off for the shortest time first."""
+        wanted = long_false(self._store.current, self._wall_clock())
+        self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
+        unknown, end_s = (
+            [stamp for stamp in wanted if stamp not in self._known],
+            self._clock.seconds() + READ_TIME_MAX_S,
+        )
+        while unknown and (rest_s := end_s - self._clock.seconds()) > 0:
+            some, unknown = unknown[:WRITES_READ_MAX], unknown[WRITES_READ_MAX:]
+            reading = self._journal.read(partial(turned_off, wanted={stamp: wanted[stamp] for stamp in some}))
+            try:
+                self._known |= await reading.addTimeout(rest_s, self._clock)
+            except (JournalError, LateError):  # the next one who asks learns it
+                break
+        found = [
+            {"path": path_text(path), "names": list(path), **stamp_told(stamp), "message": self._known[stamp].message}
+            for stamp in sorted(wanted, key=lambda stamp: stamp.key, reverse=True)
+            if stamp in self._known
+            for path in sorted(self._known[stamp].paths.intersection(wanted[stamp]))
+        ]
+        return found[:TOLD_MAX]

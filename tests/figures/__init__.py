@@ -1,5 +1,0 @@
-"""Make the figures of docs/simulation.md: `make figures`, or `python -m tests.figures`.
-
-Each section is a file with its grid of points, its plans, tables and picture. `runs` runs the points and keeps the
-results; `showing` makes tables and curves.
-"""

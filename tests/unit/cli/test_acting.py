@@ -1,0 +1,330 @@
+"""Test `onevalue watch`: which changes it yields, and how it runs a program for them."""
+
+import json
+import os
+import random
+import signal
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from http.client import IncompleteRead
+from pathlib import Path
+from queue import SimpleQueue
+from tempfile import TemporaryDirectory
+from typing import cast
+from unittest.mock import patch
+
+import pytest
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.cli import watch
+from onevalue.cli.running import ENVIRONMENT_VALUE_MAX, handling, inherited
+from onevalue.cli.watch import Latest, Reports, Runner, line, paragraph, states
+from onevalue.client import http as wire
+from onevalue.client.answers import Answer, Reading, reading_of
+from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S
+from onevalue.client.failover import Lost, Outcome, Request
+from onevalue.client.nodes import Nodes
+from onevalue.common.errors import RefusedError
+from tests.support.scripted_node import event, state_json
+
+
+class EndError(Exception):
+    """The script of a test has ended."""
+
+
+class ReportsTests(SynchronousTestCase):
+    """How the node of this host learns whether a run has ended well."""
+
+    def test_a_report_that_the_node_cannot_take_yet_is_sent_again(self) -> None:
+        refusals: list[Outcome] = [Answer(503, None, b""), Lost("no answer in time")]
+        sent = SimpleQueue[object]()
+
+        def exchange(_url: str, request: Request, *_: object) -> Outcome:
+            sent.put(json.loads(request.body or b""))
+            return refusals.pop(0) if refusals else Answer(200, None, b"{}")
+
+        reading = reading_of(state_json(7, 42))
+        with patch.object(wire, "exchange", exchange), patch.object(watch, "REPORT_PAUSE_S", 0.0):
+            reports = Reports(Nodes())
+            reports.connected("http://127.0.0.1:8080")
+            reports.ended(reading, "sh failed")
+            report = {"etag": reading.state.value_tag, "ok": False, "reason": "sh failed"}
+            assert [sent.get(timeout=10) for _ in range(3)] == [report] * 3
+
+
+class ScriptedNodes:
+    """Nodes with streams from a script: an error, an answer, or chunks."""
+
+    def __init__(self, urls: list[str], *streams: Exception | Answer | list[bytes]) -> None:
+        self.urls = urls
+        self.asked: list[tuple[str, str | None]] = []
+        self._streams = list(streams)
+
+    @contextmanager
+    def stream(self, url: str, path: str, headers: Mapping[str, str]) -> Iterator[Answer | Iterator[bytes]]:
+        """See Nodes."""
+        assert path == "/v1/watch"
+        self.asked.append((url, headers.get("Last-Event-ID")))
+        if not self._streams:
+            raise EndError
+        stream = self._streams.pop(0)
+        if isinstance(stream, Exception):
+            raise stream
+        yield stream if isinstance(stream, Answer) else iter(stream)
+
+
+class HearingTests(SynchronousTestCase):
+    """`states`: the states that nodes send."""
+
+    def hear(self, nodes: ScriptedNodes) -> tuple[list[int], list[float], list[str], type[Exception]]:
+        """Return generations, pauses, messages, and the error at the end."""
+        heard: list[int] = []
+        pauses: list[float] = []
+        told: list[str] = []
+        try:
+            for reading in states(cast("Nodes", nodes), random.Random(1), pauses.append, told.append):
+                heard.append(reading.generation)  # noqa: PERF401  # what came before an error counts
+        except (EndError, RefusedError) as error:
+            return heard, pauses, told, type(error)
+        raise AssertionError
+
+    def test_the_next_node_is_heard_when_one_falls_silent(self) -> None:
+        """Continue after the last state, skip older ones, and report each loss once."""
+        nodes = ScriptedNodes(
+            ["a", "b"],
+            [event(4, 1), event(5, 2)],
+            ConnectionRefusedError(111, "Connection refused"),
+            TimeoutError(),
+            Answer(503, None, b"{}"),
+            [event(3, 0) + event(6, 3)],
+        )
+        heard, pauses, told, _ = self.hear(nodes)
+        assert heard == [4, 5, 6]
+        tag = state_json(5, 2)["tag"]
+        assert nodes.asked[:5] == [("a", None), *((url, tag) for url in "baba")][:5]
+        assert told[:2] == ["a is not heard any more, trying again and again: the connection ended", "a is heard again"]
+        assert all(0 < pause <= RETRY_MAX_S for pause in pauses)
+
+    def test_a_node_that_was_never_heard_is_not_lost(self) -> None:
+        """Write "cannot be heard" first, and "is heard" later."""
+        _, _, told, _ = self.hear(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
+        assert told[:2] == ["a cannot be heard, trying again and again: no", "a is heard"]
+        _, _, told, _ = self.hear(ScriptedNodes(["a"], IncompleteRead(b"")))
+        assert told == [
+            "a cannot be heard, trying again and again: the connection was closed in the middle of the answer"
+        ]
+
+    def test_a_cluster_that_was_reset_is_told_once(self) -> None:
+        """Warn of a node that stays at a lower generation, but not of one that catches up."""
+        beat = b": beat\n\n"
+        for later, is_told in [
+            ([event(0, 42), beat, beat], True),
+            ([event(0, 42), event(1, 43), beat], True),
+            ([event(4, 1), event(6, 2), beat], False),
+            ([event(4, 1), event(5, 2), beat], False),
+            ([event(5, 0), beat], False),
+            ([event(4, 1)], False),
+        ]:
+            heard, _, told, _ = self.hear(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
+            sentences = [each for each in told if "reset" in each]
+            assert (len(sentences), heard[0]) == (is_told, 5), later
+
+    def test_pauses_are_short_again_after_something_came(self) -> None:
+        """Come back fast to a node that restarts, however often it does."""
+        bad: list[Exception | Answer | list[bytes]] = [OSError("reset") for _ in range(8)]
+        _, pauses, _, _ = self.hear(ScriptedNodes(["a"], *bad, [b": beat\n\n"]))
+        assert pauses[7] > PAUSE_MAX_S / 2 - 1e-9
+        assert pauses[8] <= RETRY_MIN_S
+
+    def test_refusals_of_all_nodes_end_it(self) -> None:
+        """Go on while one node does not refuse. Status 503 is no refusal."""
+        refusal = Answer(401, None, b"{}")
+        unable = Answer(503, None, b"{}")
+        assert self.hear(ScriptedNodes(["a"], refusal))[3] is RefusedError
+        assert self.hear(ScriptedNodes(["a", "b"], refusal, refusal))[3] is RefusedError
+        others: list[Exception | Answer | list[bytes]] = [unable, OSError("reset"), [event(1, 1)], [b"data: 5\n\n"]]
+        for other in others:
+            assert self.hear(ScriptedNodes(["a", "b"], refusal, other, refusal))[3] is EndError
+
+    def test_a_state_is_one_line(self) -> None:
+        """Print generation, time, origin and value."""
+        assert line(reading_of(state_json(5, {"a": "b\n"}))) == '5  1970-01-01T00:00:12Z  n1  {"a": "b\\n"}\n'
+
+    def test_a_terminal_shows_who_changed_what(self) -> None:
+        """Show the whole value first, and then what has changed."""
+        first, second = (reading_of({**state_json(5 + n, {"a": n, "b": 0}), "author": "ann"}) for n in (0, 1))
+        head = "1970-01-01T00:00:12Z  ann\n"
+        assert paragraph(first, None) == f'{first.tag}  {head}    {{\n      "a": 0,\n      "b": 0\n    }}\n'
+        assert paragraph(second, first.state) == f"{second.tag}  {head}    .a: 0 -> 1\n"
+
+
+class LatestTests(SynchronousTestCase):
+    """`Latest`: the state that waits for a run."""
+
+    def test_the_latest_state_takes_the_place_of_what_waited(self) -> None:
+        """Return each state at most once."""
+        latest = Latest()
+        readings = [reading_of(state_json(number, number)) for number in range(4)]
+        for reading in readings[:3]:
+            latest.put(reading)
+        assert latest.take() is readings[2]
+        latest.put(readings[3])
+        assert latest.take() is readings[3]
+        assert latest._bell.empty()  # else the next `take` would not wait
+
+    def test_the_end_comes_before_what_waits(self) -> None:
+        """Return None, or raise the error of the end."""
+        latest = Latest()
+        latest.put(reading_of(state_json(1, 1)))
+        latest.end()
+        assert latest.take() is None
+        failed = Latest()
+        failed.end(EndError())
+        with pytest.raises(EndError):
+            failed.take()
+
+
+CHILD = """
+import sys, signal, time
+import os
+path, test = sys.argv[1], int(sys.argv[2])
+def end(*_):
+    {end}
+signal.signal(signal.SIGTERM, end)
+os.kill(test, signal.SIGUSR1)
+time.sleep(20)
+{late}
+"""
+"""A process of a run that tells the test when it is there, and does `end` when it is told to end itself."""
+
+PARENT = "import os, subprocess, sys; subprocess.run([sys.executable, '-c', {child!r}, sys.argv[1], str(os.getppid())])"
+"""The program of a run, which starts it."""
+
+
+class RunnerTests(SynchronousTestCase):
+    """`Runner`, with real programs."""
+
+    def setUp(self) -> None:
+        folder = TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.path = Path(folder.name) / "seen"
+        self.told: list[str] = []
+
+    def runner(self, program: str, *, all_writes: bool = False) -> Runner:
+        """Return a runner of this Python program, which gets the path of a file as its argument."""
+        command, environ = [sys.executable, "-c", program, str(self.path)], {"PATH": os.environ["PATH"]}
+        return Runner(command, self.told.append, environ, all_writes=all_writes)
+
+    def see(self, reading: Reading) -> tuple[str, dict[str, str]]:
+        """Run a program, and return its standard input and its environment."""
+        program = "import json, os, sys; json.dump([sys.stdin.read(), dict(os.environ)], open(sys.argv[1], 'w'))"
+        self.runner(program).run(reading)
+        assert self.told == []
+        stdin, environ = json.loads(self.path.read_text())
+        return stdin, {name: value for name, value in environ.items() if name.startswith("ONEVALUE_")}
+
+    def test_a_run_has_the_state(self) -> None:
+        """Pass the value on standard input, and the whole state in the environment."""
+        reading = reading_of({**state_json(5, {"a": "é"}), "author": "ann@web1", "message": "INC-4"})
+        assert self.see(reading) == (
+            '{"a": "é"}\n',
+            {
+                "ONEVALUE_VALUE": '{"a": "é"}',
+                "ONEVALUE_GENERATION": "5",
+                "ONEVALUE_TAG": reading.tag,
+                "ONEVALUE_ORIGIN": "n1",
+                "ONEVALUE_TIME": "12.5",
+                "ONEVALUE_AUTHOR": "ann@web1",
+                "ONEVALUE_MESSAGE": "INC-4",
+            },
+        )
+
+    def test_control_and_bidirectional_characters_are_escaped(self) -> None:
+        """In every variable that carries a user's text."""
+        text = "a\u202eb"
+        _, environ = self.see(reading_of({**state_json(5, text), "origin": text, "author": text, "message": text}))
+        for name in ("VALUE", "ORIGIN", "AUTHOR", "MESSAGE"):
+            assert environ[f"ONEVALUE_{name}"].strip('"') == "a\\u202eb"
+
+    def test_a_large_value_is_on_standard_input_only(self) -> None:
+        """Leave a value out of the environment if the system would not take it."""
+        for size, there in [(ENVIRONMENT_VALUE_MAX - 2, True), (ENVIRONMENT_VALUE_MAX - 1, False), (1_000_000, False)]:
+            stdin, environ = self.see(reading_of(state_json(5, "x" * size)))
+            assert (len(stdin), "ONEVALUE_VALUE" in environ) == (size + 3, there)
+
+    def test_a_run_that_fails_is_told_and_is_all(self) -> None:
+        """Report the failure, also if the program has not read its input."""
+        reading = reading_of(state_json(5, "x" * 1_000_000))
+        self.runner("import sys; sys.exit(3)").receive(reading)
+        self.runner("import os; os.kill(os.getpid(), 9)").receive(reading)
+        Runner(["/nonexistent/program"], self.told.append, {}).receive(reading)
+        assert [sentence.split(" ", 1)[1] for sentence in self.told] == [
+            f"failed with status 3, with {reading.tag}",
+            f"was ended by signal 9, with {reading.tag}",
+            f"cannot be run: No such file or directory, with {reading.tag}",
+        ]
+
+    def test_a_value_that_is_not_new_starts_no_run(self) -> None:
+        """Run again if the last run has failed. A value that is back after another is new."""
+        runner = self.runner(
+            "import sys; value = input(); open(sys.argv[1], 'a').write(value + ' '); sys.exit(value == '13')"
+        )
+        for generation, value in enumerate([42, 42, 7, 42, 42, 13, 13, 42]):
+            runner.receive(reading_of(state_json(generation, value)))
+        assert self.path.read_text().split() == ["42", "7", "42", "13", "13", "42"]
+
+    def test_each_write_starts_a_run_if_all_writes_count(self) -> None:
+        """Run the program again with the same value."""
+        runner = self.runner("import sys; open(sys.argv[1], 'a').write(input() + ' ')", all_writes=True)
+        for generation, value in enumerate([42, 42, 7]):
+            runner.receive(reading_of(state_json(generation, value)))
+        assert self.path.read_text().split() == ["42", "42", "7"]
+
+    def test_the_end_of_each_run_is_reported(self) -> None:
+        """Say nothing of a run that was told to end: the program may work with the value."""
+        reported: list[tuple[int, str | None]] = []
+        program = "import sys; value = input(); sys.exit(value == '13')"
+        command = [sys.executable, "-c", program]
+        runner = Runner(command, self.told.append, {}, lambda reading, why: reported.append((reading.generation, why)))
+        runner.receive(reading_of(state_json(5, 42)))
+        runner.receive(reading_of(state_json(6, 13)))
+        runner.stop()
+        runner.receive(reading_of(state_json(7, 42)))
+        assert reported == [(5, None), (6, f"{sys.executable} failed with status 1")]
+
+    def test_a_run_that_begins_when_it_should_end_is_told_so(self) -> None:
+        """Send SIGTERM to a run that was starting. Without a run, do nothing."""
+        runner = self.runner("import time; time.sleep(60)")
+        runner.kill()
+        runner.stop()
+        runner.receive(reading_of(state_json(5, 1)))
+        assert "signal 15" in self.told[0]
+
+    def test_all_processes_of_a_run_are_told_to_end(self) -> None:
+        """Wait also for a child that lives longer than the program."""
+        runner = self.runner(
+            PARENT.format(child=CHILD.format(end="time.sleep(0.2); open(path, 'w').close(); sys.exit()", late=""))
+        )
+        with handling({signal.SIGUSR1: lambda *_: runner.stop()}):
+            runner.receive(reading_of(state_json(5, 1)))
+        assert self.path.exists()
+        assert "signal 15" in self.told[0]
+
+    def test_no_process_of_a_run_is_left_when_it_was_killed(self) -> None:
+        """Kill a child that ignores SIGTERM: the other end of its pipe shows the end."""
+        os.mkfifo(self.path)
+        child = "import sys; pipe = open(sys.argv[1], 'w')" + CHILD
+        child = child.format(end="os.kill(test, signal.SIGUSR2)", late="pipe.write('too late')")
+        runner = self.runner(PARENT.format(child=child))
+        with handling({signal.SIGUSR1: lambda *_: runner.stop(), signal.SIGUSR2: lambda *_: runner.kill()}):
+            reading_end = os.open(self.path, os.O_RDONLY | os.O_NONBLOCK)
+            runner.run(reading_of(state_json(5, 1)))
+        os.set_blocking(reading_end, True)
+        with os.fdopen(reading_end, "rb") as pipe:
+            assert pipe.read() == b""
+
+    def test_secrets_and_old_states_are_not_passed_on(self) -> None:
+        """Pass on the rest of the environment."""
+        self.patch(os, "environ", {"ONEVALUE_TOKEN": "secret", "ONEVALUE_VALUE": "1", "ONEVALUE_URL": "u", "A": "b"})
+        assert inherited() == {"ONEVALUE_URL": "u", "A": "b"}

@@ -1,0 +1,286 @@
+"""Test the command `onevalue`: `get`, the options of all verbs, and error messages."""
+
+import io
+import json
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue import __version__
+from onevalue.cli import main as cli
+from onevalue.cli.main import EXITS, EXITS_AT
+from onevalue.cli.nodes import token_in
+from onevalue.cli.verb import cell, json_text, table, utc
+from onevalue.client.answers import Answer
+from onevalue.client.failover import NotSent
+from onevalue.document.values import Value
+from tests.support.certificates import Authority
+from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.scripted_node import state_json
+
+
+class GetTests(CommandTestCase):
+    """`onevalue get`."""
+
+    def test_get_prints_the_value_as_json(self) -> None:
+        """With --json, print the whole state and its tag on one line."""
+        assert self.run_("get") == (0, "42\n", "")
+        status, out, _ = self.run_("get", "--json")
+        assert (status, out.count("\n")) == (0, 1)
+        told = json.loads(out)
+        assert (told["value"], told["generation"], told["origin"]) == (42, 4, "n2")
+        assert told["tag"] == self.node.store.current.tag
+
+    def test_raw_is_a_string_without_quotes(self) -> None:
+        """Print other values as JSON."""
+        shown: list[tuple[Value, str, str | None]] = [
+            ("v1.2 é", '"v1.2 é"', "v1.2 é"),
+            ({"a": [1, None]}, '{"a": [1, null]}', None),
+        ]
+        for value, plain, raw in shown:
+            for option, wanted in [([], plain), (["--raw"], raw or plain)]:
+                self.script = {"GET /v1/value": [answer(200, state_json(4, value))]}
+                assert self.run_("get", *option) == (0, wanted + "\n", "")
+
+    def test_a_text_does_not_steer_the_terminal(self) -> None:
+        """In a pipe, --raw prints it as it is."""
+        self.script = {"GET /v1/value": [answer(200, state_json(4, "a\x1b[2J\nb\u202e\xa0é")) for _ in range(3)]}
+        assert self.at_terminal("get", "--raw")[1] == "a\\u001b[2J\nb\\u202e\xa0é\n"
+        assert self.run_("get", "--raw")[1] == "a\x1b[2J\nb\u202e\xa0é\n"
+        assert self.run_("get")[1] == '"a\\u001b[2J\\nb\\u202e\xa0é"\n'
+
+    def test_a_value_that_nobody_wrote_is_told_apart(self) -> None:
+        """Only if no other node was heard: it may have another value. Older nodes do not say whether they heard any."""
+        for generation, contact, told in [
+            (0, {"last_contact_s": None}, True),
+            (0, {"last_contact_s": 0.5}, False),
+            (1, {"last_contact_s": None}, False),
+            (0, {}, False),
+        ]:
+            self.script = {"GET /v1/value": [answer(200, {**state_json(generation, 42), **contact})]}
+            status, out, err = self.run_("get")
+            assert (status, out, "--initial" in err) == (0, "42\n", told), (generation, contact)
+
+    def test_freshness_is_asked_of_the_node(self) -> None:
+        """Give the node the time of --wait on top of --timeout."""
+        self.run_("get", "--consistent")
+        assert self.asked.pop()[1].path == "/v1/value?consistent=yes"
+        self.run_("get", "--max-stale", "2.5", "--min-generation", "3", "--wait", "4", "--timeout", "1")
+        [(_, request, timeout_s)] = self.asked
+        assert request.path == "/v1/value?max_stale=2.5&min_generation=3&wait=4"
+        assert timeout_s == 5.0
+
+    def test_what_no_node_would_wait_for_is_a_usage_error(self) -> None:
+        """Ask no node."""
+        for wrong in ["--wait=100", "--wait=0", "--max-stale=1e10", "--min-generation=-1", "--min-generation=x"]:
+            assert f"argument {wrong.partition('=')[0]}: " in self.usage("get", wrong)
+
+
+class WhereTests(CommandTestCase):
+    """Which node is asked, with which token."""
+
+    def test_urls_come_from_options_or_the_environment(self) -> None:
+        """Prefer the option. Accept hosts, lists and repetition. Use this host by default."""
+        for environ, arguments, urls in [
+            ({}, [], [URL]),
+            ({"ONEVALUE_URL": "http://a,https://b:1"}, [], ["http://a", "https://b:1"]),
+            (
+                {"ONEVALUE_URL": "http://a"},
+                ["--url", "http://b, http://c", "--url", "http://d/"],
+                ["http://b", "http://c", "http://d/"],
+            ),
+            ({"ONEVALUE_URL": "a,b:81"}, [], ["http://a:8080", "http://b:81"]),
+            ({}, ["--url", "::1,[::1],[::1]:81"], ["http://[::1]:8080", "http://[::1]:8080", "http://[::1]:81"]),
+        ]:
+            self.asked.clear()
+            self.script = {"GET /v1/value": [NotSent("refused")] * 3}
+            self.environ = environ
+            status, _, err = self.run_("get", *arguments)
+            assert (status, [url for url, _, _ in self.asked]) == (1, urls)
+            assert all(url in err for url in urls)
+
+    def test_what_docker_and_habits_leave_in_options_does_not_count(self) -> None:
+        self.environ = {"ONEVALUE_URL": '"a:81"\r', "ONEVALUE_TOKEN": "'write eee'\n"}
+        self.script = {"GET /v1/value": [answer(200, state_json(4, 1))]}
+        assert self.run_("get", "--timeout", "1500ms")[0] == 0
+        [(url, request, timeout_s)] = self.asked
+        assert (url, request.headers["Authorization"], timeout_s) == ("http://a:81", "Bearer eee", 1.5)
+
+    def test_a_url_without_a_port_is_named(self) -> None:
+        """Nodes do not have the port of the web."""
+        self.script = {"GET /v1/value": [NotSent("refused")] * 2}
+        assert "port 80, and nodes have 8080" in self.run_("get", "--url", "http://a")[2]
+        assert "port 80, and" not in self.run_("get", "--url", "http://a:81")[2]
+        self.script = {"GET /v1/value": [NotSent("no answer in time")]}
+        assert "write http:// there" in self.run_("get", "--url", "https://a:8080")[2]
+
+    def test_what_is_no_url_is_a_usage_error(self) -> None:
+        """Name the option."""
+        for url in [
+            "a/b",
+            "a:b",
+            "u:p@a",
+            "ftp://a",
+            "http://",
+            "http://a:b",
+            "http://u:p@a",
+            "http://a/?x=1",
+            ",",
+            "http://a|b c:d",
+        ]:
+            assert "--url" in self.usage("get", "--url", url)
+
+    def test_the_token_is_sent(self) -> None:
+        """Prefer the file to the variable. For a verb that writes, take a token that may write."""
+        with TemporaryDirectory() as folder:
+            path = Path(folder) / "tokens"
+            path.write_text("# ours\n\nread rrr\nwrite www\n")
+            path.chmod(0o644)
+            assert "chmod 600" in self.usage("get", "--token-file", str(path))
+            path.chmod(0o600)
+            for arguments, token in [
+                (["get"], "eee"),
+                (["get", "--token-file", str(path)], "rrr"),
+                (["set", "1", "--token-file", str(path)], "www"),
+            ]:
+                self.asked.clear()
+                self.environ["ONEVALUE_TOKEN"] = "eee"
+                self.run_(*arguments)
+                assert self.asked[0][1].headers["Authorization"] == f"Bearer {token}"
+            self.asked.clear()
+            path.write_text("read rrr\n")
+            assert "write TOKEN" in self.usage("set", "1", "--token-file", str(path))
+            assert "set ONEVALUE_TOKEN" in self.usage("get", "--token", "a-token")
+        self.environ["ONEVALUE_TOKEN"] = "a\nb"
+        self.usage("get")
+        assert token_in("bare\nwrite w", writes=True) == "bare"
+
+    def test_who_has_no_token_is_told_where_the_command_takes_one_from(self) -> None:
+        """Name the option and the variable, because the node's text names a header."""
+        self.script["GET /v1/value"] = [answer(401, {"detail": "this needs a token"})]
+        told = "onevalue: 401 this needs a token (here: ONEVALUE_TOKEN or --token-file)\n"
+        assert self.run_("get") == (1, "", told)
+
+    def test_who_has_named_no_node_is_told_how_to(self) -> None:
+        """Name --url if no node answers at the default address."""
+        advice = ". Start a node with `onevalue run`, or name another with --url"
+        for arguments, hint in ((), advice), (("--url", URL), ""):
+            self.script["GET /v1/value"] = [NotSent("Connection refused")]
+            assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")
+
+    def test_a_node_that_refuses_need_not_be_started(self) -> None:
+        """Add nothing to its reason."""
+        self.script["GET /v1/value"] = [answer(503, {"detail": "the disk is full"})]
+        assert self.run_("get") == (1, "", f"onevalue: {URL}: 503 the disk is full\n")
+
+    def test_certificates_to_trust_are_looked_at_before(self) -> None:
+        """Refuse a file without certificates. Use the variable only with https."""
+        self.script = {"GET /v1/value": [NotSent("refused")]}
+        with TemporaryDirectory() as folder:
+            path = Path(folder) / "ca.pem"
+            path.write_text("no certificate")
+            assert f"{path} holds no certificate in PEM" in self.usage("get", "--ca-file", str(path))
+            assert f"{path}.not cannot be read" in self.usage("get", "--ca-file", f"{path}.not")
+            self.environ["ONEVALUE_CA_FILE"] = str(path)
+            assert str(path) in self.usage("get", "--url", "https://a")
+            assert self.run_("get", "--url", "http://a")[0] == 1
+            self.environ["ONEVALUE_CA_FILE"] = str(Authority.new(Path(folder)).file)
+            self.run_("get", "--url", "https://a")
+            assert self.ca_files == [None, self.environ["ONEVALUE_CA_FILE"]]
+            self.environ["HOME"] = folder  # a shell leaves the ~ in --ca-file=~/ca.pem
+            path.write_bytes(Path(self.environ["ONEVALUE_CA_FILE"]).read_bytes())
+            assert self.run_("get", "--ca-file=~/ca.pem")[0] == 0
+            assert self.ca_files[-1] == str(path)
+
+    def test_output_that_cannot_be_written_is_an_error(self) -> None:
+        """Write one line, but nothing if the reader of a pipe has gone."""
+        for error, told in [
+            (OSError(28, "No space left on device"), "onevalue: standard output: No space left on device\n"),
+            (BrokenPipeError(32, "Broken pipe"), ""),
+        ]:
+            assert self.run_("get", out=FullOutput(error)) == (1, "42\n", told)
+
+    def test_the_help_tells_what_the_statuses_mean(self) -> None:
+        """List all exit statuses in `onevalue help`. Each verb's help begins with what it does, and names that list."""
+        status, out, _ = self.run_("--help")
+        assert (status, EXITS in out, all(verb in out for verb in cli.VERBS)) == (0, True, True)
+        for verb in cli.VERBS:
+            if verb == cli.RUN:
+                continue
+            status, out, _ = self.run_(verb, "--help")
+            assert self.run_("help", verb)[1] == out
+            intro, usage, _ = out.partition(f"\nusage: onevalue {verb} ")
+            assert (status, bool(usage), out.endswith(EXITS_AT)) == (0, True, True)
+            assert f"\n  onevalue {verb}" in intro
+            assert ("--url" in out) == (verb not in {"simulate", "init", "completion", "check", "version"})
+        assert self.run_() == self.run_("help") == self.run_("--help")
+
+    def test_a_mistake_gets_two_lines(self) -> None:
+        """Say what is wrong and what may be meant, then where help is."""
+        for words, said in [
+            (["gte"], "onevalue: there is no command 'gte'. Did you mean `onevalue get`?"),
+            (["get", "--rwa"], "onevalue get: unrecognized arguments: --rwa"),
+            (["run", "--jion", "a"], "onevalue run: option --jion not recognized. Did you mean --join?"),
+            (["run", "--profile", "x"], "onevalue run: --profile: 'x' is none of lan, wan, local"),
+        ]:
+            status, out, err = self.run_(*words)
+            first, second = err.splitlines()
+            assert (status, out, first) == (2, "", said)
+            assert "help" in second
+
+    def test_where_only_the_client_is_installed_a_node_says_what_to_do(self) -> None:
+        """The other packages were left out by `pip install --no-deps`."""
+        for verb in (cli.RUN, "simulate"):
+            with patch.dict(sys.modules, {"twisted.logger": None}):
+                sys.modules.pop(cli.VERBS[verb][0], None)  # another test may have loaded it
+                status, out, err = self.run_(verb)
+            assert (status, out) == (1, "")
+            assert f"{sys.executable} -m pip install onevalue" in err
+
+    def test_version(self) -> None:
+        """Print the version for the verb and for the option."""
+        assert self.run_("version") == self.run_("--version") == (0, f"onevalue {__version__}\n", "")
+
+    def test_an_answer_that_makes_no_sense_is_an_error(self) -> None:
+        """Check this for every verb that reads an answer."""
+        for verb, path in [("get", "value"), ("members", "members"), ("history", "history"), ("status", "status")]:
+            for body in [b"", b"[]", b"<html>"]:
+                self.script = {f"GET /v1/{path}": [Answer(200, None, body)]}
+                status, out, err = self.run_(verb)
+                assert (status, out, err.startswith("onevalue: the answer")) == (1, "", True), (verb, body, err)
+
+
+class FullOutput(io.StringIO):
+    """Standard output that cannot be flushed."""
+
+    def __init__(self, error: OSError) -> None:
+        super().__init__()
+        self._error = error
+
+    def flush(self) -> None:
+        """Fail."""
+        raise self._error
+
+
+class TableTests(SynchronousTestCase):
+    """Tables and JSON for people."""
+
+    def test_columns_are_as_wide_as_they_must(self) -> None:
+        """Leave no space at the end of a line."""
+        assert table(("A", "B"), [("long", "x"), ("y", "")]) == "A     B\nlong  x\ny\n"
+
+    def test_cells_are_for_people(self) -> None:
+        """Print no control characters."""
+        cells = [None, True, 0.5, "a\nb", {"a": 1, "b": [2, "c"]}, 7]
+        assert [cell(each) for each in cells] == ["-", "yes", "0.500", r"a\nb", "a 1, b 2, c", "7"]
+        assert (utc(0.0), utc(1e300), utc(1.0)) == ("-", "-", "1970-01-01T00:00:01Z")
+
+    def test_json_is_readable_where_that_is_harmless(self) -> None:
+        """Escape a text with unprintable characters."""
+        assert json_text("é") == '"é"'
+        for text in ["\x9b2J", "\ud800", "\u202e"]:
+            assert json_text(text).isascii()
+            assert json.loads(json_text(text)) == text

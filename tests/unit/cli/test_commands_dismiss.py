@@ -1,0 +1,94 @@
+"""Conflicts make `status --check` exit with 6, until their key changes or `dismiss` accepts them."""
+
+import json
+
+from twisted.internet.defer import Deferred
+
+from onevalue.common.types import Generation
+from onevalue.features.rollouts.stages import begin_stage
+from onevalue.store.crdt.causal import CONFLICTS_MAX
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.crdt.merging import merge
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State, context_of, with_context
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.web_node import WebNode
+
+
+class DismissTests(CommandTestCase):
+    """Bob has overwritten Ann's changes of .shop.checkout and .pay."""
+
+    def setUp(self):
+        super().setUp()
+        self.conflict({"shop": {"checkout": False}, "pay": 1}, {"shop": {"checkout": "beta"}, "pay": 2})
+
+    def conflict(self, ann, bob):
+        """Start a node that has merged these two concurrent values."""
+        first = with_context(State(Generation(0), {"shop": {}}))
+        sides = (State(Generation(1), ann, "n1", 1.0, "ann"), State(Generation(1), bob, "n2", 2.0, "bob"))
+        self.node = WebNode(state=merge(*(apply_write(first, side, side.origin) for side in sides)))
+
+    def check(self):
+        """Return the exit status of `status --check`."""
+        return self.run_("status", "--check")[0]
+
+    def test_a_conflict_lasts_until_its_own_key_changes(self):
+        status, out, _ = self.run_("status", "--check")
+        assert (status, ".shop.checkout" in out) == (6, True)
+        assert self.run_("set", ".other=1", ".pay=3")[0] == 0
+        assert self.check() == 6
+        assert self.run_("set", ".shop.checkout=false")[0] == 0
+        assert self.check() == 0
+
+    def test_a_path_leaves_the_conflicts_of_other_keys(self):
+        value = self.node.store.current.value
+        status, out, _ = self.run_("dismiss", ".shop", "-m", "beta is right")
+        assert (status, "onevalue set .shop.checkout=false" in out, ".pay" in out) == (0, True, False)
+        current = self.node.store.current
+        assert (current.value, [each.path for each in context_of(current).conflicts]) == (value, [("pay",)])
+        assert current.author
+        assert current.message.endswith(".shop: beta is right")
+        assert self.check() == 6
+        assert [each["path"] for each in json.loads(self.run_("dismiss", "--json")[1])["lost"]] == [".pay"]
+        assert self.check() == 0
+
+    def test_unlisted_conflicts_need_a_dismissal_of_everything(self):
+        self.conflict(*({"shop": {f"k{number}": side for number in range(40)}} for side in (1, 2)))
+        assert len(self.node.get("/v1/status").json["lost"]) == CONFLICTS_MAX
+        assert self.run_("dismiss", ".shop")[0] == 0
+        [tag] = self.node.get("/v1/status").json["possibly_lost"]
+        assert self.check() == 6
+        assert b"\nonevalue_changes_lost 1.0" in self.node.get("/metrics").body
+        assert tag in self.run_("dismiss")[1]
+        assert self.check() == 0
+
+    def test_without_a_conflict_nothing_is_written(self):
+        tag = self.node.store.current.tag
+        assert self.run_("dismiss", ".shpo")[0] == 1
+        assert self.node.store.current.tag == tag
+        self.run_("dismiss")
+        tag = self.node.store.current.tag
+        assert self.run_("dismiss")[0] == 0
+        assert self.node.store.current.tag == tag
+
+    def test_a_rollout_without_an_id_is_not_aborted(self):
+        current = self.node.store.current
+        whole = staged(current.value, Stage(("n1",), {**current.value, "release": 2}))
+        self.node = WebNode(
+            state=apply_write(current, State(Generation(current.generation + 1), whole, "n1", 3.0), "n1")
+        )
+        before = self.node.store.current
+        assert before.stage is not None
+        status, _, err = self.run_("dismiss")
+        assert (status, "rollout" in err, self.node.store.current) == (1, True, before)
+
+    def test_a_rollout_with_an_id_keeps_running(self):
+        stage = Stage(("n1",), {**self.node.store.current.value, "release": 2}, "r1")
+        Deferred.fromCoroutine(begin_stage(self.node.context.writer, stage))
+        assert self.run_("dismiss")[0] == 0
+        assert (self.node.get("/v1/status").json["lost"], self.node.store.here.value["release"]) == ([], 2)
+
+    def test_an_older_node_is_named_as_the_cause(self):
+        self.script = {"POST /v1/dismiss": [answer(404, {"detail": "no such route"})]}
+        status, _, err = self.run_("dismiss")
+        assert (status, "upgrade" in err) == (1, True)

@@ -1,0 +1,115 @@
+"""Test `onevalue init`, which makes a key and tokens, and `onevalue completion`."""
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from unittest.mock import patch
+
+from onevalue.cli import init
+from onevalue.common.secret_files import Right, key_file, token_file
+from tests.support.command_in_memory import CommandTestCase
+
+
+class InitTests(CommandTestCase):
+    """The files, and what to do with them."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        folder = TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        self.key, self.tokens = self.folder / "onevalue.key", self.folder / "onevalue.tokens"
+
+    def init(self, *arguments: str) -> str:
+        """Return what `onevalue init` prints for this folder."""
+        status, out, err = self.run_("init", "--dir", str(self.folder), *arguments)
+        assert (status, err, self.asked) == (0, "", [])
+        return out
+
+    def test_the_files_are_private_and_of_use(self) -> None:
+        """Make a key, and a token to write. Reads need none until somebody takes the mark off the next line."""
+        out = self.init()
+        assert [path.stat().st_mode & 0o777 for path in (self.key, self.tokens)] == [0o600, 0o600]
+        assert [len(key) for key in key_file(self.key).read()] == [32]
+        tokens = token_file(self.tokens)
+        assert [tokens.read().count(right) for right in (Right.WRITE, Right.READ)] == [1, 0]
+        secrets = [self.key.read_text().strip(), *self.tokens.read_text().split()]
+        assert not any(secret in out for secret in secrets if len(secret) > 40)
+        self.tokens.write_text(self.tokens.read_text().replace("#read", "read"))
+        assert [tokens.read().count(right) for right in (Right.WRITE, Right.READ)] == [1, 1]
+
+    def test_what_is_there_stays(self) -> None:
+        """Print the same advice again. Refuse files that no node would take."""
+        first = self.init()
+        before = self.key.read_bytes(), self.tokens.read_bytes()
+        assert self.init() == first.replace("made", "kept")
+        assert (self.key.read_bytes(), self.tokens.read_bytes()) == before
+        self.key.chmod(0o644)
+        assert "chmod 600" in self.usage("init", "--dir", str(self.folder))
+
+    def test_each_cluster_gets_its_own_name(self) -> None:
+        """It is derived from the key, unless one is given."""
+        names = set()
+        for _ in range(2):
+            names.add(self.init().partition("--cluster-name ")[2].split()[0])
+            self.key.unlink()
+        assert len(names) == 2
+        assert "--cluster-name" in self.usage("init", "--cluster-name", "a/b", "--dir", str(self.folder))
+
+    def test_the_advice_fits_the_hosts(self) -> None:
+        """Copy to the others only: a file that is copied onto itself is empty. Quote what a shell would change."""
+        self.folder = self.folder / "a b"
+        lines = self.init(
+            "--cluster-name", "eu shop", "--join", "127.0.0.1:7947,192.0.2.77", "--join", "[2001:db8::7]:1"
+        ).splitlines()
+        folder = self.folder
+        files = f"'{folder}/onevalue.key' '{folder}/onevalue.tokens'"
+        run = f"onevalue run --key-file '{folder}/onevalue.key' --token-file '{folder}/onevalue.tokens'"
+        assert [line.strip() for line in lines if line.startswith("    ")] == [
+            f"scp -p {files} '192.0.2.77:{folder}/'",
+            f"scp -p {files} '[2001:db8::7]:{folder}/'",
+            f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
+            f"onevalue set 43 --token-file '{folder}/onevalue.tokens'",
+        ]
+
+    def test_the_service_needs_no_options_for_files_in_etc(self) -> None:
+        """It finds them there, and nowhere else."""
+        hosts = ["10.0.0.1", "10.0.0.2"]
+        etc, elsewhere = (
+            init._advice(Path(folder, "onevalue.key"), Path(folder, "onevalue.tokens"), "shop", hosts, [])
+            for folder in ("/etc", "/srv")
+        )
+        settings = "    echo ONEVALUE_JOIN=10.0.0.1,10.0.0.2 >> /etc/default/onevalue\n"
+        settings += "    echo ONEVALUE_CLUSTER_NAME=shop >> /etc/default/onevalue\n"
+        assert f"{settings}    systemctl restart onevalue\n" in etc
+        assert "systemctl" not in elsewhere
+
+    def test_mistakes_make_no_file(self) -> None:
+        """Name the option."""
+        assert "--join" in self.usage("init", "--join", "a:b", "--dir", str(self.folder))
+        assert list(self.folder.iterdir()) == []
+        self.key.write_text("")
+        status, _, err = self.run_("init", "--dir", str(self.key))
+        assert (status, "--dir" in err) == (1, True)
+
+    def test_root_keeps_secrets_in_etc(self) -> None:
+        """Others keep them in their home folders."""
+        with patch.object(init, "_make", return_value=True) as make, patch("os.geteuid", return_value=0):
+            self.run_("init")
+            assert make.call_args_list[0].args[0] == Path("/etc/onevalue.key")
+        self.environ["HOME"] = str(self.folder)
+        with patch("os.geteuid", return_value=1):
+            self.run_("init")
+        assert self.key.exists()
+
+
+class CompletionTests(CommandTestCase):
+    """`onevalue completion`."""
+
+    def test_each_shell_learns_all_verbs_and_their_options(self) -> None:
+        """Those of `onevalue run`, too."""
+        for shell in ("bash", "zsh", "fish"):
+            status, out, err = self.run_("completion", shell)
+            assert (status, err) == (0, "")
+            for word in ("force-leave", "max-stale", "join-timeout", "install"):
+                assert word in out, (shell, word)
+        assert "bash" in self.usage("completion", "sh")

@@ -1,0 +1,159 @@
+"""Test reading and changing parts of the value, and what `onevalue set` says on a terminal."""
+
+import json
+
+from onevalue.common.members import Status
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.store.state import MESSAGE_SIZE_MAX, State
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.fakes import make_member
+from tests.support.web_node import WebNode
+
+FLAGS: dict[str, Value] = {"flags": {"checkout": True, "a.b": [10, 20]}, "percent": 10, "name": "v1"}
+
+
+class PartsTestCase(CommandTestCase):
+    """A node whose value is an object."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(4), FLAGS, "n2", 1_700_000_000.0))
+
+    @property
+    def value(self) -> Value:
+        """The value of the node."""
+        return self.node.store.current.value
+
+
+class GetTests(PartsTestCase):
+    """`onevalue get PATH`."""
+
+    def test_a_part_is_printed_as_the_whole_value_would_be(self) -> None:
+        """With --json, print it in place of the value."""
+        for arguments, out in [
+            ((".flags.checkout",), "true\n"),
+            (('.flags."a.b".1',), "20\n"),
+            ((".name", "--raw"), "v1\n"),
+            ((".",), json.dumps(FLAGS, sort_keys=True) + "\n"),
+        ]:
+            assert self.run_("get", *arguments) == (0, out, "")
+        told = json.loads(self.run_("get", ".percent", "--json")[1])
+        assert (told["value"], told["tag"]) == (10, self.node.store.current.tag)
+
+    def test_a_part_that_is_not_there_is_an_error(self) -> None:
+        """Ask no node for what is no path."""
+        assert self.run_("get", ".flags.pay.x") == (1, "", "onevalue: the value has no .flags.pay\n")
+        self.asked.clear()
+        assert "Write it as .flags.checkout" in self.usage("get", "flags pay")
+
+    def test_the_dot_in_front_may_be_left_out(self) -> None:
+        """Understand what people type: no JSON text looks like an assignment."""
+        assert self.run_("get", "flags.checkout")[1] == "true\n"
+        assert self.run_("set", "flags.checkout=false", "percent=5")[0] == 0
+        assert self.value == {"flags": {"checkout": False, "a.b": [10, 20]}, "percent": 5, "name": "v1"}
+
+
+class SetTests(PartsTestCase):
+    """`onevalue set .PATH=VALUE...`, author and message."""
+
+    def test_parts_are_set_in_one_write(self) -> None:
+        """Make objects that are missing, remove a part that is set to null, and leave all others."""
+        assert self.run_("set", ".percent=25", ".new.x=[1]", '.flags."a.b"=null', '.name="v2"')[0] == 0
+        assert self.value == {"flags": {"checkout": True}, "percent": 25, "new": {"x": [1]}, "name": "v2"}
+        assert self.node.store.current.generation == 5
+
+    def test_an_object_that_is_set_replaces_the_old_one(self) -> None:
+        """Keep none of its old members, which a merge patch alone would do."""
+        self.run_("set", '.flags={"pay": {"x": 1}}')
+        self.run_("set", '.flags={"pay": {"y": 2}}', ".name=null")
+        assert self.value == {"flags": {"pay": {"y": 2}}, "percent": 10}
+
+    def test_what_has_no_members_is_not_made_an_object(self) -> None:
+        """Write nothing, since a list would be lost."""
+        for wrong, holder in [('.flags."a.b".0=1', '.flags."a.b"'), (".percent.a.b=1", ".percent")]:
+            status, out, err = self.run_("set", wrong)
+            assert (status, out, f"Set all of {holder}\n" in err) == (1, "", True)
+        self.node = WebNode()
+        assert ".a cannot be set, as the value is no object: 42. " in self.run_("set", ".a=1")[2]
+
+    def test_what_is_no_assignment_is_a_usage_error(self) -> None:
+        """Say how to write it, and ask no node."""
+        for words, hint in [
+            ([".name=v1.2"], """'.name="v1.2"'"""),
+            ([".percent", "25"], "one argument: onevalue set .percent=25"),
+            (["1", "2"], "single quotes"),
+            ([".a={b:1}"], '.a={"b":1}'),
+            ([".a="], ".a=null to remove"),
+            ([".=5"], ".flags.checkout=true"),
+            ([".a=1", ".a.b=2"], ".a and .a.b are set at once"),
+            ([".a=\udcff"], "no UTF-8"),
+            ([".a=1", "--string", "b"], "not allowed with"),
+        ]:
+            assert hint in self.usage("set", *words), words
+
+    def test_a_write_says_who_made_it_and_why(self) -> None:
+        """Name the user behind sudo. Cut a long name, and refuse a long reason."""
+        self.environ["SUDO_USER"] = "ann"
+        self.run_("set", ".percent=1", "-m", "INC-4 ✓")
+        current = self.node.store.current
+        assert (current.author.partition("@")[0], current.message) == ("ann", "INC-4 ✓")
+        self.environ["SUDO_USER"] = "ü\n" * 50
+        self.run_("set", "1")
+        assert self.node.store.current.author == (r"ü\n" * 50).encode()[:64].decode(errors="ignore")
+        self.asked.clear()
+        assert f"at most {MESSAGE_SIZE_MAX} bytes" in self.usage("set", "1", "-m", "é" * 101)
+
+
+class SentenceTests(PartsTestCase):
+    """What a terminal shows after a write."""
+
+    def test_a_terminal_shows_what_was_there_and_how_many_hosts_have_the_write(self) -> None:
+        """Name who lacks it, and why. Count no plain Serf agents."""
+        self.node = WebNode(state=State(Generation(4), 50))
+        self.others_answer(n2={}, n3={"tag": State(Generation(4), 50).tag})
+        members = [make_member("n4", http="http:8080", status=Status.FAILED), make_member("serf")]
+        self.node.membership.set_members(*self.node.membership.members(), *members)
+        shown = "25, on 2 of 4 hosts (was 50)\nn4 is down\nn3 has an older value\n"
+        assert self.at_terminal("set", "25") == (0, shown, "")
+
+    def test_a_write_that_reaches_nobody_says_so(self) -> None:
+        """Also in a pipe. A node that hears others is not asked for it, and one that should be alone says nothing."""
+        warning = "onevalue: written, but it reaches no other host until one answers\n"
+        self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
+        for silence_s, asked, err in ((0.5, 1, ""), (60.0, 2, warning), (None, 2, warning)):
+            self.node.membership.contact_s = silence_s
+            self.asked.clear()
+            status, out, told = self.run_("set", "25")
+            assert (status, out, told, len(self.asked)) == (0, f"{self.node.store.current.tag}\n", err, asked)
+        self.node.membership.set_members(make_member("n1", http="1"))
+        assert self.run_("set", "26")[2] == ""
+
+    def test_of_a_large_fleet_it_counts_those_that_were_asked(self) -> None:
+        told = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
+        self.script = {"GET /v1/fleet": [answer(200, told)]}
+        assert "25, on 30 of the 31 hosts that were asked (was " in self.at_terminal("set", "25")[1]
+
+    def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
+        """A pipe still gets only the tag."""
+        fleet = {"cluster": "prod\x1b", "expected": 3, "asked": 3, "have": 3, "health": {"troubles": []}}
+        self.script = {"GET /v1/fleet": [answer(200, fleet)] * 2}
+        assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
+        assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
+
+    def test_of_an_object_it_shows_what_changed(self) -> None:
+        """Do not count hosts if there is only one."""
+        assert self.at_terminal("set", ".percent=25", ".name=null") == (
+            0,
+            'written\n    .name: "v1" (removed)\n    .percent: 10 -> 25\n',
+            "",
+        )
+        assert self.at_terminal("set", ".percent=25")[1] == "written\n    as it was\n"
+
+    def test_programs_get_the_tag_or_the_whole_state(self) -> None:
+        """Ask the node only once, if it hears others."""
+        self.node.membership.contact_s = 0.5
+        status, out, _ = self.run_("set", "25")
+        assert (status, out, len(self.asked)) == (0, self.node.store.current.tag + "\n", 1)
+        assert json.loads(self.at_terminal("set", "26", "--json")[1])["value"] == 26
+        assert len(self.asked) == 2

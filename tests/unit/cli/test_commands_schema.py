@@ -1,0 +1,112 @@
+"""Test the command where there is a schema: `check`, which asks no node, and writes that a node refuses."""
+
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from onevalue.document.values import VALUE_SIZE_DEFAULT
+from onevalue.store.schema import Schema
+from tests.support.command_in_memory import answer
+from tests.support.scripted_node import state_json
+from tests.unit.cli.test_commands_undo import AskingTestCase
+
+SCHEMA = '{"type": "object", "properties": {"percent": {"maximum": 100}}}'
+REFUSAL = ".percent must be at most 100, not 250 (schema). onevalue set --force writes it all the same\n"
+
+
+class SchemaTestCase(AskingTestCase):
+    """A folder with a schema, and a node whose value is an object."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        folder = TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.folder = Path(folder.name)
+        self.schema = self.file("schema.json", SCHEMA)
+
+    def file(self, name: str, text: str) -> str:
+        """Write a file, and return its path."""
+        (self.folder / name).write_text(text)
+        return str(self.folder / name)
+
+
+class CheckTests(SchemaTestCase):
+    """`onevalue check`."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.asked.clear()
+
+    def test_a_value_that_a_node_takes_is_status_0(self) -> None:
+        path = self.file("value.json", '{"percent": 25}')
+        for arguments in ([path], [path, "--schema", self.schema]):
+            assert self.run_("check", *arguments) == (0, f"{path}: a node would take this value\n", "")
+        assert self.run_("check", "-", stdin=b"42")[0] == 0
+        assert self.run_("check", f"@{path}")[0] == 0  # as behind `set`
+        assert self.run_("check", '{"percent": 25}')[0] == 0
+        assert self.asked == []
+
+    def test_a_value_that_a_node_refuses_is_status_1_with_its_words(self) -> None:
+        for text, told in [
+            ('{"percent": 250}', REFUSAL),
+            ('"' + "x" * VALUE_SIZE_DEFAULT + '"', "a value has at most 65536 bytes of canonical JSON, not 65538\n"),
+        ]:
+            said = self.run_("check", self.file("value.json", text), "--schema", self.schema)
+            assert said == (1, "", f"onevalue: {told}")
+
+    def test_a_mistake_is_named_with_file_and_line(self) -> None:
+        path = self.file("value.json", '{\n  "percent": 25,\n}\n')
+        place = '      "percent": 25,\n                   ^\n'
+        assert self.run_("check", path) == (1, "", f"onevalue: {path}, line 2: a comma too many before }}\n{place}")
+        assert "the value: a comma too many" in self.usage("check", "[1,]")
+        assert "nothing.json: No such file" in self.run_("check", "nothing.json")[2]
+        assert "standard input: a comma too many" in self.run_("check", "-", stdin=b"[1,]")[2]
+
+    def test_a_schema_with_a_fault_is_a_usage_error(self) -> None:
+        value, schema = self.file("value.json", "1"), self.file("broken.json", "[]")
+        assert f"--schema: {schema} is no JSON Schema: " in self.usage("check", value, "--schema", schema)
+
+    def test_a_schema_that_checks_less_than_it_says_is_named(self) -> None:
+        value, schema = self.file("value.json", "250"), self.file("typo.json", '{"type": "integer", "maxium": 100}')
+        status, _, err = self.run_("check", value, "--schema", schema)
+        told = ".maxium checks nothing, as JSON Schema has no such word. Write maximum"
+        assert (status, err) == (0, f"onevalue: {schema}: {told}\n")
+
+    def test_it_does_not_load_twisted(self) -> None:
+        program = "import sys; from onevalue.cli.main import main; main(); sys.exit('twisted' in sys.modules)"
+        path = self.file("value.json", "{}")
+        subprocess.run([sys.executable, "-c", program, "check", path, "--schema", self.schema], check=True)
+
+
+class WriteTests(SchemaTestCase):
+    """Writes at a node with a schema."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node.context.writer.schema = Schema(SCHEMA.encode())
+
+    def test_set_shows_the_refusal_and_writes_with_force(self) -> None:
+        assert self.run_("set", ".percent=250") == (1, "", f"onevalue: 422 {REFUSAL}")
+        assert self.run_("set", ".percent=250", "--force", "-m", "INC-7")[0] == 0
+        assert self.node.store.current.message == "INC-7 (schema ignored)"
+
+    def test_a_way_back_is_never_refused(self) -> None:
+        self.run_("set", ".percent=250", "--force")
+        self.run_("set", ".percent=20")
+        assert self.run_("undo", "--yes")[0] == 0
+        assert self.value == {"on": False, "percent": 250}
+        self.script = {"GET /v1/history": [answer(200, {"history": [state_json(1, 42)]})]}
+        assert self.run_("set", "--from-history", "1")[0] == 0
+        assert self.node.store.current.text == b"42"
+        assert self.node.store.current.message == "(schema ignored)"
+
+    def test_edit_asks_again_after_a_refusal(self) -> None:
+        """So that the text can be changed, and is not lost."""
+        self.environ |= {"TMPDIR": str(self.folder), "EDITOR": "sed -i 's/250/25/; s/10/250/'"}
+        status, _, err = self.at_terminal("edit", types="y\ne\ny\n")
+        assert (status, f"Nothing was written: 422 {REFUSAL}" in err) == (0, True)
+        assert self.value == {"on": False, "percent": 25}
+        self.environ["EDITOR"] = "sed -i s/25/250/"
+        assert self.at_terminal("edit", "--force", types="y\n")[0] == 0
+        assert self.value == {"on": False, "percent": 250}

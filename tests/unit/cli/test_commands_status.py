@@ -1,0 +1,276 @@
+"""Test `onevalue status`: six lines for people, and all that the node says for others."""
+
+import json
+import time
+from typing import Any
+
+from onevalue.cli import status as status_
+from onevalue.cli.verb import utc
+from onevalue.client.failover import Lost
+from onevalue.store.reports import Report
+from onevalue.store.stage import Stage, staged
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.scripted_node import state_json
+
+STATE = {"value": 25, "generation": 3, "origin": "n2", "time": 1.7e9}
+STATUS = {
+    "name": "n1",
+    "version": "1.2.3",
+    "uptime_s": 7200.0,
+    "ready": True,
+    "members": {"alive": 2, "failed": 0},
+    "journal": {"trouble": None},
+    "value_file": None,
+    "exposure": [],
+    "state": STATE,
+}
+LINES = ["health", "value", "changed", "hosts", "node", "open"]
+FLEET = {
+    "headline": {"level": "good", "text": "All 3 hosts have it.", "more": ""},
+    "health": {"level": "good", "troubles": []},
+    "expected": 3,
+    "asked": 3,
+    "have": 3,
+    "members": [],
+}
+N2_IS_DOWN = {"text": "n2 is down", "mend": "start n2 again", "here": False, "waits": False}
+HERE_IS_FULL = {"text": "the disk of n1 takes no writes: it is full", "mend": "make room", "here": True, "waits": False}
+N3_IS_LATE = {"text": "n3 has an older value", "mend": "", "here": False, "waits": True}
+
+
+class StatusTests(CommandTestCase):
+    """The six lines, and `--all`."""
+
+    def lines(
+        self, *troubles: dict[str, Any], fleet: dict[str, Any] | None = None, **changed: object
+    ) -> dict[str, str]:
+        """Return the lines by name, for answers that differ in these fields."""
+        told = FLEET | {"health": {"level": "", "troubles": troubles}} | (fleet or {})
+        self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, told)]}
+        return self.shown()
+
+    def test_a_lost_change_is_told_with_the_way_back(self) -> None:
+        """However old it is. A change by a removal is brought back by a removal."""
+        change = {"author": "ann", "origin": "n1", "time": time.time() - 300}
+        by = {"author": "bob@n3", "origin": "n3", "time": time.time() - 200}
+        lost = [
+            {"path": ".release", "names": ["release"], "removed": False, "value": "v1.5", "stands": "v1.4"},
+            {"path": ".notice", "names": ["notice"], "removed": True, "stands": 5},
+            {"path": ".long", "names": ["long"], "removed": False},
+            {"path": ".old", "names": ["old"], "removed": True, "time": 1.0},
+        ]
+        told = [{**change, **each, "by": by} for each in lost]
+        self.script = {
+            "GET /v1/status": [answer(200, STATUS | {"lost": told})],
+            "GET /v1/fleet": [answer(200, FLEET)],
+        }
+        _, out, _ = self.run_("status")
+        assert 'lost     .release: "v1.5" by ann on n1 (5 min ago), as bob@n3 changed it to "v1.4" at the same' in out
+        assert "onevalue set '.release=\"v1.5\"'\n" in out
+        assert "onevalue set .notice=null\n" in out
+        assert "onevalue history .long\n" in out
+        assert ".old" in out.partition("\nhosts")[0]
+
+    def test_switches_that_were_left_off_are_told_with_the_way_on(self) -> None:
+        """Three of them, a line each, and how many more there are."""
+        when = time.time() - 4 * 86400
+        told = [
+            {"names": ["checkout"], "author": "ann@n1", "origin": "n1", "time": when, "message": "INC-412\x1b"},
+            {"names": ["flags", "a.b c"], "author": "", "origin": "n2", "time": when, "message": ""},
+            {"names": [], "author": "bob", "origin": "n2", "time": when, "message": ""},
+            *[{"names": ["x"], "author": "bob", "origin": "n2", "time": when, "message": ""}] * 4,
+        ]
+        for count, last in ((1, "checkout=true"), (3, "set true"), (7, "and 4 more")):
+            self.script = {
+                "GET /v1/status": [answer(200, STATUS | {"left_off": told[:count]})],
+                "GET /v1/fleet": [answer(200, FLEET)],
+            }
+            lines = self.run_("status")[1].partition("\nhosts")[0].partition("\noff ")[2].splitlines()
+            assert lines[-1].endswith(last)
+            assert len(lines) == min(count, 4)
+        since = f"since {utc(when)} (4 days ago) by"
+        assert lines[:3] == [
+            f"     .checkout {since} ann@n1: INC-412\\u001b. To turn it on: onevalue set .checkout=true",
+            f"""         .flags."a.b c" {since} somebody on n2. To turn it on: onevalue set '.flags."a.b c"=true'""",
+            f"         . {since} bob on n2. To turn it on: onevalue set true",
+        ]
+
+    def shown(self) -> dict[str, str]:
+        """Return the first lines that the command prints, by their first words."""
+        status, out, err = self.run_("status")
+        assert (status, err) == (0, "")
+        count = len(LINES) + ("\nmend " in out) + ("\nrollout " in out)
+        found = dict(line.split(maxsplit=1) for line in out.splitlines()[:count])
+        assert [name for name in found if name in LINES] == LINES
+        return found
+
+    def test_a_pipe_gets_all_else_below_the_six_lines(self) -> None:
+        """Scripts find a line by its first word, so each of the six is there once. A terminal gets only these."""
+        found = [line.split() for line in self.run_("status")[1].splitlines()]
+        words = [line[0] for line in found]
+        assert words[: len(LINES)] == LINES
+        assert [words.count(name) for name in LINES] == [1] * len(LINES)
+        assert ["ready", "yes"] in found
+        assert {"name", "members", "journal", "exposure"} <= set(words)
+        assert self.at_terminal("status")[1].count("\n") == len(LINES)
+
+    def test_a_node_fills_six_lines(self) -> None:
+        self.others_answer(n2={})
+        found = self.shown()
+        assert found.pop("changed").startswith("2023-11-14T22:13:20Z (")
+        assert found == {
+            "health": "healthy",
+            "value": "42",
+            "hosts": "2 of 2 have the value",
+            "node": "n1, version 1.2.3, up for 10 s",
+            "open": "gossip on 10.0.0.1:7946 is unencrypted",
+        }
+
+    def test_the_first_line_says_what_is_wrong_and_the_next_what_mends_it(self) -> None:
+        """This host comes first. What may pass is named as well, but is no alarm. Print no control characters."""
+        for troubles, health, mend in (
+            ([N2_IS_DOWN], "not healthy: n2 is down", "start n2 again"),
+            ([N2_IS_DOWN, N3_IS_LATE], "not healthy: n2 is down; n3 has an older value", "start n2 again"),
+            ([N3_IS_LATE], "not yet healthy: n3 has an older value", None),
+            (
+                [HERE_IS_FULL, N2_IS_DOWN, HERE_IS_FULL],
+                f"not healthy: {HERE_IS_FULL['text']}; n2 is down; {HERE_IS_FULL['text']}",
+                "make room",
+            ),
+            ([{**N2_IS_DOWN, "text": "n2\x1b[2J"}], r"not healthy: n2\u001b[2J", "start n2 again"),
+        ):
+            found = self.lines(*troubles)
+            assert (found["health"], found.get("mend")) == (health, mend)
+
+    def test_whichever_node_is_asked_it_names_the_host_in_trouble(self) -> None:
+        """Ask with a token that may only read."""
+        report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
+        self.others_answer(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
+        disk = "the disk of n2 takes no writes: it is full"
+        program = "a program on n3 failed with the value: no\\u001bdatabase"
+        assert self.shown()["health"] == f"not healthy: {disk}; {program}"
+        assert {request.method for _, request, _ in self.asked} == {"GET"}
+
+    def test_a_check_says_by_its_exit_status_who_is_in_trouble(self) -> None:
+        """Print one line, also in a pipe. Wait longer for hosts that are late."""
+        for troubles, ended, line in (
+            ([], 0, "healthy"),
+            ([N2_IS_DOWN], 6, "not healthy: n2 is down"),
+            ([N3_IS_LATE], 6, "not yet healthy: n3 has an older value"),
+            ([N2_IS_DOWN, HERE_IS_FULL], 1, f"not healthy: n2 is down; {HERE_IS_FULL['text']}"),
+        ):
+            told = FLEET | {"health": {"level": "", "troubles": troubles}}
+            self.script = {"GET /v1/fleet": [answer(200, told), answer(200, told)]}
+            assert self.run_("status", "--check") == (ended, f"{line}\n", "")
+            assert self.asked[-1][1].path == f"/v1/fleet?within={status_.CHECK_TIME_S:g}"
+            status, out, _ = self.run_("status", "--check", "--json")
+            assert (status, json.loads(out)["health"]["troubles"]) == (ended, troubles)
+        self.script = {"GET /v1/status": [Lost("refused")]}
+        status, out, err = self.run_("status", "--check")
+        assert (status, out, "refused" in err) == (1, "", True)
+
+    def test_a_line_says_how_many_hosts_have_it_and_which_are_down_since_when(self) -> None:
+        """Of a large fleet, print the sentences of the node."""
+        since = int(time.time()) - 301
+        members: list[dict[str, object]] = [
+            {"name": "n1", "condition": "has it"},
+            {"name": "n2", "condition": "down", "since": since},
+            {"name": "n3", "condition": "down", "since": None},
+            {"name": "n4", "condition": "left", "since": since},
+        ]
+        when = f"since {utc(since)} (5 min ago)"
+        hosts = self.lines(fleet={"have": 1, "members": members})["hosts"]
+        assert hosts == f"1 of 3 have the value; n2 is down {when}; n3 is down; n4 left 5 min ago"
+        headline = {"text": "All 30 hosts that were asked have it, of 900 hosts.", "more": "n2 is down."}
+        hosts = self.lines(fleet={"expected": 900, "members": members, "headline": headline})["hosts"]
+        assert hosts == f"{headline['text']} n2 is down."
+
+    def test_of_many_departed_hosts_only_the_latest_are_named(self) -> None:
+        """Autoscaling leaves dozens of them behind."""
+        now, shown = time.time(), status_.DEPARTED_SHOWN_MAX
+        for condition in ("left", "down"):
+            members = [{"name": f"n{n}", "condition": condition, "since": now - 1000 + n} for n in range(40)]
+            _, *named, rest = self.lines(fleet={"members": members})["hosts"].split("; ")
+            assert [each.split()[0] for each in named] == [f"n{39 - n}" for n in range(shown)]
+            assert rest == f"{40 - shown} more {condition}"
+
+    def test_the_name_of_the_cluster_follows_the_other_lines(self) -> None:
+        for cluster, last in (("production", ["cluster  production"]), ("", [])):
+            self.script = {"GET /v1/fleet": [answer(200, FLEET | {"cluster": cluster})]}
+            assert self.at_terminal("status")[1].splitlines()[len(LINES) :] == last
+
+    def test_who_changed_it_and_why_is_on_a_line(self) -> None:
+        """Prefer the last write that changed the value. Leave out what is not known. Print no control characters."""
+        when = time.time() - 301
+        state = STATE | {"time": when}
+        told = {"author": "ann", "message": "INC\x1b412"}
+        cases: list[tuple[dict[str, Any], str]] = [
+            ({"state": state}, f"{utc(when)} (5 min ago) by n2"),
+            ({"state": state | told}, f"{utc(when)} (5 min ago) by ann on n2: INC\\u001b412"),
+            ({"state": state | {"author": "ann@n2"}}, f"{utc(when)} (5 min ago) by ann@n2"),
+            ({"changed": state}, f"{utc(when)} (5 min ago) by n2"),
+            ({"state": state | {"generation": 0}}, "never: this is the value of the start"),
+        ]
+        for changed, shown in cases:
+            assert self.lines(**changed)["changed"] == shown
+
+    def test_a_rollout_has_a_line_more(self) -> None:
+        """Show the old value, and say how the rollout is taken back."""
+        when, value = time.time() - 301, staged({"a": 1}, Stage(("n1", "n2"), {"a": 2}))
+        state = {
+            "value": value,
+            "generation": 7,
+            "time": when,
+            "origin": "n1",
+            "author": "ann@n1",
+            "message": "INC-412",
+        }
+        changed = {"state": state, "rollout": {"on": ["n1", "n2"]}}
+        found = self.lines(fleet={"expected": 12, "have": 11}, **changed)
+        assert found["value"] == '{"a": 1}'
+        since = f"on 2 of 12 hosts since {utc(when)} (5 min ago) by ann@n1"
+        assert found["rollout"] == f"{since}. To take it back: onevalue rollout --back"
+        assert found["hosts"] == "11 of 12 know of the rollout"
+
+    def test_a_long_value_is_cut(self) -> None:
+        """Of one that the node leaves out, print the size."""
+        assert self.lines(state={"value": "x" * 200})["value"].endswith("xxx...")
+        assert self.lines(state={"value_size": 70000})["value"] == "70000 bytes"
+
+    def test_what_is_open_is_short(self) -> None:
+        """Leave explanations to --all, but name `onevalue init` if the node does."""
+        exposure = ["HTTP on [::]:8080 is open: whoever reaches it can write", "gossip is plain: anybody can join"]
+        assert self.lines()["open"] == "nothing to strangers"
+        short = "HTTP on [::]:8080 is open; gossip is plain"
+        assert self.lines(exposure=exposure)["open"] == short
+        exposure[1] += ". `onevalue init` makes the key that closes it"
+        assert self.lines(exposure=exposure)["open"] == f"{short}. To close it: onevalue init"
+
+    def test_both_requests_go_to_the_same_node(self) -> None:
+        """Go on with the next node if one fails."""
+        self.script = {"GET /v1/status": [Lost("refused"), answer(200, STATUS)]}
+        assert self.run_("status", "--url", "a,b,c")[0] == 0
+        assert [url for url, _, _ in self.asked] == ["http://a:8080", *["http://b:8080"] * 2]
+
+    def test_all_and_json_have_everything(self) -> None:
+        """Print a line for each thing."""
+        status, text, _ = self.run_("status", "--all")
+        assert status == 0
+        lines = dict(line.split(maxsplit=1) for line in text.splitlines() if " " in line)
+        assert (lines["name"], lines["ready"]) == ("n1", "yes")
+        assert lines["state"].startswith("42, tag 4-")
+        assert lines["exposure"] == "gossip on 10.0.0.1:7946 is unencrypted"
+        self.others_answer(n2={"trouble": "it is full"})
+        status, line, _ = self.run_("status", "--json")
+        told = json.loads(line)
+        assert (status, line.count("\n"), told["name"], told["health"]["level"]) == (0, 1, "n1", "bad")
+
+    def test_all_tells_the_size_of_a_large_value(self) -> None:
+        """Print a size in place of a value that the node leaves out. Print null as a value."""
+        large = {name: each for name, each in state_json(4, None).items() if name != "value"}
+        for state, shown in [
+            ({**large, "value_size": 70000}, "70000 bytes, tag 4-"),
+            (state_json(4, None), "null, tag 4-"),
+        ]:
+            self.script = {"GET /v1/status": [answer(200, {"state": state})]}
+            assert self.run_("status", "--all")[1].split(maxsplit=1)[1].startswith(shown)

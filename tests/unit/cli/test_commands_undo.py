@@ -1,0 +1,255 @@
+"""Test the verbs that ask before they write: `undo` and `edit`."""
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from onevalue.client.failover import Outcome, Request
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.store.crdt.local_writes import apply_write
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.scripted_node import state_json
+from tests.support.web_node import WebNode
+
+
+class AskingTestCase(CommandTestCase):
+    """A node whose value is an object, and somebody who may write at the same time.
+
+    Attributes:
+        rival: called once, just before the next write of the command reaches the node.
+    """
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(0), 42))
+        self.rival: Callable[[], object] | None = None
+        self.run_("set", '{"on": true, "percent": 10}')
+        self.run_("set", ".on=false", "-m", "INC-412")
+
+    def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
+        """Let the rival be faster."""
+        if request.method != "GET" and self.rival is not None:
+            rival, self.rival = self.rival, None
+            rival()
+        return super().exchange(url, request, timeout_s, ca_file)
+
+    @property
+    def value(self) -> Value:
+        """The value of the node."""
+        return self.node.store.current.value
+
+    def write(self, *assignments: str) -> str:
+        """Write parts of the value, and return the tag."""
+        return self.run_("set", *assignments)[1].strip()
+
+
+class UndoTests(AskingTestCase):
+    """`onevalue undo`."""
+
+    def test_the_user_sees_what_is_taken_back_and_is_asked(self) -> None:
+        """Show who had written it and why, and write only after a yes."""
+        tag = self.node.store.current.tag
+        status, _, err = self.at_terminal("undo", types="\n")
+        assert (status, self.value) == (1, {"on": False, "percent": 10})
+        assert re.match(f"This takes back {tag}, written .*Z by .+@.+: INC-412\n", err)
+        assert '-  "on": false,\n+  "on": true,\n' in err
+        status, out, _ = self.at_terminal("undo", types="y\n")
+        assert (status, out) == (0, "written\n    .on: false -> true\n")
+        assert (self.value, self.node.store.current.message) == ({"on": True, "percent": 10}, f"undo of {tag}")
+
+    def test_the_tag_of_a_merge_is_not_offered_for_its_newest_change(self) -> None:
+        """`undo TAG` would revert the other side's changes instead."""
+        base = self.node.store.current
+        for host, key in (("n2", "a"), ("n3", "b")):
+            write = State(base.generation + 1, {**base.value, key: 1}, host, base.time + 1)
+            self.node.store.merge(apply_write(base, write, host), Source.EVENT)
+        merge = self.node.store.current
+        status, _, err = self.run_("undo", "--yes")
+        assert (status, self.value, merge.tag in err) == (0, {**base.value, "a": 1}, False)
+
+    def test_an_undo_that_is_undone_brings_the_value_back(self) -> None:
+        """In a script, --yes stands for the answer."""
+        for on in (True, False):
+            assert self.run_("undo", "--yes", "-m", "drill")[:2] == (0, self.node.store.current.tag + "\n")
+            assert self.value == {"on": on, "percent": 10}
+        assert self.node.store.current.message == "drill"
+
+    def test_an_undo_of_an_undo_says_so(self) -> None:
+        """Name the way further back: whoever wants that does not want the change again."""
+        assert "further back" not in self.run_("undo", "--yes")[2]
+        assert "To go further back: onevalue history" in self.run_("undo", "--yes")[2]
+
+    def test_later_changes_of_other_parts_stay(self) -> None:
+        """Take back the write that the user names, by its tag or number."""
+        tag = self.node.store.current.tag
+        self.write(".percent=25")
+        made = self.node.store.current
+        assert self.run_("undo", tag, "--yes")[0] == 0
+        assert self.value == {"on": True, "percent": 25}
+        history = {"history": [{**made.to_json(), "tag": made.tag}]}
+        self.script = {"GET /v1/history": [answer(200, history)] * 2}
+        assert self.run_("undo", str(made.generation), "--yes")[0] == 0
+        assert self.value == {"on": True, "percent": 10}
+        assert "has no state 99" in self.run_("undo", "99", "--yes")[2]
+
+    def test_a_number_of_several_writes_undoes_none(self) -> None:
+        """List them, so that the user can choose. Look for another one where the newest states end."""
+        one, other = ({**state_json(2, each), "source": "set"} for each in (7, 8))
+        pages = [[state_json(3, 9), one], [state_json(3, 9), one, other]]
+        self.script["GET /v1/history"] = [answer(200, {"history": each, "history_max": 9}) for each in pages]
+        status, _, err = self.run_("undo", "2", "--yes")
+        assert (status, self.node.store.current.generation) == (1, 2)
+        assert "several writes have the number 2. Nothing was written" in err
+        assert [line.split()[0] for line in err.splitlines()[1:]] == [one["tag"], other["tag"]]
+
+    def test_a_number_that_another_host_has_given_undoes_nothing(self) -> None:
+        """During a cut, n3 has made the writes 2 and 3, or only later ones. A write that was missed is no such case."""
+        for numbers, is_clear in (([2], False), ([3, 1], False), ([3], True), ([None], True)):
+            changes = [{"path": ".a", "author": "bob", "origin": "n3", "generation": each} for each in numbers]
+            told = [{key: each for key, each in change.items() if each is not None} for change in changes]
+            entries = [{**state_json(4, 9), "changes": told}, state_json(2, 8), state_json(1, 7)]
+            self.script["GET /v1/history"] = [answer(200, {"history": entries})]
+            err = self.run_("undo", "2", "--yes")[2]
+            assert ("the one of n3: see `onevalue history` there" in err) != is_clear, err
+
+    def test_without_a_terminal_nothing_is_written_unasked(self) -> None:
+        """Say how to do it. The tag in the command keeps it from taking back another write."""
+        tag = self.node.store.current.tag
+        status, out, err = self.run_("undo")
+        assert (status, out, err.splitlines()[-1].endswith(f": onevalue undo {tag} --yes")) == (1, "", True)
+        assert self.node.store.current.tag == tag
+
+    def test_after_a_cut_the_command_does_what_was_shown(self) -> None:
+        """Take back the newest change alone. The tag would mean the change of the other side."""
+        store = self.node.store
+        other = store.current
+        self.write(".percent=20")
+        self.write(".percent=30")
+        draft = State(other.generation + 1, {**other.value, "new": 1}, "n3", other.time - 1)
+        store.merge(apply_write(other, draft, "n3"), Source.EVENT)
+        assert self.run_("undo")[2].endswith("To do it: onevalue undo --yes\n")
+        assert self.run_("undo", "--yes")[0] == 0
+        assert self.value == {"on": False, "percent": 20, "new": 1}
+
+    def test_what_cannot_be_taken_back_has_ways_out(self) -> None:
+        """List earlier values, each with its command."""
+        tag = self.node.store.current.tag
+        self.write('.on="perhaps"')
+        status, _, err = self.run_("undo", tag, "--yes")
+        assert (status, ".on was changed again" in err) == (1, True)
+        assert f'  onevalue set --from-history {tag}  # {{"on": false, "percent": 10}}, ' in err
+
+    def test_of_a_write_whose_other_part_was_changed_again_the_rest_comes_first(self) -> None:
+        """With the command that takes it back."""
+        tag = self.write(".on=true", ".percent=50")
+        self.write(".percent=60")
+        err = self.run_("undo", tag, "--yes")[2].splitlines()
+        assert err[1:3] == ["This takes back what nobody has changed since:", "  onevalue set .on=false"]
+
+    def test_a_concurrent_write_of_the_same_key_is_not_overwritten(self) -> None:
+        """Exit with status 3, and say how to look again."""
+        tag = self.node.store.current.tag
+        self.rival = lambda: self.write(".on=7")
+        status, _, err = self.run_("undo", "--yes")
+        assert (status, f"Look again: onevalue undo {tag}" in err) == (3, True)
+        assert self.value["on"] == 7
+
+    def test_a_concurrent_write_of_another_key_is_kept(self) -> None:
+        """The undo still reverts the write that it showed."""
+        self.rival = lambda: self.write(".percent=30")
+        assert self.run_("undo", "--yes")[0] == 0
+        assert self.value == {"on": True, "percent": 30}
+
+
+class EditTests(AskingTestCase):
+    """`onevalue edit`, with real editors."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        folder = TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.environ["TMPDIR"] = folder.name
+        self.patch(__import__("tempfile"), "tempdir", None)
+        self.folder = Path(folder.name)
+
+    def edit(self, program: str, types: str, *arguments: str) -> tuple[int, str, str]:
+        """Edit with this program of sed, at a terminal."""
+        self.environ["EDITOR"] = f"sed -i '{program}'"
+        return self.at_terminal("edit", *arguments, types=types)
+
+    def test_what_was_changed_is_shown_and_written_after_a_yes(self) -> None:
+        """Open the editor again if the user wants that. Leave no file."""
+        status, out, err = self.edit("s/10/1&/", "e\ny\n", "-m", "INC-5")
+        assert (status, out) == (0, "written\n    .percent: 10 -> 1110\n")
+        assert '-  "percent": 10\n+  "percent": 110\n' in err
+        assert (self.node.store.current.message, list(self.folder.iterdir())) == ("INC-5", [])
+
+    def test_a_part_can_be_edited_alone(self) -> None:
+        """Prefer VISUAL to EDITOR."""
+        self.environ["VISUAL"] = "sed -i s/^10$/20/"
+        assert self.edit("d", "y\n", ".percent")[0] == 0
+        assert self.value == {"on": False, "percent": 20}
+        assert self.edit("d", "", ".nothing") == (1, "", "onevalue: the value has no .nothing\n")
+
+    def test_an_editor_with_a_window_is_told_to_wait(self) -> None:
+        """Else it ends at once, and what is typed then is lost."""
+        code, said = self.folder / "code", self.folder / "said"
+        code.write_text(f'#!/bin/sh\necho "$@" > {said}\n')
+        code.chmod(0o755)
+        for arguments, flags in (("", "--wait "), (" -r", "-r --wait "), (" -w", "-w "), (" --wait", "--wait ")):
+            self.environ["EDITOR"] = f"{code}{arguments}"
+            assert self.at_terminal("edit")[0] == 0
+            assert said.read_text().startswith(f"{flags}{self.folder}")
+
+    def test_without_changes_nothing_is_written(self) -> None:
+        """Spaces are no change."""
+        status, _, err = self.edit("s/^ */ /", "")
+        assert (status, "Nothing was written" in err, self.node.store.current.generation) == (0, True, 2)
+
+    def test_a_text_is_never_lost(self) -> None:
+        """Keep the file if it is no JSON, if the editor fails, and if the user says no."""
+        for program, types, told in [
+            ("s/,$//", "y\nn\n", "In your text, line 2: a comma is missing here"),
+            ("s/10/11/", "n\n", "nothing was written"),
+            ("nonsense", "", "the editor ended with status 1"),
+            ("s/10/11/", "", "nobody has answered"),
+        ]:
+            status, _, err = self.edit(program, types)
+            [file] = self.folder.iterdir()
+            assert (status, f"Your text is in {file}\n" in err, told in err) == (1, True, True), err
+            file.unlink()
+        assert self.node.store.current.generation == 2
+
+    def test_changes_of_somebody_who_was_faster_are_merged(self) -> None:
+        """Do not ask again: under a steady writer no answer would come in time."""
+        self.rival = lambda: self.write(".on=true", ".new=1")
+        status, out, err = self.edit("s/10/11/", "y\n")
+        assert (status, out) == (0, "written\n    .percent: 10 -> 11\n")
+        assert err.count("Write this?") == 1
+        assert self.value == {"on": True, "percent": 11, "new": 1}
+
+    def test_a_conflict_is_shown_and_the_user_decides(self) -> None:
+        """Keep the user's text, and merge all else. A part that one side removed is a conflict, too."""
+        for program, rival, value in [
+            ("s/10/11/", [".percent=12", ".new=1"], {"on": False, "percent": 11, "new": 1}),
+            ("s/11/13/", [".percent=null", ".new=2"], {"on": False, "percent": 13, "new": 2}),
+            ("/percent/d; s/false,/false/", [".percent=14"], {"on": False, "new": 2}),
+        ]:
+            self.rival = lambda rival=rival: self.write(*rival)
+            status, _, err = self.edit(program, "y\ny\n")
+            assert (status, "Both of you changed .percent" in err) == (0, True), err
+            assert self.value == value
+
+    def test_a_script_is_sent_to_another_verb(self) -> None:
+        """Ask no node."""
+        self.asked.clear()
+        assert "onevalue set .percent=25" in self.usage("edit")
+
+    def test_an_editor_that_is_missing_is_an_error(self) -> None:
+        """Name it."""
+        self.environ["VISUAL"] = "/nonexistent/ed"
+        assert "EDITOR=nano" in self.edit("", "")[2]

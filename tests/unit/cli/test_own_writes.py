@@ -1,0 +1,228 @@
+"""Test `onevalue watch --own-writes`: which writes it tells, in which order, and how often."""
+
+import json
+import signal
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+from unittest.mock import patch
+from urllib.parse import parse_qs
+
+import pytest
+
+from onevalue.cli import own_writes
+from onevalue.cli.heartbeat import Heartbeat
+from onevalue.cli.running import Program
+from onevalue.client.answers import Answer
+from onevalue.client.failover import Outcome, Request
+from onevalue.document.values import Value
+from onevalue.store.state import ERA_SIZE
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.scripted_node import state_json
+
+REFUSAL = answer(401, {"detail": "a token is wanted"})
+"""Ends the command."""
+
+PROGRAM = """
+import json, os, sys
+write, (path, *failing) = json.load(sys.stdin), sys.argv[1:]
+with open(path, "a") as file:
+    print(os.environ["ONEVALUE_MESSAGE"], os.environ["ONEVALUE_CHANGES"].replace("\\n", "; "), file=file)
+with open(path + ".json", "w") as file:
+    json.dump(write, file)
+sys.exit(os.environ["ONEVALUE_MESSAGE"] in failing)
+"""
+"""Writes down what it gets, and fails with these messages."""
+
+
+class OwnWritesTests(CommandTestCase):
+    """The command at a node that holds `self.history`, the oldest write first."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(Heartbeat, "connected", lambda *_: None)  # the node in memory is not thread-safe
+        folder = TemporaryDirectory()
+        self.addCleanup(folder.cleanup)
+        self.told, self.posts = Path(folder.name) / "told", Path(folder.name) / "posts"
+        self.history: list[dict[str, Any]] = []
+
+    def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
+        """Answer as `GET /v1/history` does."""
+        path, _, query = request.path.partition("?")
+        if path != "/v1/history" or self.script.get("GET /v1/history"):
+            return super().exchange(url, request, timeout_s, ca_file)
+        self.asked.append((url, request, timeout_s))
+        entries = sorted(self.history, key=lambda each: each["generation"], reverse=True)
+        return answer(200, {"history": entries[: int(parse_qs(query)["limit"][0])], "history_max": 1000})
+
+    def write(self, generation: int, value: Value, source: str = "set", time: float = 0.0, **more: object) -> None:
+        """Let the node accept a write."""
+        state = state_json(generation, value, time or 1000.0 + len(self.history))
+        self.history.append({**state, "message": f"m{generation}", "source": source, **more})
+
+    def watch(self, *failing: str, beats: int = 1, options: tuple[str, ...] = ()) -> str:
+        """Run the command while the node sends its state so many times. Return standard error."""
+        state = {**(self.history[-1] if self.history else state_json(0, 42)), "node": "n1"}
+        beat = Answer(200, None, f"data: {json.dumps(state)}\n\n".encode())
+        self.script["GET /v1/watch"] = [*[beat] * beats, REFUSAL]
+        program = [sys.executable, "-c", PROGRAM, str(self.posts), *failing]
+        with patch.object(own_writes.time, "sleep", lambda _: None):
+            status, _, err = self.run_("watch", "--own-writes", str(self.told), *options, "--exec", *program)
+        assert status == 1, err
+        assert "Traceback" not in err
+        return err
+
+    def lines(self) -> list[str]:
+        """Return what the program has written down since the last call."""
+        text = self.posts.read_text() if self.posts.exists() else ""
+        self.posts.write_text("")
+        return text.splitlines()
+
+    def test_only_writes_of_this_node_are_told_and_each_once(self) -> None:
+        """From the first start on, also those that are made while the command is not there, however many."""
+        self.write(1, {"a": 1})
+        assert "the next write at http://127.0.0.1:8080 is the first one to be told" in self.watch()
+        assert self.lines() == []
+        self.write(2, {"a": 2}, "event")
+        self.write(3, {"a": 3})
+        self.write(4, {"a": 3, "b": 1}, "anti-entropy")
+        for generation in range(5, 25):
+            self.write(generation, {"a": generation, "b": 1})
+        self.watch(beats=2)
+        expected = ["m3 .a: 2 -> 3", "m5 .a: 3 -> 5", *(f"m{each} .a: {each - 1} -> {each}" for each in range(6, 25))]
+        assert self.lines() == expected
+        self.watch()
+        assert self.lines() == []
+
+    def test_the_program_gets_the_changed_parts_as_json(self) -> None:
+        """Beside who made the write, when and why."""
+        self.watch()
+        self.write(1, {"a": 1, "b": {"c": 2}}, author="ann@web-1")
+        self.watch()
+        assert self.lines() == ['m1 {"a": 1, "b": {"c": 2}}']
+        self.write(2, {"a": 1, "b": {"d": [3]}}, author="ann@web-1")
+        self.watch()
+        state = {name: self.history[-1][name] for name in ("generation", "tag", "origin", "time", "author", "message")}
+        parts = [{"path": ".b.c", "old": 2}, {"path": ".b.d", "new": [3]}]
+        told = json.loads(self.posts.with_name("posts.json").read_text())
+        assert told == {**state, "changes": parts, "value": {"a": 1, "b": {"d": [3]}}}
+
+    def test_what_others_have_changed_in_between_is_left_out(self) -> None:
+        """Their nodes tell it. But if nothing else is known of a write, that is better than nothing."""
+        self.write(1, {"a": 1, "b": 1})
+        self.watch()
+        by_bob = [{"path": ".a", "author": "bob", "origin": "n2", "generation": 2, "time": 1.0}]
+        self.write(3, {"a": 2, "b": 2}, changes=by_bob)
+        self.write(5, {"a": 3, "b": 2}, changes=by_bob)
+        self.watch()
+        assert self.lines() == ["m3 .b: 1 -> 2", "m5 .a: 2 -> 3  by bob on n2"]
+        self.write(7, {"a": 4, "b": 3})
+        self.watch()
+        assert self.lines() == ["m7 .a: 3 -> 4; .b: 2 -> 3; (or 1 earlier write that this node has not seen)"]
+
+    def test_a_write_that_changes_nothing_is_not_told(self) -> None:
+        """Not even later. With --all-writes it is."""
+        self.write(1, {"a": 1})
+        self.watch()
+        self.write(2, {"a": 1})
+        self.write(3, {"a": 2})
+        self.watch()
+        assert self.lines() == ["m3 .a: 1 -> 2"]
+        self.write(4, {"a": 2})
+        for generation in range(5, 5 + 2 * own_writes.LIMIT_MIN):
+            self.write(generation, {"a": 0}, "event")
+        self.watch(beats=2)
+        assert self.lines() == []
+        self.write(5 + 2 * own_writes.LIMIT_MIN, {"a": 0})
+        self.watch(options=("--all-writes",))
+        assert self.lines() == [f"m{5 + 2 * own_writes.LIMIT_MIN} no change"]
+
+    def test_what_fails_is_told_again_before_the_next(self) -> None:
+        """Also after a restart."""
+        self.watch()
+        self.write(1, 1)
+        self.write(2, 2)
+        err = self.watch("m1", beats=2)
+        assert err.count(f"failed with status 1, with {self.history[0]['tag']}, trying again") == 2
+        assert self.lines() == ["m1 1"] * 2
+        self.watch()
+        assert self.lines() == ["m1 1", "m2 1 -> 2"]
+
+    def test_another_history_is_told_from_the_time_of_the_last_write(self) -> None:
+        """After a reset of the cluster the tags begin anew; in a restored folder all is old."""
+        self.write(7, 1, time=50.0)
+        self.watch()
+        self.history.clear()
+        self.write(3, 3, time=40.0)
+        self.watch()
+        assert self.lines() == []
+        self.write(4, 4, time=60.0)
+        self.write(9, 9, "copy", time=70.0)
+        self.watch()
+        assert self.lines() == ["m4 3 -> 4"]
+
+    def test_writes_that_voters_have_decided_are_told_by_who_asked_them(self) -> None:
+        """The node may have heard of them by any way, and before its history has them."""
+        self.write(ERA_SIZE + 1, 1, "vote")
+        self.watch()
+        self.write(ERA_SIZE + 2, 2, "event")
+        self.write(ERA_SIZE + 3, 3, "vote", origin="n2")
+        self.write(ERA_SIZE + 4, 4, "vote")
+        early = answer(200, {"history": self.history[1::-1], "history_max": 1000})
+        late = answer(200, {"history": self.history[::-1], "history_max": 1000})
+        self.script["GET /v1/history"] = [early, late]
+        self.watch()
+        assert self.lines() == [f"m{ERA_SIZE + 2} 1 -> 2", f"m{ERA_SIZE + 4} 3 -> 4"]
+
+    def test_a_history_that_cannot_be_read_is_read_again(self) -> None:
+        """Unless the node refuses."""
+        self.write(1, 1)
+        self.script["GET /v1/history"] = [answer(503, {"detail": "the disk does not answer"})]
+        err = self.watch(beats=2)
+        assert "the history cannot be read, trying again: http://127.0.0.1:8080: 503 the disk" in err, err
+        assert self.told.exists()
+        self.script["GET /v1/history"] = [answer(403, {"detail": "not with this token"})]
+        assert "not with this token" in self.watch(beats=2)
+
+    def test_a_full_disk_does_not_tell_twice(self) -> None:
+        """Go on, and say what will happen after a restart."""
+        self.watch()
+        self.write(1, 1)
+        self.told.with_name("told.new").mkdir()
+        assert f"After a restart, {self.history[0]['tag']} is told again" in self.watch(beats=3)
+        assert self.lines() == ["m1 1"]
+
+    def test_a_signal_waits_for_the_run(self) -> None:
+        """What the program has done is not done again. A run that does not end is killed."""
+        self.watch()
+        self.write(1, 1)
+        self.write(2, 2)
+        self.script["GET /v1/watch"] = [Answer(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
+        end = "import os, signal, time; os.kill(os.getppid(), signal.SIGTERM)"
+        line = ("watch", "--own-writes", str(self.told), "--exec", sys.executable, "-c")
+        assert self.run_(*line, end)[0] == 0
+        assert json.loads(self.told.read_text())["tag"] == self.history[0]["tag"]
+        self.script["GET /v1/watch"] = [Answer(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
+        with patch.object(own_writes, "STOP_TIME_MAX_S", 1):
+            status, _, err = self.run_(*line, f"{end}; time.sleep(60)")
+        assert (status, "was ended by signal 9" in err) == (0, True)
+        assert json.loads(self.told.read_text())["tag"] == self.history[0]["tag"]
+
+    def test_a_signal_ends_a_pause_at_once(self) -> None:
+        """Nothing runs then."""
+        teller = own_writes.Teller(Program(["true"], {}), own_writes.OwnWrites(None, None, print), print)  # type: ignore[arg-type]
+        with pytest.raises(own_writes.EndedError):
+            teller.end()
+        assert signal.alarm(0) == 0
+
+    def test_mistakes_are_told_before_a_node_is_asked(self) -> None:
+        """A file of something else, several nodes, and no program."""
+        line = ("watch", "--own-writes", str(self.told))
+        assert "--own-writes needs a program" in self.usage(*line)
+        assert "Name that of this host with --url" in self.usage(*line, "--url", "a,b", "--exec", "true")
+        for text in ("", "[]", '{"tag": 7}', "\0\xff"):
+            self.told.write_text(text)
+            assert "this file was not made by `onevalue watch`" in self.usage(*line, "--exec", "true")
+            assert self.told.read_text() == text
+        assert list(self.told.parent.iterdir()) == [self.told]

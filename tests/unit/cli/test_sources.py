@@ -1,0 +1,49 @@
+"""Test reading a value from a file or standard input."""
+
+import io
+import json
+import sys
+from tempfile import NamedTemporaryFile
+
+import pytest
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.cli.sources import SOURCE_SIZE_MAX, value_from
+from onevalue.common.errors import TooLargeError
+from onevalue.document.values import VALUE_SIZE_MAX, canonical
+
+
+class Endless(io.RawIOBase):
+    """What `yes 1` prints. It counts what is read."""
+
+    size = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: bytearray) -> int:
+        buffer[:] = (b"1\n" * len(buffer))[: len(buffer)]
+        self.size += len(buffer)
+        return len(buffer)
+
+
+class SourceTests(SynchronousTestCase):
+    """`value_from`."""
+
+    def test_an_endless_input_is_refused_at_once(self) -> None:
+        """Read no more than the longest text of a value, and name the limit of a value."""
+        endless = Endless()
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BufferedReader(endless)))
+        with pytest.raises(TooLargeError, match=r"standard input has more .* at most 1000 bytes of canonical JSON"):
+            value_from("-", 1000)
+        assert SOURCE_SIZE_MAX < endless.size <= SOURCE_SIZE_MAX + io.DEFAULT_BUFFER_SIZE
+
+    def test_indentation_does_not_count(self) -> None:
+        """Of a large value with a number a line, it is most of the file."""
+        numbers = [1] * (VALUE_SIZE_MAX // 2 - 1)
+        text = json.dumps({"a": {"b": numbers}}, indent=4)
+        assert len(text) > 6 * len(canonical(numbers))
+        with NamedTemporaryFile("w", suffix=".json") as file:
+            file.write(text)
+            file.flush()
+            assert value_from(file.name, VALUE_SIZE_MAX + 20) == {"a": {"b": numbers}}

@@ -1,0 +1,44 @@
+"""Test what a terminal gets, and what a pipe gets in its place."""
+
+import io
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.cli.text import Style, styled, write_json
+
+
+class Terminal(io.StringIO):
+    """An output that is a terminal."""
+
+    def isatty(self) -> bool:
+        return True
+
+
+class TerminalTests(SynchronousTestCase):
+    """Colours and line breaks are for people."""
+
+    def setUp(self) -> None:
+        self.environ: dict[str, str] = {"TERM": "xterm"}
+        self.patch(__import__("os"), "environ", self.environ)
+
+    def test_only_a_terminal_with_colours_gets_some(self) -> None:
+        """Leave text plain in pipes, for TERM=dumb, without TERM, and if NO_COLOR is set to anything."""
+        assert styled("down", Style.BAD, Terminal()) == "\x1b[31mdown\x1b[0m"
+        assert styled("down", Style.BAD, io.StringIO()) == "down"
+        for environ in ({"TERM": "dumb"}, {}, {"TERM": "xterm", "NO_COLOR": "1"}):
+            self.environ.clear()
+            self.environ.update(environ)
+            assert styled("down", Style.BAD, Terminal()) == "down"
+
+    def test_json_is_indented_on_a_terminal_only(self) -> None:
+        """Write one line in pipes. Escape what could steer the terminal, and nothing else."""
+        for value, shown, line in [
+            ({"a": [1]}, '{\n  "a": [\n    1\n  ]\n}\n', '{"a": [1]}\n'),
+            (["ü"], '[\n  "ü"\n]\n', '["ü"]\n'),
+            (["\x9b"], '[\n  "\\u009b"\n]\n', '["\\u009b"]\n'),
+            ("v1", '"v1"\n', '"v1"\n'),
+        ]:
+            terminal, pipe = Terminal(), io.StringIO()
+            write_json(value, terminal)
+            write_json(value, pipe)
+            assert (terminal.getvalue(), pipe.getvalue()) == (shown, line)

@@ -1,0 +1,204 @@
+"""Mistakes in feature flags, in words for whoever writes them."""
+
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.document.flag_documents import WARNINGS_MAX, flag_warnings
+from onevalue.document.flag_rules import SHOWN_LENGTH_MAX
+from onevalue.document.values import Value
+
+ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+PRO: Any = {"==": [{"var": "plan"}, "pro"]}
+
+
+def faults(**changes: Any) -> str:
+    """Return what is said of the flag `sale`, which is ON with these changes; "" if nothing is."""
+    start = "programs cannot use flag sale: "
+    found = flag_warnings({"flags": {"sale": {**ON, **changes}}})
+    assert all(each.startswith(start) for each in found)
+    return "; ".join(each.removeprefix(start) for each in found)
+
+
+def of_rule(rule: Any) -> str:
+    """Return what is said of a rule."""
+    return faults(targeting=rule).removeprefix("targeting").removeprefix(": ").strip()
+
+
+class FlagTests(SynchronousTestCase):
+    """What a flag consists of."""
+
+    def test_a_state_in_lower_case(self) -> None:
+        document: Value = {"flags": {"sale": {**ON, "state": "enabled"}}}
+        assert flag_warnings(document) == ["programs cannot use flag sale: state must be ENABLED or DISABLED"]
+
+    def test_variants(self) -> None:
+        """There must be some, of one type. Integers and other numbers are one type, and so are objects and lists."""
+        wrongs: list[Value] = [{}, None, ["on", "off"], True]
+        for wrong in wrongs:
+            assert faults(variants=wrong) == 'variants must be an object such as {"on": true, "off": false}'
+        mixed = "variants must have one type, and on is a boolean, but off is a text"
+        assert faults(variants={"on": True, "off": "false"}) == mixed
+        assert faults(variants={"on": 1, "off": False}).endswith("on is a number, but off is a boolean")
+        assert faults(variants={"on": True, "off": None}) == "variant off must not be null"
+        rights: list[Value] = [{"on": 1, "off": 0.5}, {"on": {}, "off": []}, {"on": "", "off": "x"}]
+        for right in rights:
+            assert faults(variants=right) == ""
+
+    def test_a_default_that_is_no_variant(self) -> None:
+        """Name the variants. The flag may do without a default, and true is the variant "true"."""
+        assert faults(defaultVariant="onn") == "defaultVariant is onn, but the variants are on, off"
+        assert faults(defaultVariant=True) == "defaultVariant is true, but the variants are on, off"
+        assert faults(defaultVariant=True, variants={"true": 1}) == ""
+        assert faults(defaultVariant=None) == faults(defaultVariant="") == ""
+
+    def test_a_misspelt_member(self) -> None:
+        """Name it if it can only be meant as one that the flag lacks. All other members do no harm."""
+        for name, wrong in [
+            ("defaultVariant", "defaultVarient"),
+            ("defaultVariant", "default_variant"),
+            ("state", "State"),
+            ("variants", "variant"),
+        ]:
+            flag = {wrong if each == name else each: value for each, value in ON.items()}
+            assert flag_warnings({"flags": {"sale": flag}}) == [
+                f"programs cannot use flag sale: it has no {name}, but {wrong}"
+            ]
+        assert faults(targetting={"if": []}) == "it has no targeting, but targetting"
+        others: list[dict[str, Value]] = [{"description": "x", "owner": {}}, {"variant": "on"}, {"target": "web"}]
+        for right in others:
+            assert faults(**right) == ""
+
+    def test_metadata(self) -> None:
+        """It has texts, numbers and booleans, in a flag and for all flags."""
+        assert faults(metadata={"team": "shop", "since": 7, "beta": True}) == ""
+        assert faults(metadata={"team": []}) == "metadata.team must be a text, a number or a boolean"
+        assert faults(metadata=[1]) == "metadata must be an object"
+        [said] = flag_warnings({"flags": {"sale": ON}, "metadata": {"team": None}})
+        assert said.endswith("metadata.team must be a text, a number or a boolean")
+
+
+class RuleTests(SynchronousTestCase):
+    """Targeting."""
+
+    def test_weights(self) -> None:
+        """They are whole numbers, or rules that compute them."""
+        for weight, shown in [("10", '"10"'), (2.5, "2.5"), (-1, "-1"), (True, "true"), (None, "null")]:
+            said = of_rule({"fractional": [["on", weight], ["off", 90]]})
+            assert said == f"the weight {shown} must be a whole number from 0 on, such as 10"
+        for right in (10, 10.0, 0, PRO):
+            assert of_rule({"fractional": [["on", right], ["off", 90]]}) == ""
+        assert of_rule({"fractional": [["on", 0]]}) == "the weights in fractional add up to 0"
+        assert of_rule({"fractional": [["on"], ["off"]]}) == ""
+
+    def test_a_share_of_some_percent_that_stands_alone(self) -> None:
+        """All users would get it. As flagd has it, 1, 100 or no weight means just that."""
+        assert of_rule({"fractional": [{"var": "email"}, ["on", 10]]}).endswith('for the others, such as ["off", 90]')
+        for right in ([["on", 1]], [["on", 100]], [["on"]]):
+            assert of_rule({"fractional": right}) == ""
+
+    def test_shares(self) -> None:
+        """They are lists. A fixed text in front of them would give all users the same."""
+        assert "shares such as" in of_rule({"fractional": [{"var": "email"}, {"on": 10}]})
+        assert 'by "email", the same for all users' in of_rule({"fractional": ["email", ["on", 10], ["off", 90]]})
+        assert of_rule({"fractional": [{"var": "email"}, ["on", 10], ["off", 90]]}) == ""
+
+    def test_an_operator_that_does_not_exist(self) -> None:
+        """Name the one that is meant, wherever it stands."""
+        assert of_rule({"fif": [PRO, "on", "off"]}) == "there is no operator fif. Is it if?"
+        assert of_rule({"if": [{"and": [PRO, {"equals": [1, 2]}]}, "on"]}).startswith("there is no operator equals")
+        assert of_rule({"if": [PRO, "on"], "else": "off"}) == "a rule has one operator, and here are if and else"
+
+    def test_arguments_that_an_operator_cannot_use(self) -> None:
+        """It would give null for all users."""
+        version = {"var": "version"}
+        for rule, said in [
+            ({"==": [{"var": "plan"}]}, "== takes a list of 2, not of 1"),
+            ({"starts_with": [{"var": "email"}, 5]}, "starts_with compares texts, and 5 is none"),
+            ({"sem_ver": [version, "=>", "1.2.0"]}, 'sem_ver compares by = != < <= > >= ~ ^, not by "=>"'),
+            ({"sem_ver": [version, ">=", "1.x"]}, '"1.x" is no version such as 1.2.3'),
+            ({"==": [{"var": "$flagd.time"}, 1]}, "there is no $flagd.time, only $flagd.timestamp and $flagd.flagKey"),
+        ]:
+            assert of_rule({"if": [rule, "on", "off"]}) == said
+        assert of_rule({"if": [{"sem_ver": [version, "^", "v1.2"]}, "on", "off"]}) == ""
+
+    def test_a_result_that_is_no_variant(self) -> None:
+        """Look at each place where a rule names a variant. null is the default variant."""
+        for rule, result in [
+            ({"if": [PRO, "onn", "off"]}, "onn"),
+            ({"if": [PRO, "on", PRO, "offf"]}, "offf"),
+            ({"if": [PRO, "on", "no"]}, "no"),
+            ({"fractional": [["on", 10], ["of", 90]]}, "of"),
+            ({"or": [{"if": [PRO, "yes"]}, "off"]}, "yes"),
+            ({"and": [PRO, "on"]}, "false"),
+            ({"var": ["variant", "none"]}, "none"),
+            (PRO, "false"),
+            ({"if": [PRO, True, "off"]}, "true"),
+            ({"if": [PRO, 1, "off"]}, "1"),
+        ]:
+            assert of_rule(rule) == f"gives {result}, but the variants are on, off"
+        for right in ({"if": [PRO, "on", None]}, {"if": [PRO, "on"]}, {"var": "variant"}, {}):
+            assert of_rule(right) == ""
+        assert faults(variants={"true": 1, "false": 2}, defaultVariant="true", targeting=PRO) == ""
+
+    def test_rules_that_flags_share(self) -> None:
+        """Find a mistake in them for each flag that uses them."""
+        flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
+        document: dict[str, Value] = {"flags": {"a": flag, "b": flag}, "$evaluators": {"pro": PRO, "unused": {"x": 1}}}
+        assert flag_warnings(document) == []
+        assert [each.partition(": ")[2] for each in flag_warnings({**document, "$evaluators": {}})] == [
+            "targeting: there is no rule pro in $evaluators"
+        ] * 2
+        assert "operator is" in flag_warnings({**document, "$evaluators": {"pro": {"is": 1}}})[1]
+        assert flag_warnings({**document, "$evaluators": 1}) == [
+            "programs cannot use any flag: `$evaluators` must be an object"
+        ]
+
+
+class DocumentTests(SynchronousTestCase):
+    """Where flags stand."""
+
+    def test_flags_that_do_not_stand_in_flags(self) -> None:
+        """Say where they belong."""
+        sale: Value = {"sale": ON}
+        values: list[Value] = [sale, {"flags": {}, "sale": ON}, {"Flags": sale}, {"flags": {"flags": sale}}]
+        for value in values:
+            [said] = flag_warnings(value)
+            assert said == 'programs cannot use flag sale: flags must stand in `flags`, as in {"flags": {"sale": ...}}'
+        assert "it has no name" in flag_warnings(ON)[0]
+
+    def test_a_list_of_flags(self) -> None:
+        """Each flag has a key there, as flagd demands."""
+        assert flag_warnings({"flags": [{"key": "a", **ON}, {"key": "b", **ON, "state": "on"}]}) == [
+            "programs cannot use flag b: state must be ENABLED or DISABLED"
+        ]
+        assert "a list of flags, each with its own `key`" in flag_warnings({"flags": [ON]})[0]
+
+    def test_a_value_that_has_no_such_flags(self) -> None:
+        """Say nothing, unless programs of OpenFeature are expected to read it."""
+        values: list[Value] = [
+            42,
+            "flags",
+            None,
+            [],
+            {},
+            {"sale": True, "limit": {"state": "open"}},
+            {"flags": True},
+            {"flags": ["a", "b"]},
+            {"flags": {"sale": True, "limit": 10, "text": "x", "none": None}, "release": "v1", "metadata": []},
+            {"test": {"state": "running", "variants": {"a": 50, "b": 50}}},
+            {"flags": {"test": {"state": "enabled", "targeting": "eu"}, "other": {"variants": ["a", "b"]}}},
+            {"flags": {"checkout": {"enabled": True, "percent": 10}}},
+        ]
+        for value in values:
+            assert flag_warnings(value) == []
+        assert flag_warnings({"flags": {"sale": True}, "metadata": []}, expected=True) == []
+        assert flag_warnings(values[-1], expected=True)[0].startswith("programs cannot use flag checkout: state must")
+
+    def test_what_is_said_has_a_bound(self) -> None:
+        """Name the first mistakes, and say that there are more. Cut long names, and show no control characters."""
+        flags: dict[str, Value] = {f"\x1b{number:03}{'x' * 1000}": {**ON, "state": "on"} for number in range(200)}
+        found = flag_warnings({"flags": flags})
+        assert (len(found), found[-1]) == (WARNINGS_MAX + 1, "there are more mistakes in the flags")
+        assert max(map(len, found)) < SHOWN_LENGTH_MAX + 80
+        assert all(each.isprintable() for each in found)

@@ -1,0 +1,184 @@
+"""Test reading, changing, comparing and merging parts of a JSON value."""
+
+import pytest
+from hypothesis import given
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.document.paths import (
+    MergeConflictError,
+    PartError,
+    changed_paths,
+    differences,
+    merged,
+    part_of,
+    patch_at,
+    patched,
+    path_of,
+    path_of_pointer,
+    path_text,
+    take_path,
+)
+from onevalue.document.values import Value, canonical
+from tests.support.strategies import LAW, values
+
+FLAGS: Value = {"flags": {"checkout": True, "a.b": [10, {"x": None}]}, "percent": 25}
+
+
+class PathTests(SynchronousTestCase):
+    """Paths and pointers."""
+
+    def test_paths_as_people_write_them(self) -> None:
+        """Read names with dots, spaces and quotes in quotes, and write them back."""
+        for text, path in {
+            ".": (),
+            ".flags.checkout": ("flags", "checkout"),
+            '.flags."a.b".0': ("flags", "a.b", "0"),
+            '."say \\"hi\\""': ('say "hi"',),
+            '.""': ("",),
+            ".größe-1_x": ("größe-1_x",),
+        }.items():
+            assert path_of(text) == path, text
+            assert path_text(path) == text, text
+
+    def test_what_is_no_path_is_refused(self) -> None:
+        """Say how to write a path."""
+        for text in ("", "flags", "..", ".a.", ".a..b", ".a b", '."a', ".a=1", ".a[0]", '."\\x"'):
+            with pytest.raises(PartError, match="is no path"):
+                path_of(text)
+
+    def test_an_assignment_is_a_path_and_a_rest(self) -> None:
+        """Leave the rest to the caller."""
+        assert take_path('.a."b=c"=1.5') == (("a", "b=c"), "=1.5")
+        assert take_path("1.5") == ((), "1.5")
+
+    def test_json_pointers(self) -> None:
+        """Read the escapes of RFC 6901."""
+        for text, path in {"": (), "/": ("",), "/a/0": ("a", "0"), "/a~1b/m~0n/~01": ("a/b", "m~n", "~1")}.items():
+            assert path_of_pointer(text) == path
+        for text in ("a", "/~", "/~2"):
+            with pytest.raises(PartError, match="is no JSON pointer"):
+                path_of_pointer(text)
+
+    def test_a_part_is_a_member_or_an_element(self) -> None:
+        """Name the first step that leads nowhere."""
+        assert part_of(FLAGS, ()) == FLAGS
+        assert part_of(FLAGS, ("flags", "a.b", "1", "x")) is None
+        for path, missing in {
+            ("flags", "b", "c"): ".flags.b",
+            ("flags", "a.b", "2"): '.flags."a.b".2',
+            ("flags", "a.b", "-1"): '.flags."a.b".-1',
+            ("flags", "a.b", "01"): '.flags."a.b".01',
+            ("percent", "x"): ".percent.x",
+        }.items():
+            with pytest.raises(PartError) as caught:
+                part_of(FLAGS, path)
+            assert str(caught.value) == f"the value has no {missing}"
+
+
+class PatchTests(SynchronousTestCase):
+    """JSON merge patches."""
+
+    def test_the_examples_of_the_rfc(self) -> None:
+        """Do as RFC 7396, appendix A says."""
+        examples: list[tuple[Value, Value, Value]] = [
+            ({"a": "b"}, {"a": "c"}, {"a": "c"}),
+            ({"a": "b"}, {"b": "c"}, {"a": "b", "b": "c"}),
+            ({"a": "b"}, {"a": None}, {}),
+            ({"a": "b", "b": "c"}, {"a": None}, {"b": "c"}),
+            ({"a": ["b"]}, {"a": "c"}, {"a": "c"}),
+            ({"a": "c"}, {"a": ["b"]}, {"a": ["b"]}),
+            ({"a": {"b": "c"}}, {"a": {"b": "d", "c": None}}, {"a": {"b": "d"}}),
+            ({"a": [{"b": "c"}]}, {"a": [1]}, {"a": [1]}),
+            (["a", "b"], ["c", "d"], ["c", "d"]),
+            ({"a": "b"}, ["c"], ["c"]),
+            ({"a": "foo"}, None, None),
+            ({"a": "foo"}, "bar", "bar"),
+            ({"e": None}, {"a": 1}, {"e": None, "a": 1}),
+            ([1, 2], {"a": "b", "c": None}, {"a": "b"}),
+            ({}, {"a": {"bb": {"ccc": None}}}, {"a": {"bb": {}}}),
+        ]
+        for value, patch, result in examples:
+            assert patched(value, patch) == result, (value, patch)
+
+    def test_one_part_is_set_or_removed(self) -> None:
+        """Leave the value that was patched as it was."""
+        before = canonical(FLAGS)
+        assert part_of(patched(FLAGS, patch_at(("flags", "checkout"), False)), ("flags", "checkout")) is False
+        assert patched(FLAGS, patch_at(("flags",), None)) == {"percent": 25}
+        assert canonical(FLAGS) == before
+
+
+class ChangedPathsTests(SynchronousTestCase):
+    """What differs between two values."""
+
+    def test_objects_are_compared_member_by_member(self) -> None:
+        """Return the smallest parts; a value that is no object differs as a whole."""
+        old: Value = {"a": {"b": 1, "c": [1, 2]}, "gone": {}, "same": {"x": 1}}
+        new: Value = {"a": {"b": 2, "c": [1, 3]}, "new": {"x": 1}, "same": {"x": 1}}
+        assert [*map(path_text, changed_paths(old, new))] == [".a.b", ".a.c", ".gone", ".new"]
+        assert [*changed_paths(1, {"a": 1})] == [()]
+        assert [*changed_paths(old, old)] == []
+
+
+class MergeTests(SynchronousTestCase):
+    """Changes of two sides."""
+
+    def test_changes_of_different_members_are_both_kept(self) -> None:
+        """Merge objects member by member: changed, new and removed ones."""
+        base: Value = {"a": 1, "b": 2, "c": {"d": 3, "e": 4}, "f": 5}
+        ours: Value = {"a": 10, "b": 2, "c": {"d": 3, "e": 40}, "f": 5, "new": 1}
+        theirs: Value = {"a": 1, "c": {"d": 30, "e": 4}, "f": 5, "other": 2}
+        assert merged(base, ours, theirs) == {"a": 10, "c": {"d": 30, "e": 40}, "f": 5, "new": 1, "other": 2}
+
+    def test_changes_of_one_part_are_a_conflict(self) -> None:
+        """Name the part; the same change on both sides is none."""
+        conflicts: list[tuple[Value, Value, Value, str]] = [
+            (1, 2, 3, "."),
+            ({"a": {"b": 1}}, {"a": {"b": 2}}, {"a": {"b": 3}}, ".a.b"),
+            ({"a": {"b": 1}}, {"a": {}}, {"a": {"b": 3}}, ".a.b"),
+            ({"a": 1}, {"a": True}, {"a": 3}, ".a"),
+            ({}, {"a": [1]}, {"a": [2]}, ".a"),
+        ]
+        for base, ours, theirs, where in conflicts:
+            with pytest.raises(MergeConflictError, match="both changed") as caught:
+                merged(base, ours, theirs)
+            assert path_text(caught.value.path) == where
+        assert merged({"a": 1}, {"a": 2, "b": 1}, {"a": 2, "c": 1}) == {"a": 2, "b": 1, "c": 1}
+        assert merged(1, True, 1) is True
+
+    @LAW
+    @given(values, values)
+    def test_a_change_merges_with_none_and_with_itself(self, base: Value, changed: Value) -> None:
+        """Return the changed side whatever the values are."""
+        for ours, theirs in ((base, changed), (changed, base), (changed, changed)):
+            assert canonical(merged(base, ours, theirs)) == canonical(changed)
+
+
+class DifferenceTests(SynchronousTestCase):
+    """The parts that two values have differently."""
+
+    def test_the_smallest_parts_are_named(self) -> None:
+        """Name members that changed, came or went. Do not take true for 1."""
+        old: Value = {"flags": {"a": True, "b": 1, "c": {}}, "hosts": ["x", "y", "z"], "same": [1, {"q": None}]}
+        new: Value = {"flags": {"a": 1, "b": 1, "d": None}, "hosts": ["w", "x", "z"], "same": [1, {"q": None}]}
+        assert [(path_text(path), sides) for path, sides in differences(old, new)] == [
+            (".flags.a", {"old": True, "new": 1}),
+            (".flags.c", {"old": {}}),
+            (".flags.d", {"new": None}),
+            (".hosts.0", {"old": "x", "new": "w"}),
+            (".hosts.1", {"old": "y", "new": "x"}),
+        ]
+        assert list(differences(7, 8)) == [((), {"old": 7, "new": 8})]
+
+    def test_what_is_inserted_into_a_list_does_not_move_the_rest(self) -> None:
+        """Name only the new element, wherever it stands."""
+        for index in range(4):
+            longer: list[Value] = [1, 2, 2]
+            longer.insert(index, "new")
+            assert list(differences([1, 2, 2], longer)) == [((str(index),), {"new": "new"})]
+
+    @LAW
+    @given(values, values)
+    def test_equal_values_alone_have_none(self, one: Value, other: Value) -> None:
+        """Yield something if and only if the canonical JSON differs."""
+        assert bool(list(differences(one, other))) == (canonical(one) != canonical(other))

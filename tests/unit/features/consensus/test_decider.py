@@ -1,0 +1,255 @@
+"""Test a strict cluster of simulated nodes: who decides, when nobody can, and what happens to lost disks."""
+
+import pytest
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.features.consensus.forgetting import forget_voters
+from onevalue.features.consensus.messages import (
+    Asked,
+    Handed,
+    decode_asked,
+    encode_call,
+    encode_handed,
+    vote_in,
+    vote_text,
+)
+from onevalue.features.consensus.operations import OPERATION_TIME_MAX_S
+from onevalue.features.consensus.register import Accept, Enter, Era, Look, Prepare, Proposal, Vote, Voter
+from onevalue.features.consensus.rounds import Operation, Question
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S
+from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.store import Condition
+from tests.support.strict_cluster import VOTERS, StrictCluster
+
+
+class DeciderTests(StrictCluster):
+    """Who decides, and when nobody can."""
+
+    def test_each_node_writes_and_all_agree(self) -> None:
+        writes = [self.write(index, index) for index in range(4)]
+        self.run_for(1)
+        counts = sorted(self.successResultOf(each).generation % ERA_SIZE for each in writes)
+        assert counts == [1, 2, 3, 4]
+        assert len({self.current(index).order for index in range(4)}) == 1
+
+    def test_clients_that_write_again_at_once_share_each_round(self) -> None:
+        """Also if they began at different times. Else they would stay two groups, with twice as many rounds."""
+        node = self.cluster.hosts[0].node
+
+        async def client(begin_s: float) -> None:
+            await deferLater(node.clock, begin_s)
+            for number in range(20):
+                await node.parts.writer.write(number)
+
+        before = self.decider(0).voting.vote.ballot
+        clients = [Deferred.fromCoroutine(client(number / 2000)) for number in range(8)]
+        self.run_for(2)
+        for each in clients:
+            self.successResultOf(each)
+        assert self.current(3).count == 160
+        assert self.decider(0).voting.vote.ballot - before <= 22
+
+    def test_of_many_hosts_one_wins(self) -> None:
+        base = self.current(3)
+        writes = [self.write(index, index, base) for index in range(4)]
+        self.run_for(1)
+        won = [each for each in writes if not isinstance(each.result, Exception) and isinstance(each.result, State)]
+        assert len(won) == 1
+        for each in writes:
+            if each not in won:
+                self.failureResultOf(each, ConflictError)
+
+    def test_a_change_of_a_part_loses_no_other_change(self) -> None:
+        """Each node computes its change anew until it follows the newest state."""
+        self.write(0, {})
+        self.run_for(1)
+        changes = []
+        for index in range(4):
+            node = self.cluster.hosts[index].node
+            assert node is not None
+
+            def change(value: Value, index: int = index) -> Value:
+                assert isinstance(value, dict)
+                return {**value, str(index): index}
+
+            changing = node.parts.writer.change
+            changes.append(Deferred.fromCoroutine(changing(change)))
+        self.run_for(3)
+        for each in changes:
+            self.successResultOf(each)
+        assert self.current(3).value == {"0": 0, "1": 1, "2": 2, "3": 3}
+
+    def test_a_minority_refuses_writes_and_goes_on_reading(self) -> None:
+        """Say in time that nothing was written."""
+        for host in self.cluster.hosts[:2]:
+            self.cluster.crash(host, power=True)
+        self.run_for(25)  # until gossip calls them failed
+        before = self.current(2)
+        writes = self.write(2, 7), self.write(3, 8)
+        self.run_for(OPERATION_TIME_MAX_S + CALL_TIME_MAX_S + 0.5)
+        for each in writes:
+            self.failureResultOf(each, NotReadyError)
+        assert self.current(2) is before
+
+    def test_a_write_ends_in_time_though_no_voter_can_be_reached(self) -> None:
+        """However often this node tries to hand it over. No voter has got it, so it is surely not written."""
+        for host in self.cluster.hosts[:3]:
+            self.cluster.crash(host)
+        written = self.write(3, 7)
+        self.run_for(OPERATION_TIME_MAX_S + CALL_TIME_MAX_S + 0.5)
+        self.failureResultOf(written, NotReadyError)
+
+    def test_what_was_refused_for_want_of_a_majority_is_never_written(self) -> None:
+        """The voters go on while a round still asks them for promises."""
+        for number in range(8):
+            self.run_for(3)  # the next round asks for promises first
+            written = self.write(0, f"refused {number}")
+            for host in self.cluster.hosts[1:3]:
+                assert host.node is not None
+                host.node.clock.stalled_until = self.cluster.clock.now + OPERATION_TIME_MAX_S + 0.05 * (number + 1)
+            self.run_for(OPERATION_TIME_MAX_S + 0.01)
+            self.failureResultOf(written, NotReadyError)
+            self.run_for(3)
+            assert self.current(0).value == 42
+
+    def test_a_lost_disk_is_replaced_by_itself(self) -> None:
+        """After that, another voter may fail."""
+        self.cluster.crash(self.cluster.hosts[0])
+        self.cluster.hosts[0].disk.wipe()
+        self.start(self.cluster.hosts[0])
+        self.run_for(30)
+        assert self.current(3).era == 3
+        self.cluster.crash(self.cluster.hosts[1])
+        written = self.write(3, 7)
+        self.run_for(5)
+        assert self.successResultOf(written).value == 7
+
+    def test_all_voters_hear_of_a_new_era_at_once(self) -> None:
+        """If only the one that began it knew, and failed, the others could not go on."""
+
+        def eras() -> list[int]:
+            deciders = [host.node.parts.writer.voters for host in self.cluster.hosts[:3] if host.node is not None]
+            return [each.voting.vote.era.number for each in deciders if each is not None]
+
+        self.cluster.crash(self.cluster.hosts[0])
+        self.cluster.hosts[0].disk.wipe()
+        self.start(self.cluster.hosts[0])
+        while 3 not in eras():
+            self.run_for(0.01)
+        self.run_for(0.05)
+        assert eras() == [3, 3, 3]
+
+    def test_when_most_voters_have_lost_their_disks_all_are_told(self) -> None:
+        """Waiting does not help, so the reason says what does."""
+        for host in self.cluster.hosts[:2]:
+            self.cluster.crash(host)
+            host.disk.wipe()
+        for host in self.cluster.hosts[:2]:
+            self.start(host)
+        self.run_for(30)
+        for node in self.cluster.nodes[:3]:
+            assert "n00000, n00001 came back without data. Begin anew" in str(node.parts.writer.not_ready)
+
+    def test_who_must_come_back_is_named(self) -> None:
+        """One of two is enough."""
+        for host in self.cluster.hosts[:2]:
+            self.cluster.crash(host, power=True)
+        self.run_for(25)
+        for node in self.cluster.nodes:
+            assert "is there: 1 of n00000, n00001 must come back" in str(node.parts.writer.not_ready)
+
+    def test_a_voter_with_other_voters_is_told(self) -> None:
+        """In a cluster that works, only this node takes no writes."""
+        node = self.cluster.nodes[1]
+        assert node.parts.writer.voters is not None
+        node.parts.writer.voters.voting.names = ("n00000", "n00001", "other")
+        assert "the voters are n00000,n00001,n00002: restart this node" in str(node.parts.writer.not_ready)
+        assert self.cluster.nodes[0].parts.writer.not_ready is None
+
+    def test_no_voter_accepts_what_was_proposed_in_an_earlier_era(self) -> None:
+        """A voter may hear of a new era in the middle of a round."""
+        decider = self.cluster.nodes[0].parts.writer.voters
+        assert decider is not None
+        before = decider.voting.vote.era
+        self.test_a_lost_disk_is_replaced_by_itself()
+        decider = self.cluster.nodes[0].parts.writer.voters
+        assert decider is not None
+        late = Accept(10**6, Proposal(State(Generation(ERA_SIZE + 1), "late")), VOTERS)
+        answered = decider.voting.ask_all(Question(late, 2, before))
+        self.run_for(2)
+        assert [answer.yes for answer in self.successResultOf(answered).values()] == [False, False]
+
+    def test_a_call_that_somebody_repeats_writes_nothing(self) -> None:
+        """A recorded call hands over a write that was made long ago."""
+        node = self.cluster.hosts[0].node
+        assert node is not None
+        assert node.parts.writer.voters is not None
+        call = encode_handed(Handed("n00003", "", [Operation(7)]))
+        answered = Deferred.fromCoroutine(node.parts.writer.voters.receive(call))
+        self.run_for(1)
+        assert b'"outcomes":null' in self.successResultOf(answered)
+        assert self.current(0).value == 42
+
+    def test_the_last_voter_can_make_the_cluster_open_again(self) -> None:
+        """With the newest value that it knows."""
+        self.write(0, 7)
+        self.run_for(1)
+        host = self.cluster.hosts[0]
+        self.cluster.crash(host)
+        journal = host.disk.open(self.cluster.nodes[0].clock)
+        forget_voters(journal)
+        state = journal.contents.state
+        assert state is not None
+        assert (state.value, state.is_strict, state.generation % ERA_SIZE) == (7, False, 1)
+        assert not vote_in(journal.contents.vote)[1].era.voters
+
+    def test_an_unknown_outcome_is_called_open(self) -> None:
+        """The voters had the write, and then were gone."""
+        written = self.write(3, 7)
+        self.run_for(0.002)
+        for host in self.cluster.hosts[:3]:
+            self.cluster.crash(host, power=True)
+        self.run_for(OPERATION_TIME_MAX_S + CALL_TIME_MAX_S + 0.5)
+        self.failureResultOf(written, InDoubtError, NotReadyError)
+
+
+class MessageTests(SynchronousTestCase):
+    """What travels, and what is kept."""
+
+    def test_calls_come_back_as_they_were(self) -> None:
+        state = State(Generation(ERA_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")
+        voters = (Voter("n1", "ab"), Voter("n2", "cd"))
+        proposal, names = Proposal(state, {"n1": "ef"}, voters), ("n1", "n2")
+        for call in (Look(), Prepare(7, names), Accept(7, proposal, names), Enter(Era(voters, state))):
+            asked = Asked("n1", 1, call)
+            assert decode_asked(encode_call(asked)) == asked
+        vote = Vote(Era(voters, state), 7, 6, proposal)
+        assert vote_in(vote_text("ab", vote)) == ("ab", vote)
+
+    def test_handed_operations_keep_their_conditions(self) -> None:
+        condition = Condition(("5-0",), ("6-0",))
+        found = decode_asked(
+            encode_handed(Handed("n1", "turn", [Operation(7, condition=condition), Operation(reads=True)]))
+        )
+        assert isinstance(found, Handed)
+        write, read = found.operations
+        assert (write.value, write.condition, read.reads, found.turn) == (7, condition, True, "turn")
+
+    def test_nonsense_is_refused(self) -> None:
+        for body in (
+            b"[]",
+            b'{"name":"n1","do":"vote","era":1}',
+            b'{"name":"n1","do":"prepare","era":1,"ballot":-1,"names":[]}',
+            b'{"name":"n1","do":"prepare","era":1,"ballot":1,"names":[7]}',
+            b'{"name":"n1","do":"accept","era":1,"ballot":1,"names":[],"proposal":{}}',
+            b'{"name":"n1","do":"enter","era":1,"begins":{"voters":[["n1"]]}}',
+            b'{"name":"n1","do":"hand","turn":"","operations":{}}',
+            b'{"name":"","do":"look","era":1}',
+        ):
+            with pytest.raises(RemoteProtocolError):
+                decode_asked(body)

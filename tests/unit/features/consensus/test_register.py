@@ -1,0 +1,153 @@
+"""Voters of a strict cluster: random schedules of their calls, planted bugs, and schedules that are seldom random."""
+
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.types import Generation
+from onevalue.features.consensus.register import NEW_DISK, Answer, Call, Era, Prepare, Vote, Voter, answer
+from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, Question, Round
+from onevalue.store.state import ERA_SIZE, State
+from tests.support.strict_bugs import BUGS, play
+from tests.support.strict_game import Complaint, Game
+
+GAMES = 40
+
+
+class GameTests(SynchronousTestCase):
+    """Random schedules, with crashes and lost disks."""
+
+    def test_the_voters_keep_all_promises(self) -> None:
+        """And all operations end once the faults have stopped."""
+        ended = 0
+        for seed in range(GAMES):
+            game = Game(seed, 3 if seed % 2 else 5)
+            game.play()
+            ended += game.settle()
+        assert ended > 10 * GAMES
+
+    def test_the_game_finds_planted_bugs(self) -> None:
+        for bug, seed in BUGS.items():
+            with pytest.raises(Complaint):
+                play(bug, seed)
+
+
+class Table:
+    """Voters A, B and so on, in the first strict era. A test says who hears a call."""
+
+    def __init__(self, names: str = "ABC") -> None:
+        self.names = tuple(names)
+        self.disks = dict.fromkeys(names, "old")
+        voters = tuple(Voter(name, "old") for name in names)
+        self.era = Era(voters, State(Generation(ERA_SIZE + 5), 42))
+        self.votes = dict.fromkeys(names, Vote(self.era))
+
+    def proposer(self, name: str) -> Proposer:
+        """Return a proposer that knows nothing of other rounds."""
+        ids = iter(f"{name}{number}" for number in range(100))
+        return Proposer(Voter(name, "old"), self.names, self.era, lambda: next(ids))
+
+    def ask(self, heard: str, call: Call) -> Mapping[str, Answer]:
+        """Let these voters answer a call."""
+        answers = {}
+        for name in heard:
+            me, held = Voter(name, self.disks[name]), State(Generation(0), 42)
+            number = self.votes[name].era.number
+            self.votes[name], answers[name] = answer(self.votes[name], me, self.names, held, number, call)
+        return answers
+
+    def play(self, running: Round, promise: str, accept: str) -> Chosen | None:
+        """Carry out a round. Some voters hear the first question, and some the second one."""
+        question = next(running)
+        try:
+            accepting = running.send(self.ask(promise, question.call))
+            running.send(self.ask(accept, accepting.call))
+        except StopIteration as end:
+            return end.value
+        raise AssertionError("a round has two questions")
+
+
+def write(*values: int) -> list[Operation]:
+    """Return operations that write these values."""
+    return [Operation(value) for value in values]
+
+
+def state_in(chosen: Chosen | None) -> tuple[int, Any]:
+    """Return count and value of what was chosen."""
+    assert chosen is not None
+    return chosen.state.generation % ERA_SIZE, chosen.state.value
+
+
+class ScheduleTests(SynchronousTestCase):
+    """Schedules that random ones seldom make."""
+
+    def test_a_late_accept_does_not_hide_an_acknowledged_write(self) -> None:
+        """A voter that accepts raises its promise, also if it had promised less."""
+        table = Table()
+        late = table.proposer("A").decide(write(1))
+        prepared = next(late)
+        accept = late.send(table.ask("AB", prepared.call))
+        other = table.proposer("B")
+        assert table.play(other.decide(write(2)), "C", "") is None
+        assert state_in(table.play(other.decide(write(2)), "AC", "BC")) == (6, 2)
+        assert not any(each.yes for each in table.ask("B", accept.call).values())
+        assert state_in(table.play(table.proposer("C").decide([]), "AB", "AB") or self.again(table)) == (6, 2)
+
+    def again(self, table: Table) -> Chosen | None:
+        """Read with a ballot that is high enough."""
+        proposer = table.proposer("C")
+        for _ in range(5):
+            chosen = table.play(proposer.decide([Operation(reads=True)]), "AB", "AB")
+            if chosen is not None:
+                return chosen
+        return None
+
+    def test_the_highest_ballot_counts_and_not_the_highest_generation(self) -> None:
+        """A round of two writes that reached one voter must not displace one write that was acknowledged."""
+        table = Table()
+        assert table.play(table.proposer("A").decide(write(1, 2)), "AB", "A") is None
+        other = table.proposer("B")
+        assert table.play(other.decide(write(3)), "C", "") is None
+        assert state_in(table.play(other.decide(write(3)), "BC", "BC")) == (6, 3)
+        assert state_in(self.again(table)) == (6, 3)
+
+    def test_a_strict_era_begins_only_if_all_voters_are_there(self) -> None:
+        """One that has lost its disk, and one that heard of nothing, would begin a second cluster."""
+        table = Table()
+        table.votes["B"] = table.votes["C"] = Vote()
+        table.disks["C"] = "new"
+        proposer = Proposer(Voter("B", "old"), table.names, Era(), lambda: "id")
+        running = proposer.begin()
+        question = next(running)
+        assert isinstance(question, Question)
+        with pytest.raises(StopIteration) as end:
+            running.send(table.ask("BC", question.call))
+        assert end.value.value is None
+
+    def test_an_era_that_is_closing_is_closed_before_anything_is_written(self) -> None:
+        """Else there would be two lists of voters for the next one."""
+        table = Table("ABCDE")
+        table.disks["E"] = "new"
+        voters = tuple(Voter(name, table.disks[name]) for name in table.names)
+        assert table.play(table.proposer("A").decide([], voters), "ABC", "A") is None
+        other = table.proposer("B")
+        chosen = table.play(other.decide(write(1)), "ABC", "") or table.play(other.decide(write(1)), "ABC", "ABC")
+        assert chosen is not None
+        assert (chosen.state.value, chosen.outcomes) == (42, {})
+        assert chosen.era is not None
+        assert (chosen.era.voters, chosen.era.number) == (voters, 3)
+
+    def test_a_voter_with_a_new_disk_is_a_stranger(self) -> None:
+        """It has forgotten its promises."""
+        table = Table()
+        table.disks["A"] = "new"
+        question = next(table.proposer("B").decide([]))
+        assert table.ask("A", question.call)["A"].why == NEW_DISK
+
+    def test_a_voter_of_other_names_says_so_as_in_earlier_releases(self) -> None:
+        """Their nodes show the reason by the words that it begins with."""
+        call = Prepare(1, ("A", "B", "X"))
+        _, told = answer(Vote(Era()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
+        assert (told.yes, told.why) == (False, "it was started with --voters A,B,C")

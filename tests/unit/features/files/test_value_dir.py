@@ -1,0 +1,315 @@
+"""Test the value folder: a ConfigMap's layout, replaced in one step, with the care of the value file."""
+
+import contextlib
+import os
+import shutil
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from unittest import mock
+
+import pytest
+from twisted.internet.defer import inlineCallbacks
+from twisted.python import usage
+
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.features.files.value_dir import ValueDir, files_of, replace_files
+from onevalue.features.files.value_file import LOOK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
+from onevalue.node.copy_paths import check_folder
+from onevalue.store.state import State
+from onevalue.store.store import Source, Store
+from tests.unit.features.files.test_value_file import Folder, Followed, state
+from tests.unit.node.test_options import parse
+from tests.unit.store.test_journal import Steps
+
+
+def contents(folder: Path) -> dict[str, str]:
+    """Return what a program reads by the names that do not begin with two dots."""
+    return {each.name: each.read_text() for each in folder.iterdir() if not each.name.startswith("..")}
+
+
+class ContentTests(Folder):
+    """`files_of`."""
+
+    def test_texts_are_without_quotes_and_all_else_is_json(self) -> None:
+        """As in a ConfigMap, nothing is added at the end of a text."""
+        value: Value = {"mode": "off", "percent": 25, "on": True, "limits": {"b": [1], "a": "\u00e4"}, "none": None}
+        assert files_of(state(1, value)) == {
+            "mode": b"off",
+            "percent": b"25",
+            "on": b"true",
+            "limits": '{"a":"\u00e4","b":[1]}'.encode(),
+            "none": b"null",
+        }
+
+    def test_names_are_those_that_a_configmap_may_have(self) -> None:
+        """Others have no file, so that no member can leave the folder or replace a link of the layout."""
+        bad = ["", ".", "..", "..data", "..x", "a/b", "../a", "a b", "a\0", "a\n", "\u00e4", "x" * 254]
+        good = ["a", ".a", "a.b", "app.conf", "A-b_c.9", "x" * 253]
+        assert list(files_of(state(1, dict.fromkeys([*bad, *good])))) == good
+
+    def test_a_value_that_is_no_object_is_unfit_once_somebody_has_written_it(self) -> None:
+        """The first value of a cluster makes an empty folder."""
+        assert files_of(state(0, 42)) == {}
+        with pytest.raises(UnfitStateError, match="no object"):
+            files_of(state(1, 42))
+
+
+class ReplaceTests(Folder):
+    """`replace_files`."""
+
+    def test_the_layout_is_that_of_a_configmap(self) -> None:
+        """Links to `..data`, a link to a dated folder; readable for all, whatever the umask is."""
+        self.addCleanup(os.umask, os.umask(0o077))
+        replace_files(self.path, {"mode": b"on"})
+        dated = (self.path / "..data").readlink()
+        assert [os.fspath(each) for each in ((self.path / "mode").readlink(), dated)] == ["..data/mode", str(dated)]
+        assert sorted(each.name for each in self.path.iterdir()) == sorted(["..data", str(dated), "mode"])
+        modes = [oct(each.stat().st_mode)[-3:] for each in (self.path, self.path / dated, self.path / "mode")]
+        assert modes == ["755", "755", "644"]
+
+    def test_members_come_and_go(self) -> None:
+        """One folder is left, and no link to nothing."""
+        replace_files(self.path, {"a": b"1", "b": b"2"})
+        replace_files(self.path, {"b": b"3", "c": b"4"})
+        assert contents(self.path) == {"b": "3", "c": "4"}
+        assert len(list(self.path.iterdir())) == 4
+        replace_files(self.path, {})
+        assert contents(self.path) == {}
+
+    def test_a_new_member_has_its_name_when_it_has_its_content(self) -> None:
+        """Or a program that hears of the name, and opens it, finds nothing."""
+        found: list[bytes] = []
+        link = Path.symlink_to
+
+        def symlink_to(path: Path, target: str) -> None:
+            link(path, target)
+            if not path.name.startswith(".."):
+                found.append(path.read_bytes())
+
+        with mock.patch.object(Path, "symlink_to", symlink_to):
+            replace_files(self.path, {"a": b"1"})
+            replace_files(self.path, {"a": b"2", "b": b"3"})
+        assert found == [b"1", b"3"]
+
+    def test_a_name_that_a_crash_has_left_out_is_made_up_for(self) -> None:
+        """Though the files are the same, and nothing moves."""
+        replace_files(self.path, {"a": b"1"})
+        (self.path / "a").unlink()
+        replace_files(self.path, {"a": b"1"})
+        assert contents(self.path) == {"a": "1"}
+
+    def test_a_file_that_somebody_has_closed_stays_closed(self) -> None:
+        """Other members stay open."""
+        replace_files(self.path, {"a": b"1", "b": b"1"})
+        (self.path / "a").chmod(0o600)
+        replace_files(self.path, {"a": b"2", "b": b"2"})
+        assert [oct((self.path / name).stat().st_mode)[-3:] for name in "ab"] == ["600", "644"]
+
+    def test_the_same_files_move_nothing(self) -> None:
+        """Or each start of the node would reload all programs."""
+        replace_files(self.path, {"a": b"1"})
+        before = (self.path / "..data").readlink()
+        replace_files(self.path, {"a": b"1"})
+        assert (self.path / "..data").readlink() == before
+
+    def test_a_member_that_stays_is_not_written_again(self) -> None:
+        """Each file that is written costs a sync, so one flag of a hundred would take as long as all of them."""
+        replace_files(self.path, {"a": b"1", "b": b"1"})
+        before = (self.path / "b").stat().st_ino
+        replace_files(self.path, {"a": b"2", "b": b"1"})
+        assert ((self.path / "b").stat().st_ino, contents(self.path)) == (before, {"a": "2", "b": "1"})
+
+    def test_files_of_others_stay(self) -> None:
+        """One whose name a member has is an error, and then nothing changes."""
+        replace_files(self.path, {"a": b"1"})
+        (self.path / "mine").write_text("precious")
+        with pytest.raises(OSError, match="mine is there"):
+            replace_files(self.path, {"a": b"2", "b": b"2", "mine": b"x"})
+        assert contents(self.path) == {"a": "1", "mine": "precious"}
+        replace_files(self.path, {"b": b"2"})
+        assert contents(self.path) == {"b": "2", "mine": "precious"}
+
+    def test_whichever_step_fails_the_old_files_stay(self) -> None:
+        """The next try succeeds, and removes what is left of this one."""
+        replace_files(self.path, {"a": b"1"})
+        for name in ("os.fsync", "os.fchmod", "pathlib.Path.mkdir", "pathlib.Path.replace"):
+            with mock.patch(name, side_effect=OSError(28, "No space left")), pytest.raises(OSError, match="28"):
+                replace_files(self.path, {"a": b"2"})
+            assert contents(self.path) == {"a": "1"}
+        replace_files(self.path, {"a": b"2"})
+        assert (contents(self.path), len(list(self.path.iterdir()))) == ({"a": "2"}, 3)
+
+    def test_a_reader_finds_all_old_files_or_all_new_ones(self) -> None:
+        """A reader that opens `..data` once sees files of one state."""
+        replace_files(self.path, {"a": b"0", "b": b"0"})
+        over = threading.Event()
+
+        def write() -> None:
+            try:
+                for number in range(1, 200):
+                    replace_files(self.path, dict.fromkeys("ab", b"%d" % number))
+            finally:
+                over.set()
+
+        with mock.patch("os.fsync"):
+            writer = threading.Thread(target=write)
+            writer.start()
+            while not over.is_set():
+                dated = (self.path / "..data").resolve()
+                with contextlib.suppress(FileNotFoundError):  # the folder is gone: a reader begins again
+                    assert (dated / "a").read_bytes() == (dated / "b").read_bytes()
+            writer.join()
+        assert contents(self.path) == {"a": "199", "b": "199"}
+
+
+class FollowTests(Followed):
+    """The folder follows the store, as the value file does."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.service = ValueDir(reactor=self.clock, store=self.store, path=self.path)
+
+    @inlineCallbacks
+    def test_it_is_written_at_start_and_at_each_change(self) -> Steps:
+        """The status names members that have no file."""
+        self.service.startService()
+        yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({}, True)
+        self.store.merge(state(1, {"a": 1, "b/c": 2}), Source.EVENT)
+        yield self.quiet()
+        assert (contents(self.path), self.service.status()["left_out"]) == ({"a": "1"}, ["b/c"])
+
+    @inlineCallbacks
+    def test_a_value_that_is_no_object_changes_no_file(self) -> Steps:
+        """It is trouble until the next object."""
+        self.service.startService()
+        self.store.merge(state(1, {"a": 1}), Source.EVENT)
+        yield self.quiet()
+        yield self.quiet()
+        self.store.merge(state(2, 7), Source.EVENT)
+        yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"a": "1"}, False)
+        assert "no object" in str(self.service.status()["trouble"])
+        yield self.after(LOOK_INTERVAL_S)
+        assert (contents(self.path), self.healthy()) == ({"a": "1"}, False)
+        self.store.merge(state(3, {"a": 3}), Source.EVENT)
+        yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"a": "3"}, True)
+
+    @inlineCallbacks
+    def test_the_trouble_is_over_when_a_wrong_value_is_undone(self) -> Steps:
+        """Also if the files show the old value already."""
+        self.service.startService()
+        yield self.quiet()
+        values: list[Value] = [{"a": 1}, 7, {"a": 1}]
+        for generation, value in enumerate(values, 1):
+            self.store.merge(state(generation, value), Source.EVENT)
+            yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"a": "1"}, True)
+
+    @inlineCallbacks
+    def test_files_that_a_failure_left_are_replaced_by_the_value_before(self) -> Steps:
+        """The disk may fail after the files have changed, and no next try comes for a value that is no object."""
+        self.service.startService()
+        yield self.quiet()
+        self.store.merge(state(1, {"a": 1}), Source.EVENT)
+        yield self.quiet()
+        with mock.patch("shutil.rmtree", side_effect=OSError(39, "Directory not empty")):
+            self.store.merge(state(2, {"a": 2}), Source.EVENT)
+            yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"a": "2"}, False)
+        self.store.merge(state(3, 7), Source.EVENT)
+        self.clock.advance(RETRY_MIN_S)
+        yield self.quiet()
+        self.store.merge(state(4, {"a": 1}), Source.EVENT)
+        yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"a": "1"}, True)
+
+    @inlineCallbacks
+    def test_what_somebody_removes_or_changes_is_there_again_after_the_next_look(self) -> Steps:
+        """The link to all files, that of a member, a file, and the whole folder."""
+        self.store.merge(state(1, {"a": 1, "b": 2}), Source.EVENT)
+        self.service.startService()
+        yield self.quiet()
+        changes: list[Callable[[], object]] = [
+            (self.path / "..data").unlink,
+            (self.path / "a").unlink,
+            lambda: (self.path / "a").write_text("3"),
+            lambda: shutil.rmtree(self.path),
+        ]
+        for change in changes:
+            yield self.after(LOOK_INTERVAL_S)
+            assert self.healthy()
+            change()
+            yield self.after(LOOK_INTERVAL_S)
+            assert (contents(self.path), self.healthy()) == ({"a": "1", "b": "2"}, False)
+            yield self.after(LOOK_INTERVAL_S)
+            assert self.healthy()
+
+    @inlineCallbacks
+    def test_a_write_that_removes_a_member_in_the_way_is_followed_at_once(self) -> Steps:
+        """It may throw a kill switch, too."""
+        self.path.mkdir()
+        (self.path / "mine").write_text("precious")
+        self.service.startService()
+        self.store.merge(state(1, {"on": True, "mine": 1}), Source.EVENT)
+        yield self.quiet()
+        yield self.quiet()
+        yield self.after(RETRY_MIN_S)
+        assert "mine is there" in str(self.service.status()["trouble"])
+        self.store.merge(state(2, {"on": False}), Source.EVENT)
+        yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"on": "false", "mine": "precious"}, True)
+
+    @inlineCallbacks
+    def test_the_first_value_of_a_cluster_replaces_no_older_files(self) -> Steps:
+        """A node that has lost its disk starts with the value that nobody has written."""
+        replace_files(self.path, {"a": b"1"})
+        self.service.startService()
+        yield self.quiet()
+        assert contents(self.path) == {"a": "1"}
+
+    @inlineCallbacks
+    def test_a_disk_that_fails_is_tried_again(self) -> Steps:
+        """The trouble is in the status until then."""
+        self.store = Store(State(Generation(1), {"a": 1}))
+        self.service = ValueDir(reactor=self.clock, store=self.store, path=self.path)
+        self.addCleanup(self.service.stopService)
+        with mock.patch("os.fsync", side_effect=OSError(28, "No space left on device")):
+            self.service.startService()
+            yield self.quiet()
+        assert "No space left" in str(self.service.status()["trouble"])
+        self.clock.advance(RETRY_MIN_S)
+        yield self.quiet()
+        assert (contents(self.path), self.healthy()) == ({"a": "1"}, True)
+
+
+class OptionTests(Folder):
+    """--value-dir."""
+
+    def test_the_value_file_is_not_the_folder_nor_a_file_of_a_member(self) -> None:
+        """By any name. Beside the members it may be."""
+        replace_files(self.path, {"mode": b"on"})
+        (self.folder / "link").symlink_to("value")
+        folder, missing = f"--value-dir={self.path}", f"{self.folder}/missing"
+        for path in (self.path / "mode", self.path / "..data", self.path / "..data" / "new"):
+            with pytest.raises(usage.UsageError, match=r"^--value-file: .*(belongs to --value-dir|is a folder)"):
+                parse(folder, f"--value-file={path}")
+        for file in (missing, f"{self.folder}/../{self.folder.name}/missing"):
+            with pytest.raises(usage.UsageError, match=r"^--value-file: .*belongs to --value-dir"):
+                parse(f"--value-dir={missing}", f"--value-file={file}")
+        assert parse(folder, f"--value-file={self.path}/all").value_file == self.path / "all"
+
+    def test_a_folder_that_is_there_or_can_be_made(self) -> None:
+        """A file, a missing parent and the data folder are usage errors."""
+        assert parse(f"--value-dir={self.path}").value_dir == check_folder(str(self.path)) == self.path
+        assert parse(f"--value-dir={self.folder}").value_dir == self.folder
+        self.path.write_text("a file")
+        for path, words in ((self.path, "is no folder"), (self.folder / "no" / "dir", "Make it")):
+            with pytest.raises(usage.UsageError, match=words):
+                parse(f"--value-dir={path}")
+        for path in (self.folder, self.folder / "in"):
+            with pytest.raises(usage.UsageError, match="data folder"):
+                parse(f"--data-dir={self.folder}", f"--value-dir={path}")

@@ -1,0 +1,610 @@
+"""Test the value file: it is always whole, soon has the newest value, and a bad disk does not harm the node.
+
+The thread and its reactor are real; time is virtual.
+"""
+
+import errno
+import os
+import shutil
+import tempfile
+import threading
+from base64 import b64encode
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, cast
+from unittest import mock
+
+import pytest
+from twisted.application.service import IService
+from twisted.internet.defer import Deferred, gatherResults, inlineCallbacks
+from twisted.internet.threads import deferToThreadPool
+from twisted.logger import LogEvent, formatEvent, globalLogPublisher
+from twisted.python import usage
+from twisted.trial.unittest import SynchronousTestCase, TestCase
+from zope.interface.verify import verifyObject
+
+from onevalue.common.types import Generation
+from onevalue.document.values import Value, canonical
+from onevalue.features.files.value_file import (
+    HEARD_WITHIN_S,
+    LOOK_INTERVAL_S,
+    RETRY_MAX_S,
+    RETRY_MIN_S,
+    SLOW_S,
+    InTheWayError,
+    ValueFile,
+    replace_text,
+    write_synced,
+)
+from onevalue.node.copy_paths import check_path
+from onevalue.node.service import Node, Stop
+from onevalue.store.state import State
+from onevalue.store.store import Source, Store
+from tests.support.certificates import Authority
+from tests.unit.node.test_options import parse
+from tests.unit.store.test_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
+from tests.unit.store.test_sqlite_file import as_nobody
+
+
+def state(generation: int, value: Value = 0) -> State:
+    """Make a state that a node has learnt."""
+    return State(Generation(generation), value)
+
+
+class Folder(TestCase):
+    """A folder for each test, and a path in it."""
+
+    def setUp(self) -> None:
+        self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, self.folder)
+        self.path = self.folder / "value"
+
+    def names(self) -> list[str]:
+        """Return the names of all files in the folder."""
+        return sorted(each.name for each in self.folder.iterdir())
+
+
+class ReplaceTests(Folder):
+    """`replace_text`."""
+
+    def test_the_file_is_json_on_a_line(self) -> None:
+        """Write canonical JSON, readable for all whatever the umask is, and no other file."""
+        before = os.umask(0o077)
+        self.addCleanup(os.umask, before)
+        table: list[tuple[Value, str]] = [
+            (43, "43\n"),
+            ({"b": [1.5], "a": "\u00e4"}, '{"a":"\u00e4","b":[1.5]}\n'),
+            ("\n", '"\\n"\n'),
+        ]
+        for value, text in table:
+            replace_text(self.path, canonical(value))
+            assert self.path.read_text(encoding="utf-8") == text
+            assert (self.names(), oct(self.path.stat().st_mode)[-3:]) == (["value"], "644")
+
+    def test_it_is_on_the_disk_before_it_has_its_name(self) -> None:
+        """Sync the whole file before the rename, or a power cut could leave an empty one."""
+        replace_text(self.path, canonical(1))
+        synced: list[bytes] = []
+
+        def fsync(descriptor: int) -> None:
+            synced.append(Path(f"/proc/self/fd/{descriptor}").read_bytes())
+            assert self.path.read_text() == "1\n"
+
+        with mock.patch("os.fsync", fsync):
+            replace_text(self.path, canonical(22))
+        assert (synced, self.path.read_text()) == ([b"22\n"], "22\n")
+
+    def test_what_fails_leaves_the_old_file_and_nothing_else(self) -> None:
+        """Keep the old file, whichever step fails."""
+        replace_text(self.path, canonical(1))
+        for name in ("os.fsync", "os.fchmod", "pathlib.Path.replace"):
+            with (
+                mock.patch(name, side_effect=OSError(28, "No space left on device")),
+                pytest.raises(OSError, match="28"),
+            ):
+                replace_text(self.path, canonical(2))
+            assert (self.names(), self.path.read_text()) == (["value"], "1\n")
+
+    def test_the_new_file_is_open_to_those_to_whom_the_old_one_was(self) -> None:
+        """Keep mode, owner and group, also while the value is written."""
+        replace_text(self.path, canonical(1))
+        self.path.chmod(0o640)
+        if os.geteuid() == 0:
+            os.chown(self.path, 65534, 65533)
+        before = self.path.stat()
+        with mock.patch("os.fsync", lambda descriptor: seen.append(os.fstat(descriptor))):
+            seen: list[os.stat_result] = []
+            replace_text(self.path, canonical(2))
+        for after in (*seen, self.path.stat()):
+            assert (after.st_mode, after.st_uid, after.st_gid) == (before.st_mode, before.st_uid, before.st_gid)
+        assert self.path.read_text() == "2\n"
+
+    def test_an_owner_that_cannot_be_kept_counts_only_if_the_file_is_closed(self) -> None:
+        """Refuse to replace a closed file: its readers would lose it."""
+        self.folder.chmod(0o777)
+        of_root = {mode: os.stat_result((mode, 1, 1, 1, 0, 0, 0, 0, 0, 0)) for mode in (0o100604, 0o100640)}
+        with as_nobody():
+            write_synced(self.path, b"open", of_root[0o100604])
+            with pytest.raises(InTheWayError, match="closed to others"):
+                write_synced(self.folder / "closed", b"closed", of_root[0o100640])
+        assert oct(self.path.stat().st_mode)[-3:] == "604"
+
+    def test_a_link_stays_and_the_file_at_its_end_is_replaced(self) -> None:
+        """Also if there is no file yet; readers may open either."""
+        (self.folder / "there").mkdir()
+        (self.folder / "link").symlink_to("there/value")
+        self.path.symlink_to("link")
+        for value in (1, 2):
+            replace_text(self.path, canonical(value))
+            assert (self.folder / "there" / "value").read_text() == self.path.read_text() == f"{value}\n"
+        assert (self.names(), self.path.is_symlink()) == (["link", "there", "value"], True)
+        assert check_path(str(self.path)) == self.path
+
+    def test_a_file_that_is_mounted_is_named(self) -> None:
+        """Only the system knows that, and it says no more than that the file is busy."""
+        with (
+            mock.patch("pathlib.Path.replace", side_effect=OSError(errno.EBUSY, "Device or resource busy")),
+            pytest.raises(InTheWayError, match="Mount the folder"),
+        ):
+            replace_text(self.path, canonical(1))
+        assert self.names() == []
+
+    def test_what_a_crash_left_is_no_obstacle(self) -> None:
+        """Replace the file of a crashed writing, also if it is a link."""
+        other = self.folder / "other"
+        other.write_text("precious")
+        (self.folder / ".value.new").symlink_to(other)
+        replace_text(self.path, canonical(2))
+        assert (self.names(), other.read_text()) == (["other", "value"], "precious")
+
+
+class PathTests(Folder):
+    """`check_path`."""
+
+    def test_a_path_that_cannot_be_is_a_usage_error(self) -> None:
+        """Name option, path and remedy in one line, and touch nothing."""
+        os.mkfifo(self.folder / "fifo")
+        (self.folder / "nowhere").symlink_to("no/value")
+        (self.folder / "round").symlink_to("round")
+        for path, words in [
+            (self.folder, "is a folder"),
+            (self.folder / "no" / "value", "Make it"),
+            (self.folder / "fifo" / "value", "is no folder"),
+            (self.folder / "fifo", "is no regular file"),
+            (Path("/dev/null"), "is no regular file"),
+            (self.folder / "nowhere", "is no folder. Make it"),
+            (self.folder / "round", "Too many levels of symbolic links"),
+        ]:
+            for arguments, variables in [([f"--value-file={path}"], {}), ([], {"ONEVALUE_VALUE_FILE": str(path)})]:
+                with pytest.raises(usage.UsageError) as error:
+                    parse(*arguments, **variables)
+                line = str(error.value)
+                assert line.startswith("--value-file")
+                assert (words in line, repr(str(path)) in line, "\n" in line) == (True, True, False), line
+
+    def test_the_data_folder_is_no_place_for_it(self) -> None:
+        """Refuse the data folder: it is closed to others, and the file could replace the journal."""
+        data = self.folder / "data"
+        data.mkdir()
+        self.path.symlink_to("data/journal.sqlite")
+        for path in (f"{data}/../data/journal.sqlite", self.path):
+            with pytest.raises(usage.UsageError, match="data folder"):
+                parse(f"--data-dir={data}", f"--value-file={path}")
+
+    def test_a_file_that_the_node_reads_is_no_place_for_it(self) -> None:
+        """Refuse it by any name, and name the other option: the value would replace the tokens."""
+        pair = Authority.new(self.folder).pair("n1")
+        https = f"--http=ssl:8443:certKey={pair.certificate}:privateKey={pair.key}"
+        tokens, schema, keys = (self.folder / name for name in ("tokens", "schema", "keys"))
+        tokens.write_text("write token-of-sixteen")
+        schema.write_text("{}")
+        keys.write_text(b64encode(bytes(16)).decode())
+        for path in (tokens, keys):
+            path.chmod(0o600)
+        self.path.symlink_to(tokens)
+        for path, option, other in [
+            (tokens, f"--token-file={tokens}", "--token-file"),
+            (self.path, f"--token-file={tokens}", "--token-file"),
+            (self.folder / ".." / self.folder.name / "schema", f"--schema={schema}", "--schema"),
+            (keys, f"--key-file={keys}", "--key-file"),
+            (pair.key, https, "--http"),
+            (pair.certificate, https, "--http"),
+        ]:
+            with pytest.raises(usage.UsageError, match=f"^--value-file: .* is the file of {other}. Name another"):
+                parse(option, f"--value-file={path}")
+        assert parse(https, f"--value-file={self.folder}/other").value_file == self.folder / "other"
+
+    def test_a_path_that_can_be_is_absolute(self) -> None:
+        """Return an absolute path, because a daemon changes its working directory. The file may exist."""
+        before = Path.cwd()
+        self.addCleanup(os.chdir, before)
+        os.chdir(self.folder)
+        assert check_path("value") == self.path
+        self.path.write_text("old")
+        assert parse("--value-file=value").value_file == parse(ONEVALUE_VALUE_FILE="value").value_file == self.path
+        assert parse().value_file is None
+
+    def test_a_folder_that_may_not_be_looked_into_is_named(self) -> None:
+        """Report the reason of the system."""
+        closed = self.folder / "closed"
+        (closed / "in").mkdir(parents=True)
+        closed.chmod(0)
+        self.addCleanup(closed.chmod, 0o700)
+        self.folder.chmod(0o755)
+        with as_nobody(), pytest.raises(ValueError, match="Permission denied"):
+            check_path(str(closed / "in" / "value"))
+
+
+class Followed(Folder):
+    """A store, and a file that follows it."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.clock = HalfClock()
+        self.store = Store(state(0, 42))
+        self.service = ValueFile(reactor=self.clock, store=self.store, path=self.path)
+        self.addCleanup(self.service.stopService)
+
+    def quiet(self) -> "Deferred[Any]":
+        """Fire when the writing under way has ended."""
+        return deferToThreadPool(cast("Any", self.clock), self.service._threads, lambda: None)
+
+    def hang(self) -> Callable[[], None]:
+        """Let the disk hang until the returned function is called."""
+        answer = threading.Event()
+        patch = mock.patch("os.fsync", side_effect=lambda _: answer.wait(ANSWER_TIMEOUT_S))
+        patch.start()
+        self.addCleanup(patch.stop)
+        self.addCleanup(answer.set)
+        return answer.set
+
+    def pauses(self) -> list[float]:
+        """Return how long it is until each delayed call."""
+        return [each.getTime() - self.clock.seconds() for each in self.clock.getDelayedCalls()]
+
+    @inlineCallbacks
+    def after(self, pause_s: float) -> Steps:
+        """Let the next look or try come after this pause, not earlier, and wait for its end."""
+        assert self.pauses() == [pytest.approx(pause_s)]
+        self.clock.advance(pause_s + 1e-6)
+        yield self.quiet()
+
+    def healthy(self) -> object:
+        """Return the health that /v1/status shows."""
+        return self.service.status()["healthy"]
+
+
+class FollowTests(Followed):
+    """The file follows the store."""
+
+    def test_it_is_a_service(self) -> None:
+        """Provide the service interface of Twisted, and stop also without a start."""
+        assert verifyObject(IService, self.service)
+        self.successResultOf(self.service.stopService())
+
+    @inlineCallbacks
+    def test_it_is_written_at_start_and_at_each_change(self) -> Steps:
+        """Show the tag of the written state in the status."""
+        assert self.service.status() == {"path": str(self.path), "healthy": True, "trouble": None, "tag": None}
+        self.service.startService()
+        yield self.quiet()
+        assert self.path.read_text() == "42\n"
+        self.store.merge(state(3, 7), Source.EVENT)
+        yield self.quiet()
+        assert (self.path.read_text(), self.service.status()["tag"]) == ("7\n", state(3, 7).tag)
+
+    @inlineCallbacks
+    def test_the_first_value_of_a_cluster_replaces_no_file(self) -> Steps:
+        """Keep an existing file until the first write: somebody may have put flags there."""
+        self.path.write_text("precious")
+        self.service.startService()
+        yield self.quiet()
+        assert self.path.read_text() == "precious"
+        self.store.merge(State(Generation(1), 7), Source.EVENT)
+        yield self.quiet()
+        assert self.path.read_text() == "7\n"
+
+    @inlineCallbacks
+    def test_the_newest_wins(self) -> Steps:
+        """Write the newest state after the writing under way, and none of those in between."""
+        go_on = self.hang()
+        written: list[str] = []
+        with mock.patch("pathlib.Path.replace", lambda new, _: written.append(new.read_text())):
+            self.service.startService()
+            for generation in range(1, 6):
+                self.store.merge(state(generation, generation), Source.EVENT)
+            go_on()
+            yield self.quiet()
+            yield self.quiet()
+        assert written == ["42\n", "5\n"]
+
+    @inlineCallbacks
+    def test_stopped_it_has_the_last_state(self) -> Steps:
+        """Write the last change before the stop ends, and leave no thread."""
+        threads = threading.active_count()
+        go_on = self.hang()
+        self.service.startService()
+        self.store.merge(state(1, 1), Source.EVENT)
+        stops = [self.service.stopService(), self.service.stopService()]
+        self.store.merge(state(2, 2), Source.EVENT)
+        go_on()
+        yield gatherResults(stops)
+        self.store.merge(state(3, 3), Source.EVENT)
+        assert self.path.read_text() == "2\n"
+        assert threading.active_count() == threads
+        assert self.clock.getDelayedCalls() == []
+
+
+class Logged(Followed):
+    """The same, and what the value file logs."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.lines: list[str] = []
+        globalLogPublisher.addObserver(self.look)
+        self.addCleanup(globalLogPublisher.removeObserver, self.look)
+
+    def look(self, event: LogEvent) -> None:
+        """Keep the lines that the value file logs."""
+        if event["log_namespace"] == "onevalue.features.files.value_file.ValueFile" and "log_failure" not in event:
+            self.lines.append(formatEvent(event))
+
+
+class WrittenTests(Logged):
+    """`written`: what a program waits for that will read the file."""
+
+    def read(self) -> "Deferred[str]":
+        """Wait as a program does, then read."""
+        return self.service.written().addCallback(lambda _: self.path.read_text())
+
+    @inlineCallbacks
+    def test_a_program_finds_the_state_or_a_later_one(self) -> Steps:
+        """However slow the disk is, and whatever is written meanwhile."""
+        go_on = self.hang()
+        self.service.startService()
+        first = self.read()
+        self.store.merge(state(1, 1), Source.EVENT)
+        second = self.read()
+        self.assertNoResult(first)
+        go_on()
+        assert (yield first) in {"42\n", "1\n"}
+        assert (yield second) == "1\n"
+        assert self.successResultOf(self.read()) == "1\n"
+        assert self.pauses() == [LOOK_INTERVAL_S]  # no deadline of a reader is left
+
+    @inlineCallbacks
+    def test_changes_without_end_keep_nobody_waiting(self) -> Steps:
+        """The file is always behind, but shows later states than those that were waited for."""
+        write = self.service.write
+
+        def write_and_change(newest: State) -> None:
+            write(newest)
+            next_one = newest.generation + 1
+            self.clock.callFromThread(self.store.merge, state(next_one, next_one), Source.EVENT)
+
+        with mock.patch.object(self.service, "write", write_and_change):
+            self.service.startService()
+            for _ in range(3):
+                wanted = self.store.current
+                yield self.service.written()
+                assert self.service._written is not None
+                assert self.service._written >= wanted
+
+    @inlineCallbacks
+    def test_nobody_waits_long_for_a_disk_that_hangs(self) -> Steps:
+        """One line of the log says so, and the next changes are not kept back while it hangs."""
+        go_on = self.hang()
+        self.service.startService()
+        waiting = [self.service.written() for _ in range(3)]
+        self.clock.advance(HEARD_WITHIN_S * 0.99)
+        self.assertNoResult(waiting[0])
+        self.clock.advance(HEARD_WITHIN_S * 0.01 + 1e-6)
+        for each in waiting:
+            self.successResultOf(each)
+        self.store.merge(state(1, 1), Source.EVENT)
+        self.successResultOf(self.service.written())
+        assert [line.partition(" after")[0] for line in self.lines] == ["The value file is not written"]
+        go_on()
+        yield self.quiet()
+        yield self.quiet()
+        assert self.path.read_text() == "1\n"
+
+    @inlineCallbacks
+    def test_nobody_waits_for_a_disk_that_refuses(self) -> Steps:
+        """The next try comes after a pause, and may fail too."""
+        with mock.patch("os.fsync", side_effect=OSError(28, "No space left on device")):
+            self.service.startService()
+            waiting = self.service.written()
+            yield self.quiet()
+            self.successResultOf(waiting)
+        self.successResultOf(self.service.written())
+
+
+class TroubleTests(Logged):
+    """The disk fails or hangs."""
+
+    @inlineCallbacks
+    def test_it_is_tried_again_until_it_succeeds(self) -> Steps:
+        """Try again after growing pauses, and log each reason once."""
+        self.folder.rename(away := self.folder.with_name(f"{self.folder.name}-away"))
+        self.service.startService()
+        yield self.quiet()
+        pause_s = RETRY_MIN_S
+        for _ in range(10):
+            yield self.after(pause_s)
+            pause_s = min(2 * pause_s, RETRY_MAX_S)
+        assert not self.healthy()
+        assert len(self.lines) == 1
+        assert f"{self.path}: No such file or directory" in self.lines[0]
+        away.rename(self.folder)
+        yield self.after(RETRY_MAX_S)
+        assert (self.path.read_text(), self.healthy(), len(self.lines)) == ("42\n", True, 2)
+
+    @inlineCallbacks
+    def test_a_new_value_is_tried_at_once(self) -> Steps:
+        """It may be a kill switch, and what was in its way may be gone. The pauses then begin anew."""
+        self.path.mkdir()
+        self.service.startService()
+        yield self.quiet()
+        yield self.after(RETRY_MIN_S)
+        self.store.merge(state(1, 1), Source.EVENT)
+        yield self.quiet()
+        yield self.after(RETRY_MIN_S)
+        self.path.rmdir()
+        self.store.merge(state(2, 2), Source.EVENT)
+        yield self.quiet()
+        assert (self.path.read_text(), self.healthy()) == ("2\n", True)
+
+    @inlineCallbacks
+    def test_another_reason_is_logged_too(self) -> Steps:
+        """Log a new reason, and show it in the status."""
+        self.path.mkdir()
+        self.service.startService()
+        yield self.quiet()
+        assert "Is a directory" in str(self.service.status()["trouble"])
+        with mock.patch("os.fsync", side_effect=OSError(28, "No space left on device")):
+            self.clock.advance(RETRY_MIN_S)
+            yield self.quiet()
+        assert "No space left" in str(self.service.status()["trouble"])
+        assert len(self.lines) == 2
+
+    @inlineCallbacks
+    def test_a_last_try_is_made_at_the_stop(self) -> Steps:
+        """Try once more, and stop even if that fails."""
+        self.path.mkdir()
+        self.service.startService()
+        yield self.quiet()
+        self.path.rmdir()
+        yield self.service.stopService()
+        assert self.path.read_text() == "42\n"
+        other = ValueFile(reactor=self.clock, store=self.store, path=self.folder / "no" / "value")
+        other.startService()
+        yield other.stopService()
+        assert self.clock.getDelayedCalls() == []
+
+    @inlineCallbacks
+    def test_a_disk_that_hangs_is_trouble_until_it_answers(self) -> Steps:
+        """Stop without waiting for the disk; the file is whole if the disk answers later."""
+        go_on = self.hang()
+        self.service.startService()
+        self.clock.advance(SLOW_S)
+        assert "not answered for 10 s" in str(self.service.status()["trouble"])
+        node = Node(self.clock, [], [Stop(self.service.stopService, 1.0)])
+        stopped = node.stopService()
+        self.assertNoResult(stopped)
+        self.clock.advance(1.0)
+        self.successResultOf(stopped)
+        quiet = self.quiet()
+        go_on()
+        yield quiet
+        assert (self.path.read_text(), self.healthy()) == ("42\n", True)
+
+    @inlineCallbacks
+    def test_a_fault_of_ours_is_logged_and_tried_again(self) -> Steps:
+        """Log a traceback."""
+        with mock.patch("os.fchmod", side_effect=ZeroDivisionError("x")):
+            self.service.startService()
+            yield self.quiet()
+        assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
+        self.clock.advance(RETRY_MIN_S)
+        yield self.quiet()
+        assert (self.path.read_text(), self.healthy()) == ("42\n", True)
+
+
+class OthersTests(Logged):
+    """Somebody else removes or changes the file."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.store.merge(state(1, 1), Source.EVENT)
+
+    def written(self) -> "Deferred[Any]":
+        """Start the service, and fire when the file is written."""
+        self.service.startService()
+        return self.quiet()
+
+    @inlineCallbacks
+    def test_it_is_there_again_after_the_next_look(self) -> Steps:
+        """It is healthy again when a look has found it as it was written."""
+        yield self.written()
+        changes: list[Callable[[], object]] = [self.path.unlink, lambda: self.path.write_text("2\n")]
+        for change in changes:
+            yield self.after(LOOK_INTERVAL_S)
+            assert self.healthy()
+            change()
+            yield self.after(LOOK_INTERVAL_S)
+            assert (self.path.read_text(), self.healthy()) == ("1\n", False)
+            assert "somebody else had removed or changed it" in self.lines[-1]
+            yield self.after(LOOK_INTERVAL_S)
+            assert self.healthy()
+
+    @inlineCallbacks
+    def test_who_changes_it_right_after_the_writing_is_noticed(self) -> Steps:
+        """Though the node has never seen the file as it was written."""
+        yield self.written()
+        self.path.write_text("2\n")
+        yield self.after(LOOK_INTERVAL_S)
+        assert (self.path.read_text(), self.healthy()) == ("1\n", False)
+
+    @inlineCallbacks
+    def test_a_look_at_an_idle_file_reads_nothing(self) -> Steps:
+        """After the first one, which compares the content."""
+        yield self.written()
+        yield self.after(LOOK_INTERVAL_S)
+        with (
+            mock.patch("pathlib.Path.read_bytes", side_effect=AssertionError),
+            mock.patch("os.open", side_effect=OSError),
+        ):
+            for _ in range(3):
+                yield self.after(LOOK_INTERVAL_S)
+        assert self.healthy()
+
+    @inlineCallbacks
+    def test_one_who_keeps_changing_it_is_answered_ever_less_often(self) -> Steps:
+        """One line of the log says so, and the file is in trouble until they stop."""
+        yield self.written()
+        pause_s = LOOK_INTERVAL_S
+        for number in range(6):
+            self.path.write_text("other")
+            yield self.after(pause_s)
+            assert (self.path.read_text(), self.healthy(), len(self.lines)) == ("1\n", False, 1)
+            pause_s = min(RETRY_MAX_S, 2 * pause_s if number else LOOK_INTERVAL_S)
+        yield self.after(RETRY_MAX_S)
+        assert self.healthy()
+        assert self.pauses() == [LOOK_INTERVAL_S]
+
+    @inlineCallbacks
+    def test_a_closed_file_stays_closed(self) -> Steps:
+        """Mode and owner are for people to change, and no reason to write the file."""
+        yield self.written()
+        yield self.after(LOOK_INTERVAL_S)
+        before = self.path.stat().st_ino
+        self.path.chmod(0o600)
+        yield self.after(LOOK_INTERVAL_S)
+        assert (self.path.stat().st_ino, self.healthy()) == (before, True)
+
+
+class ReaderTests(SynchronousTestCase):
+    """Other programs read the file."""
+
+    def test_a_reader_never_sees_half_a_file(self) -> None:
+        """Write long and short values in turn; every reading finds one of them, whole."""
+        folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, folder)
+        values: list[Value] = [1, "x" * 100_000]
+        replace_text(folder / "value", canonical(values[0]))
+        over = threading.Event()
+
+        def write() -> None:
+            with mock.patch("os.fsync"):
+                for number in range(200):
+                    replace_text(folder / "value", canonical(values[number % 2]))
+            over.set()
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        lengths: dict[int, None] = {}
+        while not over.is_set():
+            lengths[len((folder / "value").read_bytes())] = None
+        writer.join()
+        assert set(lengths) <= {2, 100_003}

@@ -1,0 +1,182 @@
+"""What programs get for flags in the format of flagd, what their writers hear, and the bound on the time of rules."""
+
+import json
+import random
+import signal
+import time
+from copy import deepcopy
+from typing import Any
+
+import pytest
+from openfeature.contrib.tools.flagd.core.targeting.targeting import OPERATORS as OPERATORS_OF_LIBRARY
+from openfeature.evaluation_context import EvaluationContext
+from openfeature.exception import GeneralError, ParseError
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.document.flag_documents import flag_warnings
+from onevalue.document.flag_rules import OPERATORS
+from onevalue.document.values import Value
+from onevalue.features.flags.evaluation import RULES_TIME_MAX_S, flags_of, in_limited_time
+
+ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+PRO: Any = {"and": [{"==": [{"var": "plan"}, "pro"]}, {"$ref": "ours"}]}
+AGED: Any = {"if": [{"sem_ver": [{"var": "app"}, ">=", "1.2"]}, "on", {"<": [1, {"var": "age"}, 9]}, "off", None]}
+DOCUMENT: Any = {
+    "flags": {
+        "sale": {**ON, "targeting": {"if": [PRO, "on", {"fractional": [{"var": "email"}, ["on", 10], ["off", 90]]}]}},
+        "limit": {**ON, "variants": {"on": 1, "off": 2.5}, "targeting": AGED, "metadata": {"team": "shop"}},
+        "chat": {**ON, "variants": {"true": "x", "false": ""}, "defaultVariant": None, "targeting": PRO},
+        "plain": True,
+    },
+    "$evaluators": {"ours": {"ends_with": [{"var": "email"}, "@example.com"]}},
+}
+USERS = [
+    EvaluationContext("ann", {"plan": "pro", "email": "ann@example.com", "app": "1.3.0", "age": 3}),
+    EvaluationContext("bob", {"plan": "free", "email": "bob@example.org", "app": "1.0.0", "age": 30}),
+    EvaluationContext(None, {"email": "eve@example.com"}),
+]
+PIECES: list[Any] = [
+    *(None, True, False, 0, -1, 10.0, 2.5, "", "on", "10", "enabled", "\x1b", [], ["on"], ["on", 10], [[]], {}),
+    *({"$ref": "ours"}, {"$ref": 1}, {"a": 1, "b": 2}, {"fractional": []}, {"fractional": [["on"]]}, {"if": []}),
+]
+NAMES = [*("state", "variants", "defaultVariant", "defaultVarient", "targeting", "metadata", "flags", "$evaluators")]
+NAMES += ["on", "off", "if", "==", "fractional", "$ref", "description", "key", "", "and", "or", "!"]
+
+
+def evaluated(flag: Any, user: EvaluationContext = USERS[0]) -> Any:
+    """Return the answer for a user to a flag, as an object."""
+    return json.loads(flags_of({"flags": {"sale": flag}})["sale"].evaluate(user)[1])
+
+
+def places(value: Any) -> list[tuple[Any, Any]]:
+    """Return each object and list in a value, with each name or index in it."""
+    names = list(value) if isinstance(value, dict) else range(len(value)) if isinstance(value, list) else []
+    return [place for name in names for place in ((value, name), *places(value[name]))]
+
+
+def changed(document: Any, chance: random.Random) -> Any:
+    """Return the document with some random mistakes."""
+    document = deepcopy(document)
+    for _ in range(chance.choice((1, 1, 2, 4))):
+        holder, name = chance.choice(places(document) or [({"": 1}, "")])
+        match chance.randrange(4):
+            case 0:
+                del holder[name]
+            case 1 if isinstance(holder, dict):
+                holder[chance.choice(NAMES)] = holder.pop(name)
+            case 2 if isinstance(holder, dict):
+                holder[chance.choice(NAMES)] = deepcopy(chance.choice(PIECES))
+            case _:
+                holder[name] = deepcopy(chance.choice(PIECES))
+    return document
+
+
+class FlagTests(SynchronousTestCase):
+    """One flag."""
+
+    def test_further_members_do_no_harm(self) -> None:
+        """Ignore what flagd does not know, and metadata that it does not take."""
+        more = {"description": "summer", "owner": ["ann"], "metadata": {"team": "shop", "since": {}}}
+        answer = evaluated({**ON, **more})
+        assert (answer["value"], answer["metadata"]) == (True, {"team": "shop"})
+        strange: list[Value] = [[1], {"owner": {"team": "shop"}}]
+        for metadata in strange:
+            assert flags_of({"flags": {"sale": True}, "metadata": metadata})["sale"].evaluate(USERS[0])[0] == 200
+
+    def test_a_whole_weight_may_be_written_with_a_point(self) -> None:
+        """10.0 is 10, as for the other clients of flagd."""
+        for on, off, value in [(1.0, 0.0, True), (0.0, 1.0, False)]:
+            assert evaluated({**ON, "targeting": {"fractional": [["on", on], ["off", off]]}})["value"] is value
+
+    def test_flags_may_be_a_list(self) -> None:
+        """Take each flag by its key, as flagd does."""
+        found = flags_of({"flags": [{"key": "a", **ON}, {"key": "b", **ON, "defaultVariant": "off"}]})
+        assert [json.loads(flag.evaluate(USERS[0])[1])["value"] for flag in found.values()] == [True, False]
+        with pytest.raises(ParseError):
+            flags_of({"flags": [ON]})
+
+    def test_a_flag_that_is_as_it_was_is_not_made_again(self) -> None:
+        """Make it anew if it has changed, or the rules or metadata that it shares. 1 is not true."""
+        flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
+        first: Any = {"flags": {"a": flag, "b": True}, "$evaluators": {"pro": True}}
+        before = flags_of(first)
+        changes: list[tuple[Any, list[str]]] = [
+            ({}, []),
+            ({"flags": {"a": flag, "b": 1}}, ["b"]),
+            ({"$evaluators": {"pro": False}}, ["a", "b"]),
+            ({"metadata": {"team": "shop"}}, ["a", "b"]),
+        ]
+        for change, new in changes:
+            after = flags_of(deepcopy({**first, **change}), before)
+            assert [name for name in after if after[name] is not before[name]] == new
+            alone = flags_of({**first, **change})
+            assert [each.evaluate(USERS[0]) for each in after.values()] == [
+                each.evaluate(USERS[0]) for each in alone.values()
+            ]
+        plain = flags_of({"a": flag, "b": True}, before)
+        assert json.loads(plain["a"].evaluate(USERS[0])[1])["value"] == flag
+
+
+class WarningTests(SynchronousTestCase):
+    """What writers are told, compared with what programs get."""
+
+    def test_all_operators_of_the_library_are_known(self) -> None:
+        """The library's table leaves those out that evaluate their arguments themselves."""
+        special = {"if", "?:", "and", "or", "filter", "reduce", "map", "all", "some", "none"}
+        assert OPERATORS.keys() == OPERATORS_OF_LIBRARY.keys() | special
+
+    def test_where_nothing_is_wrong_each_user_gets_an_answer(self) -> None:
+        """Make mistakes in a document. If the writer hears of none, no program gets an error. Never raise."""
+        assert flag_warnings(DOCUMENT) == []
+        silent = 0
+        for seed in range(1500):
+            document = changed(DOCUMENT, random.Random(seed))
+            flag_warnings(document)
+            if flag_warnings(document, expected=True):
+                continue
+            silent += 1
+            for flag in flags_of(document).values():
+                for user in USERS:
+                    status, text = flag.evaluate(user)
+                    assert status == 200, f"seed {seed}: {text!r}"
+        assert 100 < silent < 1400
+
+
+class TimeTests(SynchronousTestCase):
+    """The bound on the time of rules."""
+
+    def test_only_rules_are_ended(self) -> None:
+        """Other code may run meanwhile, such as a finalizer, which would swallow the error."""
+
+        def compute() -> str:
+            until = time.thread_time() + 2 * RULES_TIME_MAX_S
+            while time.thread_time() < until:
+                pass
+            return "done"
+
+        assert in_limited_time(compute) == "done"
+
+    def test_a_signal_that_comes_late_ends_nothing(self) -> None:
+        """It was for the request before. Send one whenever a rule reads a fact about the user."""
+
+        class Facts(dict[str, Value]):
+            def get(self, name: str, default: Value = None) -> Value:
+                signal.raise_signal(signal.SIGPROF)
+                return super().get(name, default)
+
+        rule: Any = {"if": [{"==": [{"var": "user.plan"}, "pro"]}, "on", "off"]}
+        flag = flags_of({"flags": {"sale": {**ON, "defaultVariant": "off", "targeting": rule}}})["sale"]
+        facts: Any = Facts(plan="pro")
+        user = EvaluationContext("ann", {"user": facts})
+        assert json.loads(in_limited_time(lambda: flag.evaluate(user))[1])["value"] is True
+
+    def test_rules_are_ended_again_and_again(self) -> None:
+        """Each time, whatever the library was doing."""
+        loops: Value = 1
+        for _ in range(12):
+            loops = {"map": [list(range(10)), loops]}
+        for operator in ("map", "all", "some", "none", "filter"):
+            rule: Value = {operator: [[1, 2, 3], {"!": loops}]}
+            flag = flags_of({"flags": {"sale": {**ON, "targeting": rule}}})["sale"]
+            with pytest.raises(GeneralError, match="compute for more than"):
+                in_limited_time(lambda flag=flag: flag.evaluate(USERS[0]))

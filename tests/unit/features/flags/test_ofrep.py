@@ -1,0 +1,409 @@
+"""Feature flags by OFREP: what programs and pages get for a value, a user and a token."""
+
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Mapping
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+from twisted.logger import capturedLogs
+from twisted.python.usage import UsageError
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import ConfigError
+from onevalue.common.secret_files import parse_tokens
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.features.flags import ofrep
+from onevalue.features.flags.evaluation import Flag, flags_of
+from onevalue.features.flags.ofrep import REQUEST_SIZE_MAX
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.fakes import TurnClock
+from tests.support.web_node import Response, WebNode, unchunked
+from tests.unit.node.test_options import parse
+
+FLAGS = "/ofrep/v1/evaluate/flags"
+EVENTS = "/ofrep/v1/events"
+ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+SHOP = "https://shop.example"
+READ, WRITE = "read-token-of-tests", "write-token-of-tests"
+
+
+def holding(value: object, **more: Any) -> WebNode:
+    """Return a node with --ofrep that holds this value."""
+    node = WebNode(options=["--ofrep"], **more)
+    assert node.put(json.dumps(value).encode()).status == 200
+    return node
+
+
+def ask(node: WebNode, key: str = "", body: str = "", **headers: str) -> Response:
+    """Ask for one flag, or for all."""
+    named = {name.replace("_", "-"): value for name, value in headers.items()}
+    return node.request("POST", f"{FLAGS}/{key}" if key else FLAGS, body.encode(), named)
+
+
+def user(key: str | None = None, **facts: object) -> str:
+    """Return the body of a request for this user."""
+    return json.dumps({"context": {**({} if key is None else {"targetingKey": key}), **facts}})
+
+
+def value_of(node: WebNode, key: str, body: str = "") -> object:
+    """Return the value of a flag; "default" if the program is to take its own."""
+    answer = ask(node, key, body)
+    assert answer.status == 200, answer
+    assert {"key", "reason", "variant"} <= answer.json.keys()
+    return answer.json.get("value", "default")
+
+
+class ObjectTests(SynchronousTestCase):
+    """A value that is an object, and no document in flagd's format."""
+
+    def test_each_member_is_a_flag(self) -> None:
+        """Answer with the member of that name, of any type. A number keeps its form, which typed clients look at."""
+        members = {"sale": True, "limit": 1, "ratio": 1.0, "text": "x", "a/b": {"c": [1]}, "é": []}
+        node = holding(members)
+        for key, value in members.items():
+            found = value_of(node, key.replace("é", "%C3%A9"))
+            assert (found, type(found)) == (value, type(value))
+        sale = {"key": "sale", "value": True, "reason": "STATIC", "variant": "value", "metadata": {}}
+        assert ask(node, "sale").json == sale
+
+    def test_null_leaves_the_choice_to_the_program(self) -> None:
+        """Answer without a value."""
+        assert value_of(holding({"sale": None}), "sale") == "default"
+
+    def test_a_flag_that_is_not_there(self) -> None:
+        """Answer with the error of the protocol."""
+        answer = ask(holding({}), "sale")
+        assert (answer.status, answer.json["key"], answer.json["errorCode"]) == (404, "sale", "FLAG_NOT_FOUND")
+
+
+class DocumentTests(SynchronousTestCase):
+    """A document in flagd's format."""
+
+    def test_flags_may_be_plain_here_too(self) -> None:
+        """Take what is no object as it is. So flags can stand beside other things in the value."""
+        node = holding({"flags": {"sale": True, "limit": 10, "chat": ON, "none": None}, "release": "v1"})
+        assert [value_of(node, key) for key in ("sale", "limit", "chat", "none")] == [True, 10, True, "default"]
+        assert ask(node, "release").status == 404
+
+    def test_rules_choose_by_the_user(self) -> None:
+        """Evaluate the rule for the facts in the request. Without a match the default variant counts."""
+        rule = {"if": [{"in": [{"var": "plan"}, ["pro", "team"]]}, "on", None]}
+        node = holding({"flags": {"chat": {**ON, "defaultVariant": "off", "targeting": rule}}})
+        assert value_of(node, "chat", user(plan="pro")) is True
+        assert value_of(node, "chat", user(plan="free")) is False
+        assert value_of(node, "chat") is False
+
+    def test_a_share_of_the_users_gets_a_flag(self) -> None:
+        """Give a user the same answer each time, and about as many users the flag as `fractional` says."""
+        rule = {"fractional": [["on", 30], ["off", 70]]}
+        node = holding({"flags": {"new": {**ON, "targeting": rule}}})
+        found = [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
+        assert found == [value_of(node, "new", user(f"user-{number}")) for number in range(200)]
+        assert 40 < found.count(True) < 80
+
+    def test_rules_that_flags_share(self) -> None:
+        """Put the rule of `$evaluators` in place of its name, whatever its text has in it."""
+        chat = {**ON, "targeting": {"if": [{"$ref": "is ann"}, "on", "off"]}}
+        node = holding({"flags": {"chat": chat}, "$evaluators": {"is ann": {"==": [{"var": "name"}, 'Änn "\\1"']}}})
+        assert value_of(node, "chat", user(name='Änn "\\1"')) is True
+        assert value_of(node, "chat", user(name="bob")) is False
+
+    def test_a_flag_that_is_off_leaves_the_choice_to_the_program(self) -> None:
+        """Answer without a value if the flag is disabled, or has no default variant."""
+        node = holding({"flags": {"a": {**ON, "state": "DISABLED"}, "b": {**ON, "defaultVariant": None}}})
+        assert [value_of(node, "a"), value_of(node, "b")] == ["default", "default"]
+
+    def test_all_variants_of_a_number_have_one_type(self) -> None:
+        """Answer with 1.0 if another variant is 0.5: typed clients refuse an integer there."""
+        ratio = {"state": "ENABLED", "variants": {"all": 1, "half": 0.5}, "defaultVariant": "all"}
+        assert b'"value": 1.0' in ask(holding({"flags": {"ratio": ratio}}), "ratio").body
+
+
+class BrokenTests(SynchronousTestCase):
+    """Values and requests that are wrong. The answer is an error of the protocol, so programs take their defaults."""
+
+    def refused(self, answer: Response, code: str) -> str:
+        """Check an error, and return its details."""
+        assert (answer.status, answer.json["errorCode"]) == (400, code), answer
+        return str(answer.json["errorDetails"])
+
+    def test_a_broken_flag_does_not_break_the_others(self) -> None:
+        """Answer with an error for that flag only, alone and among all."""
+        broken = {"a": {}, "b": {**ON, "state": "on"}, "c": {**ON, "defaultVariant": "no"}, "d": {**ON, "variants": {}}}
+        node = holding({"flags": {**broken, "good": ON}})
+        for key in broken:
+            assert "flagd's format" in self.refused(ask(node, key), "PARSE_ERROR")
+        assert value_of(node, "good") is True
+        errors = [each.get("errorCode") for each in ask(node).json["flags"]]
+        assert errors == ["PARSE_ERROR"] * len(broken) + [None]
+
+    def test_a_value_without_flags(self) -> None:
+        """Refuse one flag and all flags."""
+        values: list[Value] = [42, [], {"flags": [1]}, {"flags": {}, "$evaluators": 1}]
+        for value in values:
+            node = holding(value)
+            self.refused(ask(node, "sale"), "PARSE_ERROR")
+            self.refused(ask(node), "PARSE_ERROR")
+
+    def test_a_rule_that_fails(self) -> None:
+        """Refuse what the rule makes of the user, and answer the next one."""
+        rules = {"a": {"nothing": 1}, "b": {"%": [1, {"var": "n"}]}, "c": {"var": "name"}}
+        node = holding({"flags": {key: {**ON, "targeting": rule} for key, rule in rules.items()}})
+        self.refused(ask(node, "a"), "PARSE_ERROR")
+        self.refused(ask(node, "b", user(n=0)), "GENERAL")
+        self.refused(ask(node, "c", user(name="nobody")), "GENERAL")
+        assert value_of(node, "c", user(name="on")) is True
+
+    def test_rules_that_compute_for_too_long(self) -> None:
+        """End them, whether they take time or memory, and answer the next request."""
+        loops: Value = 1
+        for _ in range(12):
+            loops = {"map": [list(range(10)), loops]}
+        twice = {"cat": [{"var": "accumulator"}, {"var": "accumulator"}]}
+        rules = {"long": loops, "large": {"reduce": [list(range(60)), twice, "x"]}}
+        flags = {key: {**ON, "targeting": rule} for key, rule in rules.items()}
+        node = holding({"flags": {**flags, "sale": ON}})
+        for key in ("long", "large", ""):
+            assert "compute for more than" in self.refused(ask(node, key), "GENERAL")
+        assert value_of(node, "sale") is True
+
+    def test_a_malformed_request(self) -> None:
+        """Say what is wrong. A request without a user is fine."""
+        node = holding({"sale": True})
+        for body in ("", "{}", '{"context": {}}', '{"context": null}'):
+            assert value_of(node, "sale", body) is True
+        for code, body in [
+            ("PARSE_ERROR", "{"),
+            ("INVALID_CONTEXT", "[]"),
+            ("INVALID_CONTEXT", '{"context": 1}'),
+            ("INVALID_CONTEXT", '{"context": {"targetingKey": 1}}'),
+            ("INVALID_CONTEXT", user("x" * REQUEST_SIZE_MAX)),
+        ]:
+            self.refused(ask(node, "sale", body), code)
+            self.refused(ask(node, "", body), code)
+
+    def test_a_state_is_read_once_and_its_troubles_are_named_once(self) -> None:
+        """Read the value again only when it has changed."""
+        read: list[Value] = []
+
+        def counted(value: Value, before: Mapping[str, Flag]) -> object:
+            read.append(value)
+            return flags_of(value, before)
+
+        self.patch(ofrep, "flags_of", counted)
+        node = holding({"flags": {"sale": ON, "chat": {}}})
+        with capturedLogs() as logged:
+            for value in (None, b"43"):
+                if value:
+                    node.put(value)
+                for _ in range(3):
+                    ask(node, "sale")
+                    ask(node)
+        assert len(read) == 2
+        first, second = [event["troubles"] for event in logged if "troubles" in event]
+        assert first.startswith("programs cannot use flag chat: state must be ")
+        assert "no JSON object" in second
+
+    def test_a_mistake_is_named_when_it_is_made(self) -> None:
+        """Do not name it again when another flag changes."""
+        node = holding({"flags": {"sale": ON, "chat": {}}})
+        with capturedLogs() as logged:
+            for sale in (ON, {**ON, "defaultVariant": "off"}, {**ON, "state": "on"}):
+                node.put(json.dumps({"flags": {"sale": sale, "chat": {}}}).encode())
+                ask(node)
+        first, second = [event["troubles"] for event in logged if "troubles" in event]
+        assert ("flag chat" in first, "flag chat" in second, "flag sale" in second) == (True, False, True)
+
+
+class WriterTests(SynchronousTestCase):
+    """Whoever writes flags hears of a mistake, and the write stands."""
+
+    def test_the_answer_to_a_write_names_the_mistakes(self) -> None:
+        """Add `warnings` to the answer. Without a mistake, or without --ofrep, there is none."""
+        node, other = WebNode(options=["--ofrep"]), WebNode()
+        broken = json.dumps({"flags": {"sale": {**ON, "state": "enabled"}, "chat": {"enabled": True}}}).encode()
+        answer = node.put(broken)
+        assert (answer.status, answer.json["value"]) == (200, json.loads(broken))
+        first, *_ = answer.json["warnings"]
+        assert first == "programs cannot use flag sale: state must be ENABLED or DISABLED"
+        assert len(answer.json["warnings"]) == 3
+        assert "warnings" not in other.put(broken).json
+        for right in ({"flags": {"sale": ON}}, {"sale": True}, 42):
+            assert "warnings" not in node.put(json.dumps(right).encode()).json
+
+    def test_in_a_rollout_the_new_value_counts(self) -> None:
+        """Judge what the hosts of the first stage read."""
+        node = holding({"flags": {"sale": ON}})
+        stage = {"on": ["n1"], "next": {"flags": {"sale": {**ON, "state": "on"}}}}
+        headers = {"If-Match": f'"{node.store.current.tag}"'}
+        answer = node.request("PUT", "/v1/rollout", json.dumps(stage).encode(), headers)
+        assert answer.status == 200, answer
+        assert len(answer.json["warnings"]) == 1
+
+
+class PageTests(SynchronousTestCase):
+    """All flags at once, as web pages ask for them."""
+
+    def test_a_page_may_be_opened_before_the_first_flags(self) -> None:
+        """Answer that there are none yet. After an error, the page would not listen for them."""
+        node = WebNode(options=["--ofrep"])
+        answer = ask(node)
+        assert (answer.status, answer.json["flags"], len(answer.json["eventStreams"])) == (200, [], 1)
+        assert (ask(node, "sale").status, ask(node, "sale").json["errorCode"]) == (404, "FLAG_NOT_FOUND")
+        node.put(b'{"sale": true}')
+        assert [each["value"] for each in ask(node).json["flags"]] == [True]
+
+    def test_all_nodes_have_the_same_tag(self) -> None:
+        """The order in which somebody has written the members does not matter."""
+        one = holding({"b": 1, "a": {"d": 1, "c": 2}})
+        other = holding({"a": {"c": 2, "d": 1}, "b": 1})
+        tag = ask(one).headers["etag"]
+        assert ask(other, If_None_Match=tag).status == 304
+
+    def test_a_tag_without_quotes_matches_nothing(self) -> None:
+        """The protocol's own example has one."""
+        node = holding({"sale": True})
+        answer = ask(node, If_None_Match="abc123xyz")
+        assert (answer.status, len(answer.json["flags"])) == (200, 1)
+
+    def test_a_page_that_has_the_flags_need_not_get_them_again(self) -> None:
+        """Answer 304 until a flag has changed, for this user. A slash at the end of the path does not matter."""
+        rule = {"if": [{"==": [{"var": "targetingKey"}, "ann"]}, "on", "off"]}
+        document = {"flags": {"chat": {**ON, "targeting": rule}, "sale": ON}}
+        node = holding(document)
+        first = ask(node, "", user("ann"))
+        assert [each["value"] for each in first.json["flags"]] == [True, True]
+        tag = first.headers["etag"]
+        for path in (FLAGS, f"{FLAGS}/", f"{FLAGS}?flagConfigEtag=x"):
+            again = node.request("POST", path, user("ann").encode(), {"If-None-Match": tag})
+            assert (again.status, again.body) == (304, b"")
+        assert ask(node, "", user("bob"), If_None_Match=tag).status == 200
+        node.put(json.dumps({"flags": {**document["flags"], "sale": {**ON, "defaultVariant": "off"}}}).encode())
+        assert ask(node, "", user("ann"), If_None_Match=tag).status == 200
+
+    def test_a_page_hears_of_a_change(self) -> None:
+        """Send an event when the value changes, at the place that the answer names."""
+        clock = TurnClock()
+        node = WebNode(options=["--ofrep"], clock=clock)
+        node.store.merge(State(Generation(1), {"sale": True}), Source.EVENT)
+        [stream] = ask(node).json["eventStreams"]
+        assert (stream["type"], stream["endpoint"]) == ("sse", {"requestUri": EVENTS})
+        wire = node.start_request("GET", EVENTS)
+        head, _, content = wire.take_bytes().partition(b"\r\n\r\n")
+        assert b"text/event-stream" in head
+        node.store.merge(State(Generation(2), {"sale": False}), Source.EVENT)
+        clock.turn(3)
+        *_, event = unchunked(content + wire.take_bytes()).decode().strip().split("\n\n")
+        data = json.loads(event.partition("data: ")[2])
+        assert data == {"type": "refetchEvaluation", "etag": f'"{node.store.current.tag}"'}
+        assert "event:" not in event
+
+    def test_a_page_whose_stream_broke_hears_that_a_switch_was_undone(self) -> None:
+        """It may have asked between. Send nothing for a write that left the value as it was."""
+        node = holding({"sale": True})
+        first = node.start_request("GET", EVENTS).take_bytes()
+        known = first.partition(b"id: ")[2].partition(b"\n")[0].decode()
+        again = {"Last-Event-ID": known}
+        node.put(b'{"sale": true}')
+        assert b"refetchEvaluation" not in node.start_request("GET", EVENTS, headers=again).take_bytes()
+        node.put(b'{"sale": false}')
+        node.put(b'{"sale": true}')
+        assert b"refetchEvaluation" in node.start_request("GET", EVENTS, headers=again).take_bytes()
+
+    def test_the_stream_of_the_value_is_still_there(self) -> None:
+        """Programs that follow the value get states at /v1/watch, not events of this protocol."""
+        node = holding({"sale": True})
+        assert b'"value": {"sale":true}' in node.start_request("GET", "/v1/watch").take_bytes()
+        assert b"refetchEvaluation" in node.start_request("GET", EVENTS).take_bytes()
+
+    def test_streams_have_the_bound_of_all_watchers(self) -> None:
+        """Refuse a stream if too many clients watch or wait, and end them all when the node stops."""
+        node = WebNode(options=["--ofrep"], connections_max=10, clock=TurnClock())
+        wires = [node.start_request("GET", path, peer="127.0.0.1") for path in [EVENTS, "/v1/watch"] * 4]
+        assert node.site.traffic.watchers == 8
+        [refused] = node.start_request("GET", EVENTS).take_responses()
+        assert (refused.status, "retry-after" in refused.headers) == (503, True)
+        node.site.end_waiting()
+        node.clock.advance(0)
+        assert node.site.traffic.watchers == 0
+        assert all(wire.take_bytes().endswith(b"0\r\n\r\n") for wire in wires)
+
+
+class AccessTests(SynchronousTestCase):
+    """Who may ask."""
+
+    def test_a_token_to_read_is_enough(self) -> None:
+        """Refuse a client without a token. Name no stream then: a browser could not send its token there."""
+        node = holding({"sale": True})
+        node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
+        assert ask(node, "sale").status == 401
+        assert node.get(EVENTS).status == 401
+        answer = ask(node, "", "", Authorization=f"Bearer {READ}")
+        assert (answer.status, answer.json["eventStreams"]) == (200, [])
+        node.context.access.tokens = parse_tokens(f"write {WRITE}")
+        assert len(ask(node).json["eventStreams"]) == 1
+
+    def test_a_token_may_come_as_an_api_key(self) -> None:
+        """Take the header X-API-Key, which the protocol names, too: here, and nowhere else."""
+        node = holding({"sale": True})
+        node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
+        assert ask(node, "sale", X_API_Key=READ).status == 200
+        assert ask(node, "sale", X_API_Key="another-token-of-tests").status == 401
+        assert node.get("/v1/value", X_API_Key=READ).status == 401
+        assert node.put(b"1", X_API_Key=WRITE).status == 401
+
+    def test_without_the_option_there_is_nothing(self) -> None:
+        """Answer 404."""
+        assert ask(WebNode(), "sale").status == 404
+
+    def test_pages_of_named_sites_may_read(self) -> None:
+        """Let browsers show them answers and refusals. Let no other site read, and let none write."""
+        node = holding({"sale": True}, cors_origins=[SHOP])
+        there = {"Origin": SHOP, "Sec_Fetch_Site": "cross-site"}
+        for answer in (ask(node, "sale", **there), ask(node, "no", **there), node.get("/v1/value.json", **there)):
+            assert (answer.headers["access-control-allow-origin"], answer.headers["vary"]) == (SHOP, "Origin")
+        other = ask(node, "sale", Origin="https://evil.example", Sec_Fetch_Site="cross-site")
+        assert "access-control-allow-origin" not in other.headers
+        assert node.put(b"1", **there).status == 403
+        node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
+        refused = ask(node, "sale", **there)
+        assert (refused.status, refused.headers["access-control-allow-origin"]) == (401, SHOP)
+
+    def test_browsers_ask_first_whether_a_page_may_ask(self) -> None:
+        """Answer the preflight of a named site, also if reading needs a token, which browsers do not send there."""
+        node = holding({"sale": True}, cors_origins=[SHOP])
+        node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")
+        asked = {"Access-Control-Request-Method": "POST", "Access-Control-Request-Headers": "authorization,x-a"}
+        answer = node.request("OPTIONS", FLAGS, headers={"Origin": SHOP, **asked})
+        assert (answer.status, answer.headers["access-control-allow-headers"]) == (200, "authorization,x-a")
+        assert "PUT" not in answer.headers["access-control-allow-methods"]
+        assert node.request("OPTIONS", FLAGS, headers={"Origin": "https://evil.example", **asked}).status == 401
+
+
+class OptionTests(SynchronousTestCase):
+    """--ofrep and --cors-origin."""
+
+    def test_a_node_without_the_option_does_not_load_the_library(self) -> None:
+        """Look in a fresh process: it takes time and memory."""
+        program = "import sys, onevalue.tap; sys.exit('openfeature' in sys.modules)"
+        assert subprocess.run([sys.executable, "-c", program], check=False).returncode == 0
+
+    def test_a_missing_library_is_named(self) -> None:
+        """Say how to install it."""
+        line = re.escape(f"{sys.executable} -m pip install 'openfeature-flagd-core>=2,<3'")
+        with patch.dict(sys.modules, {"onevalue.features.flags.feature": None}), pytest.raises(ConfigError, match=line):
+            WebNode(options=["--ofrep"])
+
+    def test_sites_are_named_as_browsers_do(self) -> None:
+        """Refuse what no browser sends, which would never match."""
+        sites = ("https://shop.example", "http://localhost:3000", "http://[::1]:81")
+        assert parse("--cors-origin", ",".join(sites)).cors_origins == sites
+        for wrong in ("*", "shop.example", "https://shop.example/page", "null"):
+            with pytest.raises(UsageError, match="is no origin"):
+                parse("--cors-origin", wrong)

@@ -1,0 +1,351 @@
+"""GET /metrics, and the documentation, dashboard and alerts that name its metrics."""
+
+import json
+import re
+import shutil
+import tempfile
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import yaml
+from prometheus_client import ProcessCollector
+from prometheus_client.parser import text_string_to_metric_families
+from twisted.internet.interfaces import IReactorThreads
+from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import alsoProvides
+
+from onevalue.common.membership import EngineFigures, Status
+from onevalue.common.metrics import Histogram
+from onevalue.common.types import Generation
+from onevalue.features.metrics.exposition import OwnProcess
+from onevalue.features.redis.server import RedisService
+from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
+from onevalue.gossip.reports import figures_of
+from onevalue.gossip.serf.common import COUNTER_NAMES as SERF_COUNTERS
+from onevalue.gossip.settings import LAN
+from onevalue.gossip.swim.common import COUNTER_NAMES as SWIM_COUNTERS
+from onevalue.replication.core import COUNTERS as SPREAD_COUNTERS
+from onevalue.store.reports import Report
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.fakes import make_member
+from tests.support.journals import MemoryJournal
+from tests.support.memory_reactor import GossipReactor
+from tests.support.serf_net import hear_alive, make_serf
+from tests.support.web_node import WALL_TIME_S, WebNode
+
+ROOT = Path(__file__).parents[4]
+DEPLOY = ROOT / "deploy"
+OPERATING = ROOT / "docs" / "operating.md"
+HTTP = ROOT / "docs" / "http.md"
+
+Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
+
+
+class SqliteLike(MemoryJournal):
+    """Keeps states, and reports the status of a journal on disk."""
+
+    def status(self) -> dict[str, object]:
+        """See Journal."""
+        return {**super().status(), "kind": "sqlite", "behind": False, "waiting": 3, "failures": 2}
+
+
+def scrape(node: WebNode, **headers: str) -> Samples:
+    """Return all samples by name and labels."""
+    response = node.get("/metrics", **headers)
+    assert response.status == 200
+    families = text_string_to_metric_families(response.body.decode())
+    return {(s.name, tuple(sorted(s.labels.items()))): s.value for family in families for s in family.samples}
+
+
+def of(samples: Samples, sample: str, /, **labels: str) -> float | None:
+    """Return one sample; None if it is missing."""
+    return samples.get((sample, tuple(sorted(labels.items()))))
+
+
+def full_node() -> WebNode:
+    """Return a node that has all metrics: a journal, a value file, members, and an engine that measures everything."""
+    serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1.0))
+    serf.start(0.0)
+    hear_alive(serf, "n2", 2)
+    node = WebNode(
+        SqliteLike(), options=["--value-file=/tmp/value", "--value-dir=/tmp/values", "--rpc=::1", "--redis=1"]
+    )
+    [redis] = [server for each in node.context.features for server in each.services if isinstance(server, RedisService)]
+    redis.database.requests["get"] += 1
+    node.membership.engine_figures = replace(figures_of(serf), agent_connected=True)
+    node.membership.set_members(make_member("n1"), make_member("n2", suspect=True))
+    node.membership.contact_s = 0.25
+    node.store.merge(State(Generation(1), 43, "n2", WALL_TIME_S), Source.EVENT)
+    node.get("/get")
+    return node
+
+
+class MetricsTests(SynchronousTestCase):
+    """The samples of a scrape."""
+
+    def test_the_value_is_there_by_its_generation_and_as_a_number(self) -> None:
+        """Show true as 1, and leave out a value that is not a number."""
+        node = WebNode()
+        node.store.merge(State(Generation(3), True, "n2", WALL_TIME_S), Source.EVENT)
+        samples = scrape(node)
+        assert of(samples, "onevalue_value_generation") == 3
+        assert of(samples, "onevalue_value_number") == 1
+        assert of(samples, "onevalue_value_written_timestamp_seconds") == WALL_TIME_S
+        assert of(samples, "onevalue_info", name="n1", version="1.2.3") == 1
+        node.store.merge(State(Generation(4), "blue"), Source.EVENT)
+        assert of(scrape(node), "onevalue_value_number") is None
+
+    def test_when_the_value_was_written_is_left_out_where_nobody_knows(self) -> None:
+        """Leave out an unknown time: 0 would mean 1970."""
+        assert of(scrape(WebNode()), "onevalue_value_written_timestamp_seconds") is None
+
+    def test_the_age_of_the_value_counts_from_the_last_change(self) -> None:
+        """Ignore writes of the same value, also those before the start."""
+        journal = SqliteLike()
+        old = State(Generation(3), False, "n2", WALL_TIME_S - 500)
+        journal.contents = replace(journal.contents, state=old, changed=State(Generation(2), False, "n2", 7.0, "ann"))
+        node, name = WebNode(journal, old), "onevalue_value_changed_timestamp_seconds"
+        assert of(scrape(node), name) == 7.0
+        node.put(b"false")
+        assert of(scrape(node), name) == 7.0
+        assert node.get("/v1/status").json["changed"]["author"] == "ann"
+        node.put(b"true")
+        assert of(scrape(node), name) == WALL_TIME_S
+        assert of(scrape(WebNode()), name) is None
+
+    def test_a_rollout_and_a_failed_program_are_there(self) -> None:
+        """Count the hosts of the stage. Forget a failure with a value that holds no more."""
+        node = WebNode(state=State(Generation(1), {"a": 1}))
+        names = ("onevalue_rollout_hosts", "onevalue_applied_failed")
+        node.applied.take(Report(node.store.here.value_tag, ok=False))
+        assert [of(scrape(node), name) for name in names] == [0, 1]
+        node.store.merge(State(Generation(2), staged({"a": 1}, Stage(("n1", "n2"), {"a": 2}))), Source.EVENT)
+        assert [of(scrape(node), name) for name in names] == [2, 0]
+
+    def test_writes_count_by_how_they_ended(self) -> None:
+        """Count acknowledged writes apart from refused ones."""
+        node = WebNode()
+        assert node.put(b"1").status == 200
+        assert node.put(b"2", If_Match='"7-0000000000000000"').status == 412
+        samples = scrape(node)
+        assert of(samples, "onevalue_writes_total", result="acknowledged") == 1
+        assert of(samples, "onevalue_writes_total", result="conflict") == 1
+        assert of(samples, "onevalue_writes_total", result="not_durable") == 0
+
+    def test_states_of_others_count_by_their_way_and_take_their_time(self) -> None:
+        """Count states by source, with the time from write to arrival."""
+        node = WebNode()
+        node.store.merge(State(Generation(1), 1, "n2", WALL_TIME_S - 0.5), Source.EVENT)
+        samples = scrape(node)
+        assert of(samples, "onevalue_merges_total", source="event") == 1
+        assert of(samples, "onevalue_spread_seconds_bucket", le="0.25") == 0
+        assert of(samples, "onevalue_spread_seconds_bucket", le="0.5") == 1
+        assert of(samples, "onevalue_spread_seconds_count") == 1
+
+    def test_members_count_by_status(self) -> None:
+        """Count suspects as alive. Leave out the last contact if there is none."""
+        node = WebNode()
+        assert of(scrape(node), "onevalue_last_contact_seconds") is None
+        node.membership.set_members(
+            make_member("n1"), make_member("n2", suspect=True), make_member("n3", status=Status.FAILED)
+        )
+        node.membership.contact_s = 0.25
+        samples = scrape(node)
+        assert of(samples, "onevalue_members", status="alive") == 2
+        assert of(samples, "onevalue_members", status="failed") == 1
+        assert of(samples, "onevalue_members_suspect") == 1
+        assert of(samples, "onevalue_last_contact_seconds") == 0.25
+
+    def test_a_node_that_is_cut_off_says_so(self) -> None:
+        """Show 1 if a node that was started to join others has heard nobody."""
+        assert of(scrape(WebNode()), "onevalue_isolated") == 0
+        assert of(scrape(WebNode(expects_others=True)), "onevalue_isolated") == 1
+
+    def test_the_engine_shows_what_it_has_measured(self) -> None:
+        """Show packets, queues, health and round trips, and each counter once."""
+        rtts = Histogram()
+        rtts.observe(0.002)
+        node = WebNode()
+        node.membership.engine_figures = EngineFigures(
+            health_score=2,
+            counters={"refutations": 4, "malformed": 5, "push_pulls": 6},
+            queues={"intents": 1},
+            packets=[("in", "ping", 7, 700)],
+            round_trips=rtts,
+        )
+        samples = scrape(node)
+        assert of(samples, "onevalue_health_score") == 2
+        assert of(samples, "onevalue_refutations_total") == 4
+        assert of(samples, "onevalue_malformed_total", kind="malformed") == 5
+        assert of(samples, "onevalue_gossip_events_total", event="push_pulls") == 6
+        assert of(samples, "onevalue_packets_total", direction="in", kind="ping") == 7
+        assert of(samples, "onevalue_packet_bytes_total", direction="in", kind="ping") == 700
+        assert of(samples, "onevalue_queue_length", queue="intents") == 1
+        assert of(samples, "onevalue_probe_rtt_seconds_bucket", le="0.0025") == 1
+        events = {dict(labels)["event"] for name, labels in samples if name == "onevalue_gossip_events_total"}
+        assert events == {"push_pulls"}
+
+    def test_an_engine_that_knows_little_is_no_error(self) -> None:
+        """Leave out what the engine does not measure."""
+        samples = scrape(WebNode())
+        assert of(samples, "onevalue_health_score") is None
+        assert of(samples, "onevalue_probe_rtt_seconds_count") is None
+
+    def test_an_external_agent_is_there_or_away(self) -> None:
+        """Show whether the agent is connected. Leave this out for the embedded engine."""
+        node = WebNode()
+        assert of(scrape(node), "onevalue_agent_connected") is None
+        for connected in (True, False):
+            node.membership.engine_figures = EngineFigures(agent_connected=connected)
+            assert of(scrape(node), "onevalue_agent_connected") == connected
+
+    def test_the_journal_is_there_if_there_is_one(self) -> None:
+        """Show trouble of the journal, and the duration of its transactions."""
+        assert of(scrape(WebNode()), "onevalue_journal_healthy") is None
+        journal = SqliteLike()
+        journal.trouble = "the disk is full"
+        samples = scrape(WebNode(journal))
+        assert of(samples, "onevalue_journal_healthy") == 0
+        assert of(samples, "onevalue_journal_failures_total") == 2
+        assert of(samples, "onevalue_journal_commit_seconds_count") is not None
+
+    def test_the_agent_rpc_is_there_if_there_is_one(self) -> None:
+        """Show clients, requests by command, and other events."""
+        assert of(scrape(WebNode()), "onevalue_rpc_clients") is None
+        node = WebNode(options=["--rpc=127.0.0.1"])
+        [server] = [each for feature in node.context.features for each in feature.services if each.name == "rpc"]
+        server.requests["members"] += 2
+        assert server.buildProtocol(None) is None  # it does not listen yet
+        samples = scrape(node)
+        assert (of(samples, "onevalue_rpc_clients"), of(samples, "onevalue_rpc_clients_max")) == (0, CONNECTIONS_MAX)
+        assert of(samples, "onevalue_rpc_requests_total", command="members") == 2
+        assert of(samples, "onevalue_rpc_events_total", event="clients_refused") == 1
+
+    def test_the_value_file_is_there_if_there_is_one(self) -> None:
+        """Show whether the file could be written: if not, its readers see an old value."""
+        assert of(scrape(WebNode()), "onevalue_value_file_healthy") is None
+        node = WebNode(options=["--value-file=/tmp/value"])
+        [file] = [each for feature in node.context.features for each in feature.copies]
+        for trouble in (None, "the disk is full"):
+            file.trouble = trouble
+            assert of(scrape(node), "onevalue_value_file_healthy") == (trouble is None)
+
+    def test_answers_count_by_route_and_status(self) -> None:
+        """Count by the rule of the route: paths and methods that clients invent must not create series."""
+        node = WebNode()
+        node.get("/set/7")
+        node.get("/set/8")
+        node.get("/set/x")
+        node.get("/nowhere/at/all")
+        node.request("BREW", "/nowhere")
+        samples = scrape(node)
+        rule = "/set/<new_value>"
+        assert of(samples, "onevalue_http_requests_total", method="GET", route=rule, code="200") == 2
+        assert of(samples, "onevalue_http_requests_total", method="GET", route=rule, code="400") == 1
+        assert of(samples, "onevalue_http_requests_total", method="GET", route="none", code="404") == 1
+        assert of(samples, "onevalue_http_requests_total", method="other", route="none", code="404") == 1
+
+    def test_both_text_formats_are_spoken(self) -> None:
+        """Answer in the format that the client prefers."""
+        node = WebNode()
+        assert node.get("/metrics").headers["content-type"].startswith("text/plain")
+        asked = node.get("/metrics", Accept="application/openmetrics-text; version=1.0.0")
+        assert asked.headers["content-type"].startswith("application/openmetrics-text")
+        assert asked.body.endswith(b"# EOF\n")
+
+    def test_who_asks_for_nonsense_gets_the_plain_text(self) -> None:
+        """Answer a malformed Accept header with plain text, not with an error."""
+        node = WebNode()
+        for accept in ("application/openmetrics-text; version=new", "text/plain; version=1.x", "\xff", ";=,"):
+            answer = node.get("/metrics", Accept=accept)
+            assert (answer.status, answer.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
+
+    def test_the_process_is_there_though_it_sees_no_other(self) -> None:
+        """Show the start time without /proc/stat, which deploy/onevalue.service hides."""
+        folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
+        self.addCleanup(shutil.rmtree, folder)
+        (folder / "self").symlink_to("/proc/self")
+        families = {family.name: family for family in OwnProcess(proc=str(folder), registry=None).collect()}
+        assert {"process_resident_memory_bytes", "process_cpu_seconds", "process_open_fds"} <= set(families)
+        [known] = [
+            each for each in ProcessCollector(registry=None).collect() if each.name == "process_start_time_seconds"
+        ]
+        assert abs(families[known.name].samples[0].value - known.samples[0].value) < 2.0
+
+    def test_a_thread_writes_the_text_from_the_figures_of_the_moment(self) -> None:
+        """Readers do not wait for it, and what changes meanwhile does not show."""
+        reactor = GossipReactor()
+        alsoProvides(reactor, IReactorThreads)
+        node = WebNode(clock=reactor)
+        scraped = node.start_request("GET", "/metrics")
+        assert node.put(b"43").json["generation"] == 1
+        assert scraped.take_responses() == []
+        assert reactor.pool.run() == 1
+        [answer] = scraped.take_responses()
+        assert b"\nonevalue_value_generation 0.0\n" in answer.body
+
+
+class DistTests(SynchronousTestCase):
+    """The documentation, the dashboard and the alerts."""
+
+    def setUp(self) -> None:
+        """Collect the names of all metrics."""
+        self.names = {"up", *(name for name, _ in scrape(full_node()))}
+
+    def test_the_documentation_names_all_that_there_is(self) -> None:
+        """Find each metric in the documentation, and no other."""
+        chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
+        shown = {re.sub("_(bucket|sum|count)$", "", name) for name in self.names if name.startswith("onevalue_")}
+        assert set(re.findall(r"`(onevalue_\w+)`", chapter)) == shown
+
+    def test_the_documentation_says_what_each_counter_counts(self) -> None:
+        """Find each event in the documentation, and no other."""
+        chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
+        listed = re.findall(r"`(\w+)`", "".join(re.findall(r"^\| (`[^|]*) \|[^|]*\|$", chapter, re.MULTILINE)))
+        counted = {*SWIM_COUNTERS, *SERF_COUNTERS, *SPREAD_COUNTERS, "agent_connections"}
+        assert sorted(listed) == sorted(counted)
+
+    def test_the_dashboard_asks_only_for_what_there_is(self) -> None:
+        """Find each metric in the queries of the dashboard on the node."""
+        text = (DEPLOY / "grafana-dashboard.json").read_text()
+        queries = list(_expressions(json.loads(text)))
+        assert len(queries) > 15
+        _check_names(queries, self.names)
+
+    def test_the_alerts_ask_only_for_what_there_is_and_say_what_to_do(self) -> None:
+        """Find a sentence for people, and a chapter of the documentation, for each alert."""
+        groups = yaml.safe_load((DEPLOY / "prometheus-alerts.yml").read_text())["groups"]
+        rules = [rule for group in groups for rule in group["rules"]]
+        assert len(rules) >= 8
+        _check_names([rule["expr"] for rule in rules], self.names)
+        for rule in rules:
+            assert rule["labels"]["severity"] in {"page", "ticket"}, rule
+            assert set(rule["annotations"]) == {"summary", "description"}, rule
+        chapters = re.findall(r"^### (\w+)$", OPERATING.read_text(), re.MULTILINE)
+        assert [rule["alert"] for rule in rules] == chapters
+        [full] = [rule["expr"] for rule in rules if rule["alert"] == "OneValueFull"]
+        limited = {name for name in self.names if f"{name}_max" in self.names}
+        assert set(re.findall(r"(\w+) / \1_max > 0.9", full)) == limited, "one alert for all that can be full"
+
+
+def _check_names(queries: list[str], names: set[str]) -> None:
+    for query in queries:
+        asked = re.findall(r"\b(?:onevalue|process)_\w+|\bup\b", query)
+        assert asked, query
+        assert [name for name in asked if name not in names] == [], query
+
+
+def _expressions(part: object) -> Iterator[str]:
+    """Yield all queries of a dashboard."""
+    if isinstance(part, dict):
+        for name, each in part.items():
+            if name == "expr":
+                yield each
+            else:
+                yield from _expressions(each)
+    elif isinstance(part, list):
+        for each in part:
+            yield from _expressions(each)

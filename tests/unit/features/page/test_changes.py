@@ -1,0 +1,242 @@
+"""What the live page keeps: how long changes took to spread, and the last events."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.types import Generation
+from onevalue.features.page.changes import DIFFERENCES_TOLD_MAX, PART_TOLD_MAX
+from onevalue.features.page.facts import (
+    ANSWER_TIME_MAX_S,
+    EVENTS_MAX,
+    HISTORY_TOLD_MAX,
+    TEXT_SHOWN_MAX,
+    Happenings,
+    RecentStates,
+)
+from onevalue.features.page.survey import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, Survey
+from onevalue.health.node_status import Holding
+from onevalue.store.state import State
+from tests.support.web_node import WebNode
+
+ALL = ("n1", "n2", "n3")
+
+
+def state(generation: int, value: object = 0, origin: str = "n1") -> State:
+    """Return a state of this generation."""
+    return State(Generation(generation), value, origin, 12.5)
+
+
+def tag(generation: int, digit: str = "0") -> str:
+    """Return a tag of this generation."""
+    return f"{generation}-{digit * 16}"
+
+
+def listed(recent: RecentStates) -> list[dict[str, object]]:
+    """Return the history as the page lists it."""
+    while recent.compare_one():
+        pass
+    return recent.told()
+
+
+class SpreadingTests(SynchronousTestCase):
+    """How long a change took to reach all members, as node n1 sees it."""
+
+    def setUp(self) -> None:
+        self.fleet = WebNode(serves=False).fleet
+        self.changes = RecentStates(self.fleet)
+
+    def hear(self, name: str, tag: str, at: float, held_s: float | None = None) -> None:
+        """Let a host say at `at` for how long it has held a state."""
+        self.fleet.hear(name, Holding(tag, held_s=held_s), at)
+
+    def add(self, new: State, now: float, *, measured: bool = True) -> None:
+        """Add a change that comes now."""
+        self.changes.add(new, now, measured=measured)
+
+    def settle(self, present: tuple[str, ...], now: float = 13.0) -> bool:
+        """Return whether the newest change is not pending any more, with these hosts present."""
+        return self.changes.settle([name for name in present if name != "n1"], now)
+
+    def spread(self) -> list[object]:
+        """Return the time that each change took, the newest first."""
+        return [each["spread_s"] for each in self.changes.told()]
+
+    def test_it_ends_when_the_last_of_those_present_had_it(self) -> None:
+        """Compute the time from how long members have held the change, not from when they were asked."""
+        first = state(1)
+        self.add(first, 10.0)
+        self.hear("n2", first.tag, 10.5, 0.45)
+        assert not self.settle(ALL)
+        assert self.changes.pending
+        self.hear("n3", first.tag, 10.6, 0.35)
+        assert self.settle(ALL)
+        assert self.spread() == [0.25]
+        assert not self.changes.pending
+        assert not self.settle(ALL)
+
+    def test_a_member_that_does_not_say_how_long_is_asked_again(self) -> None:
+        """Wait for an answer that says since when the member has the change."""
+        self.add(state(1), 10.0)
+        self.hear("n2", state(1).tag, 10.5)
+        assert not self.settle(("n1", "n2"))
+        self.hear("n2", state(1).tag, 12.5, 2.25)
+        assert self.settle(("n1", "n2"))
+        assert self.spread() == [0.25]
+
+    def test_a_change_that_is_followed_by_another_before_that_is_not_measured(self) -> None:
+        """Give up a pending change when the next one comes: members answer only for their newest state."""
+        for new in (state(1, 7), state(1, 8), state(2)):
+            self.add(new, 10.0 + new.generation)
+        assert not self.settle(("n1", "n2"))
+        self.hear("n2", state(2).tag, 12.5, 0.25)
+        assert self.settle(("n1", "n2"))
+        assert self.spread() == [0.25, None, None]
+
+    def test_the_origin_holds_what_it_wrote_and_is_asked_since_when(self) -> None:
+        """Ask the origin too: the arrival here does not tell when the change began."""
+        written = state(1, origin="n2")
+        self.add(written, 10.0)
+        assert not self.settle(("n1", "n2"))
+        assert self.changes.pending
+        self.hear("n2", written.tag, 10.5, 0.75)
+        assert self.settle(("n1", "n2"))
+        assert self.spread() == [0.25]
+
+    def test_a_member_that_does_not_answer_is_not_awaited_for_ever(self) -> None:
+        """Give up measuring after a time if a member does not answer. Keep waiting if one lacks the change."""
+        self.add(state(1, origin="n2"), 10.0)
+        self.hear("n3", state(1, origin="n2").tag, 10.5, 0.4)
+        self.hear("n4", state(0).tag, 10.5, 50.0)
+        end = 10.0 + ANSWER_TIME_MAX_S
+        assert not self.settle(ALL, end - 0.1)
+        assert not self.settle((*ALL, "n4"), end)
+        assert self.settle(ALL, end)
+        assert not self.changes.pending
+        assert self.spread() == [None]
+
+    def test_it_begins_where_the_change_was_first(self) -> None:
+        """Measure from the first member that had the change, even if that is not this node."""
+        self.add(state(1, origin="n2"), 10.0)
+        self.hear("n2", state(1).tag, 10.5, 0.75)
+        self.hear("n3", state(1).tag, 10.5, 0.6)
+        self.settle(ALL)
+        assert self.spread() == [0.25]
+
+    def test_who_has_failed_is_not_waited_for(self) -> None:
+        """Wait only for members that are present."""
+        self.add(state(1), 10.0)
+        self.hear("n2", state(1).tag, 10.1, 0.1)
+        assert not self.settle(ALL)
+        assert self.settle(("n1", "n2"))
+
+    def test_what_nobody_watched_is_not_measured(self) -> None:
+        """Do not measure states that came while no page was open. Remember what was measured before."""
+        self.add(state(1), 10.0)
+        self.hear("n2", state(1).tag, 10.5, 0.25)
+        assert self.settle(("n1", "n2"))
+        self.add(state(2), 11.0)
+        self.changes.clear()
+        self.changes.remember([state(3), state(1), state(2)])
+        assert not self.settle(("n1", "n2"))
+        assert self.spread() == [None, None, 0.25]
+
+    def test_a_node_that_is_alone_measures_nothing(self) -> None:
+        """Measure nothing on a node without other members."""
+        self.add(state(1), 10.0)
+        assert not self.settle(("n1",))
+
+    def test_everything_is_bounded(self) -> None:
+        """Bound the states and their differences."""
+        last = HISTORY_TOLD_MAX + 9
+        for generation in range(1, last + 1):
+            self.add(state(generation, {f"m{n}": f"{generation}" + "é" * 500 for n in range(99)}), float(generation))
+        told = listed(self.changes)
+        assert (len(told), told[0]["generation"]) == (HISTORY_TOLD_MAX, last)
+        found = told[0]["differences"]
+        assert isinstance(found, list)
+        assert (len(found), told[0]["differences_count"]) == (DIFFERENCES_TOLD_MAX, 99)
+        assert all(len(each["new"].encode()) <= PART_TOLD_MAX + len("…".encode()) for each in found)
+
+
+class HistoryTests(SynchronousTestCase):
+    """The history that the page lists."""
+
+    def test_each_state_is_told_with_what_it_changed(self) -> None:
+        """Join the states of the journal and those that came since. Take over a reason that is known later."""
+        recent = RecentStates(WebNode(serves=False).fleet)
+        recent.add(state(3, {"a": 1, "b": {"c": [1, 2]}}), 5.0, measured=False)
+        recent.remember([state(3, {"a": 1, "b": {"c": [1, 2]}}), state(2, {"a": 1, "b": {"c": [2]}}), state(1, 7)])
+        recent.explain(state(3, {"a": 1, "b": {"c": [1, 2]}}).changed(author="ann", message="why"))
+        third, second, first = listed(recent)
+        assert (third["author"], third["message"]) == ("ann", "why")
+        assert third["differences"] == [{"path": ".b.c.0", "new": "1"}]
+        assert second["differences"] == [{"path": ".", "old": "7", "new": '{"a":1,"b":{"c":[2]}}'}]
+        assert first["differences"] == [{"path": ".", "new": "7"}]
+
+    def test_of_long_texts_the_place_that_differs_is_told(self) -> None:
+        """Show what stands around the first byte that differs."""
+        recent = RecentStates(WebNode(serves=False).fleet)
+        for generation, letter in enumerate("ab", 1):
+            recent.add(state(generation, "x" * 500 + letter + "y" * 500), 5.0, measured=False)
+        told = listed(recent)[0]["differences"]
+        assert isinstance(told, list)
+        [found] = told
+        for side, letter in (("old", "a"), ("new", "b")):
+            assert f"xx{letter}yy" in found[side]
+            assert len(found[side]) == PART_TOLD_MAX + 2
+
+
+class SurveyTests(SynchronousTestCase):
+    """When to ask all members."""
+
+    def setUp(self) -> None:
+        self.survey = Survey()
+
+    def test_nothing_is_asked_before_somebody_wants_it(self) -> None:
+        """Plan no question before a page is open."""
+        assert self.survey.next_question(3) is None
+
+    def test_a_change_is_followed_by_a_question(self) -> None:
+        """Ask soon after a change. Ask once for many changes, and pause before the next question."""
+        for now in (100.0, 100.01):
+            self.survey.want(now)
+        assert self.survey.next_question(3) == 100.0 + ASK_SOON_S
+        self.survey.asked(100.02)
+        self.survey.want(100.03)
+        assert self.survey.next_question(3) is None
+        self.survey.ended(100.5, all_hold_it=True)
+        assert self.survey.next_question(3) == 100.02 + ASK_PAUSE_S
+
+    def test_it_is_asked_now_and_then_when_nothing_changes(self) -> None:
+        """Ask from time to time, and sooner while some members lack the state."""
+        self.survey.want(100.0)
+        self.survey.asked(100.0)
+        self.survey.ended(100.1, all_hold_it=True)
+        assert self.survey.next_question(3) == 100.0 + ASK_INTERVAL_S
+        self.survey.asked(110.0)
+        self.survey.ended(110.1, all_hold_it=False)
+        assert self.survey.next_question(3) == 110.0 + ASK_PAUSE_S
+
+    def test_a_node_that_is_alone_asks_nobody(self) -> None:
+        self.survey.want(100.0)
+        assert self.survey.next_question(1) is None
+
+
+class HappeningTests(SynchronousTestCase):
+    """The last events."""
+
+    def test_what_repeats_is_one_entry(self) -> None:
+        """Count an event that repeats, and keep the time of the last one."""
+        ring = Happenings()
+        for wall_time in (1.0, 2.0, 3.0):
+            ring.add("refuted", "n2 was told otherwise", wall_time)
+        ring.add("failed", "member failed: n2", 4.0)
+        told = [(each["kind"], each["times"], each["time"]) for each in ring.told()]
+        assert told == [("failed", 1, 4.0), ("refuted", 3, 3.0)]
+
+    def test_it_is_bounded(self) -> None:
+        """Bound the events and their texts."""
+        ring = Happenings()
+        for number in range(EVENTS_MAX + 5):
+            ring.add("event", f"{number} " + "x" * 1000, 1.0)
+        told = ring.told()
+        assert (len(told), len(str(told[0]["text"]))) == (EVENTS_MAX, TEXT_SHOWN_MAX)

@@ -1,0 +1,90 @@
+"""What GET /v1/live tells of a rollout, and of programs that failed with the value."""
+
+import json
+from typing import Any
+
+from twisted.internet.defer import succeed
+
+from onevalue.common.members import QueryResult
+from onevalue.document.values import Value
+from onevalue.features.page.facts import VALUE_TOLD_SIZE_MAX
+from onevalue.features.page.lookout import BEAT_INTERVAL_S, PAUSE_S
+from onevalue.features.page.survey import ASK_PAUSE_S
+from onevalue.store.reports import Report
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from tests.unit.features.page.test_lookout import LiveTestCase
+
+OLD: Value = {"release": "v1.2"}
+NEXT: dict[str, Value] = {"release": "v1.3"}
+CHANGED = [{"path": ".release", "old": '"v1.2"', "new": '"v1.3"'}]
+
+
+class RolloutTests(LiveTestCase):
+    """A rollout that is under way on n1 and n2."""
+
+    def told(self, *values: Value) -> dict[str, Any]:
+        """Return the last event of each kind after writes of these values."""
+        wire = self.look()
+        for value in values:
+            self.settle(PAUSE_S)
+            self.change(value)
+        self.settle(PAUSE_S)
+        self.settle(PAUSE_S)
+        return dict(self.heard(wire))
+
+    def test_the_page_gets_the_old_value_and_the_rollout(self) -> None:
+        state = self.told(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["state"]
+        assert state["text"] == '{"release":"v1.2"}'
+        rollout = {"on": ["n1", "n2"], "text": '{"release":"v1.3"}', "differences": CHANGED, "differences_count": 1}
+        assert state["rollout"] == rollout
+
+    def test_of_large_values_only_the_differences_are_told(self) -> None:
+        large: dict[str, Value] = {"a": "x" * VALUE_TOLD_SIZE_MAX}
+        state = self.told({**NEXT, **large}, staged(OLD, Stage(("n1",), {**NEXT, **large})))["state"]
+        assert "text" not in state
+        assert state["rollout"].keys() == {"on", "differences", "differences_count"}
+
+    def test_hosts_of_the_stage_are_marked(self) -> None:
+        hosts = self.told(OLD, staged(OLD, Stage(("n1", "n2"), NEXT)))["hosts"]
+        assert [member["in_stage"] for member in hosts["members"]] == [True, True, False]
+
+    def test_the_history_has_each_stage_in_words(self) -> None:
+        """Show what changes once, with the first stage."""
+        stages = (staged(OLD, Stage(on, NEXT)) for on in (("n1",), ("n1", "n2")))
+        states = self.told(OLD, *stages, NEXT)["history"]["states"]
+        assert [each.get("rollout") for each in states[:4]] == ["on all hosts", "on 2 hosts", "on 1 host", None]
+        assert [each["differences"] for each in states[:3]] == [[], [], CHANGED]
+
+
+class FailedRunTests(LiveTestCase):
+    """Programs that do not work with the value."""
+
+    def answer(self, state: State, **reports: Report) -> None:
+        """Let members answer that they hold a state, with what programs there have reported."""
+        answers = [
+            (name, json.dumps({"tag": state.tag, "held_s": 0.0, "applied": report.to_json()}).encode())
+            for name, report in reports.items()
+        ]
+        result = QueryResult((), answers, [self.clock.seconds()] * len(answers))
+        self.patch(self.node.membership, "query", lambda _: succeed(result))
+
+    def test_a_host_has_the_reason_of_a_failure_with_the_present_value(self) -> None:
+        """Say nothing of success, and of a failure with another value."""
+        state = self.node.store.current
+        good, old = Report(state.value_tag, ok=True), Report("0" * 16, ok=False, reason="old")
+        self.answer(state, n2=Report(state.value_tag, ok=False, reason="no database"), n3=good)
+        wire = self.look()
+        self.settle(ASK_PAUSE_S)
+        hosts = self.of_kind(wire, "hosts")[-1]
+        assert [member.get("failed") for member in hosts["members"]] == ["no database", None, None]
+        assert hosts["headline"]["text"] == "A program on n2 failed with the value: no database."
+        self.answer(state, n2=old, n3=good)
+        self.settle(3 * BEAT_INTERVAL_S)
+        assert all("failed" not in member for member in self.of_kind(wire, "hosts")[-1]["members"])
+
+    def test_of_this_host_the_node_knows_by_itself(self) -> None:
+        wire = self.look()
+        self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
+        self.settle(BEAT_INTERVAL_S)
+        assert self.of_kind(wire, "hosts")[-1]["members"][0]["failed"] == ""

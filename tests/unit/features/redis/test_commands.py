@@ -1,0 +1,311 @@
+"""Test the commands that Redis clients send, and the answers."""
+
+from onevalue.common.errors import JournalError
+from onevalue.common.secret_files import Tokens, parse_tokens
+from onevalue.document.values import VALUE_SIZE_DEFAULT, Value, bare_text
+from onevalue.features.redis.commands import LARGE_VALUE_SIZE
+from onevalue.features.redis.listener import NAMES_MAX
+from onevalue.features.redis.patterns import PATTERN_SIZE_MAX
+from onevalue.features.redis.server import GREETING_TIME_MAX_S
+from onevalue.store.schema import Schema
+from onevalue.store.state import AUTHOR_SIZE_MAX
+from tests.support.journals import SlowJournal
+from tests.support.redis_node import RedisTestCase
+
+OK = b"+OK\r\n"
+NIL = b"$-1\r\n"
+
+
+class ValueTests(RedisTestCase):
+    """Read and write the value."""
+
+    def test_the_value_has_two_names(self) -> None:
+        client = self.client()
+        assert client.ask("GET", "value") == client.ask("get", "onevalue") == b"$2\r\n42\r\n"
+        assert client.ask("GET", "other") == NIL
+        assert client.ask("MGET", "other", "value") == b"*2\r\n$-1\r\n$2\r\n42\r\n"
+        assert client.ask("MGET", *["value"] * (NAMES_MAX + 1)).startswith(b"-ERR wrong number")
+
+    def test_texts_go_without_quotes_and_all_else_as_json(self) -> None:
+        client = self.client()
+        for sent, value, told in [
+            ("v1.2", "v1.2", "v1.2"),
+            ('{"b": 1,  "a": [true]}', {"a": [True], "b": 1}, '{"a":[true],"b":1}'),
+            ("7", 7, "7"),
+            ('"7"', "7", "7"),
+            ("007", "007", "007"),
+            ("", "", ""),
+            ("null", None, "null"),
+            ("1.5", 1.5, "1.5"),
+            ("42\n", 42, "42"),
+        ]:
+            assert client.ask("SET", "value", sent) == OK
+            assert self.node.store.current.value == value
+            assert client.ask("GET", "value") == b"$%d\r\n%b\r\n" % (len(told), told.encode())
+
+    def test_versions_that_look_like_numbers_stay_as_they_are(self) -> None:
+        client = self.client()
+        for version in ("1.10", "2024.10", "12345e6", "-0"):
+            assert client.ask("SET", "value", version) == OK
+            assert self.node.store.current.value == version
+            assert client.ask("SET", "value", "next", "IFEQ", version) == OK
+
+    def test_what_get_gave_is_written_back_as_the_same_value(self) -> None:
+        client = self.client()
+        values: list[Value] = [{"a": [1, 1.5, None, "ü"]}, [True], 1e22, -0.0, 'a "b" c', "off", "9" * 20, " a\n", ""]
+        for value in values:
+            text = bare_text(value)
+            assert client.ask("SET", "value", text) == OK
+            assert self.node.store.current.value == value
+            assert client.ask("GET", "value") == b"$%d\r\n%b\r\n" % (len(text), text)
+
+    def test_bad_writes_change_nothing(self) -> None:
+        client = self.client()
+        for words, why in [
+            (("SET", "other", "1"), b"this node holds one key"),
+            (("SET", "value"), b"wrong number of arguments for 'set'"),
+            (("SET", "value", "1", "EX", "10"), b"syntax error"),
+            (("SET", "value", "1", "NX"), b"syntax error"),
+            (("SET", "value", "1", "IFEQ"), b"syntax error"),
+            (("SET", "value", '{"sale": false, "percent": 25,}'), b"not JSON: "),
+            (("SET", "value", "x", "IFEQ", "42", "NX"), b"syntax error"),
+            (("SET", "value", "False", "IFEQ", "42"), b"write false"),
+            (("SET", "value", b"\xff"), b"a value is UTF-8"),
+            (("SET", "value", "x" * VALUE_SIZE_DEFAULT), b"a value has at most"),
+            (("SET", "value", '{"$rollout": 7}'), b"reserved for rollouts"),
+            (("DEL", "value"), b"always a value"),
+            (("PUBLISH", "value", "1"), b"SET it"),
+            (("FLUSHALL",), b"unknown command 'FLUSHALL'"),
+        ]:
+            answer = client.ask(*words)
+            self.reactor.turn(3)
+            answer += client.drain()
+            assert answer.startswith(b"-ERR "), words
+            assert why in answer
+        assert self.node.store.current.generation == 0
+        assert self.service.events["refused"] == 14
+
+    def test_a_schema_refuses_by_an_error(self) -> None:
+        self.node.context.writer.schema = Schema(b'{"type": "string"}')
+        client = self.client()
+        assert client.ask("SET", "value", "7").startswith(b"-ERR the value must be of type string, not 7 (schema).")
+        assert client.ask("SET", "value", "v1.2") == OK
+
+    def test_a_transaction_is_refused_as_a_whole(self) -> None:
+        """Or its client would hear of an error, and its value be written all the same."""
+        client = self.client()
+        assert client.ask("MULTI") == OK
+        assert client.ask("SET", "value", "7").startswith(b"-ERR there are no transactions here")
+        assert client.ask("EXEC") == b"-EXECABORT Transaction discarded because of previous errors.\r\n"
+        assert self.node.store.current.value == 42
+        assert client.ask("SET", "value", "7") == OK
+
+    def test_a_client_finds_the_way_out_of_a_transaction(self) -> None:
+        """However it tries."""
+        client = self.client()
+        for words, answer in [(("DISCARD",), OK), (("EXEC",), b"*0\r\n"), (("RESET",), b"+RESET\r\n")]:
+            assert client.ask(*words) == (
+                answer if words[0] == "RESET" else b"-ERR %b without MULTI\r\n" % words[0].encode()
+            )
+            client.ask("MULTI")
+            assert client.ask(*words) == answer
+            assert client.ask("GET", "value") == b"$2\r\n42\r\n"
+        assert b"IFEQ" in client.ask("WATCH", "value")
+        client.ask("MULTI")
+        assert client.ask("QUIT") == OK
+        assert client.disconnecting
+
+    def test_a_write_is_answered_when_it_is_durable(self) -> None:
+        """What the client has sent behind it waits, and sees the new value."""
+        journal = SlowJournal()
+        self.make(journal)
+        client = self.client()
+        assert client.ask("SET", "value", "7") + client.ask("GET", "value") == b""
+        journal.commits[0].callback(None)
+        assert client.drain() == OK + b"$1\r\n7\r\n"
+
+    def test_a_write_that_the_disk_refuses_is_an_error(self) -> None:
+        journal = SlowJournal()
+        self.make(journal)
+        client = self.client()
+        client.ask("SET", "value", "7")
+        journal.commits[0].errback(JournalError("the disk is full"))
+        assert client.drain() == b"-ERR the disk is full\r\n"
+        assert client.ask("GET", "value") == b"$2\r\n42\r\n"
+
+    def test_a_node_that_stops_asks_clients_to_try_again(self) -> None:
+        self.node.context.writer.close()
+        assert self.client().ask("SET", "value", "7") == b"-LOADING this node is stopping; write on another\r\n"
+
+    def test_a_large_value_waits_for_its_turn(self) -> None:
+        client = self.client()
+        assert client.ask("SET", "value", "x" * LARGE_VALUE_SIZE) == b""
+        self.reactor.turn(2)
+        assert client.drain() == OK
+
+    def test_members_of_an_object_are_fields(self) -> None:
+        client = self.client()
+        assert client.ask("HGET", "value", "mode").startswith(b"-WRONGTYPE ")
+        client.ask("SET", "value", '{"mode": "on", "limits": [1, 2]}')
+        assert client.ask("HGET", "value", "mode") == b"$2\r\non\r\n"
+        assert client.ask("HGET", "value", "limits") == b"$5\r\n[1,2]\r\n"
+        assert client.ask("HGET", "value", "none") == client.ask("HGET", "other", "mode") == NIL
+        assert client.ask("HGETALL", "value") == b"*4\r\n$4\r\nmode\r\n$2\r\non\r\n$6\r\nlimits\r\n$5\r\n[1,2]\r\n"
+        assert client.ask("HGETALL", "other") == b"*0\r\n"
+
+    def test_the_key_looks_like_any_other(self) -> None:
+        client = self.client()
+        for words, answer in [
+            (("EXISTS", "value", "other"), b":1\r\n"),
+            (("TYPE", "value"), b"+string\r\n"),
+            (("STRLEN", "value"), b":2\r\n"),
+            (("TTL", "value"), b":-1\r\n"),
+            (("TTL", "other"), b":-2\r\n"),
+            (("KEYS", "*"), b"*1\r\n$5\r\nvalue\r\n"),
+            (("KEYS", "one*"), b"*1\r\n$8\r\nonevalue\r\n"),
+            (("KEYS", "x*"), b"*0\r\n"),
+            (("SCAN", "0"), b"*2\r\n$1\r\n0\r\n*1\r\n$5\r\nvalue\r\n"),
+            (("SCAN", "0", "match", "one*", "COUNT", "10"), b"*2\r\n$1\r\n0\r\n*1\r\n$8\r\nonevalue\r\n"),
+            (("SCAN", "0", "MATCH", "session:*"), b"*2\r\n$1\r\n0\r\n*0\r\n"),
+            (("SCAN", "0", "TYPE", "String"), b"*2\r\n$1\r\n0\r\n*1\r\n$5\r\nvalue\r\n"),
+            (("SCAN", "0", "TYPE", "hash"), b"*2\r\n$1\r\n0\r\n*0\r\n"),
+            (("SCAN", "x"), b"-ERR invalid cursor\r\n"),
+            (("DBSIZE",), b":1\r\n"),
+        ]:
+            assert client.ask(*words) == answer
+        assert b"at most" in client.ask("KEYS", "*" * (PATTERN_SIZE_MAX + 1))
+        for options in ("MATCH", "COUNT 0", "COUNT x", "NOW 1"):
+            assert client.ask("SCAN", "0", *options.split()).startswith(b"-ERR syntax error")
+
+    def test_a_write_to_a_key_that_stays_may_say_so(self) -> None:
+        """XX and KEEPTTL ask for what is always so."""
+        client = self.client()
+        assert client.ask("SET", "value", "1", "KEEPTTL", "xx") == OK
+        assert client.ask("SET", "value", "2", "IFEQ", "1", "KEEPTTL") == OK
+        assert client.ask("SET", "value", "3", "KEEPTTL", "IFEQ", "1") == NIL
+        assert self.node.store.current.value == 2
+
+
+class CompareTests(RedisTestCase):
+    """SET with IFEQ."""
+
+    def test_a_value_is_replaced_only_if_the_client_has_read_it(self) -> None:
+        client = self.client()
+        assert client.ask("SET", "value", "new", "IFEQ", "41") == NIL
+        assert client.ask("SET", "value", "new", "ifeq", "42") == OK
+        assert client.ask("SET", "value", '{"a": 1}', "IFEQ", "new") == OK
+        assert client.ask("SET", "value", '"{\\"a\\":1}"', "IFEQ", '{"a" : 1}') == OK
+        assert client.ask("SET", "value", '"7"', "IFEQ", '{"a":1}') == OK
+        assert client.ask("SET", "value", "8", "IFEQ", "7") == OK
+        assert self.node.store.current.value == 8
+
+    def test_an_old_value_may_be_one_that_no_client_can_write(self) -> None:
+        """It was written by HTTP, and GET showed it like this."""
+        client = self.client()
+        for text in ("{name}", "False"):
+            self.learn(text)
+            assert client.ask("SET", "value", "new", "IFEQ", text) == OK
+            assert client.ask("SET", "value", "newer", "IFEQ", text) == NIL
+
+    def test_a_write_on_its_way_to_the_disk_counts(self) -> None:
+        """Or two clients could both replace the same value."""
+        journal = SlowJournal()
+        self.make(journal)
+        one, other = self.client(), self.client()
+        assert one.ask("SET", "value", "1", "IFEQ", "42") == b""
+        assert other.ask("SET", "value", "2", "IFEQ", "42") == b""
+        journal.commits[0].callback(None)
+        assert (one.drain(), other.drain()) == (OK, NIL)
+
+
+class GreetingTests(RedisTestCase):
+    """What clients send when they connect."""
+
+    def test_after_a_reset_the_connection_is_as_new(self) -> None:
+        client = self.client(resp3=True)
+        client.ask("CLIENT", "SETNAME", "ann")
+        client.ask("CLIENT", "TRACKING", "ON")
+        client.ask("SUBSCRIBE", "value")
+        assert client.ask("RESET") == b"+RESET\r\n"
+        self.learn("new")
+        assert client.drain() == b""
+        assert client.ask("CLIENT", "GETNAME") == NIL
+        client.ask("SUBSCRIBE", "value")
+        assert client.ask("RESET") == b"+RESET\r\n", "also where only messages have room"
+
+    def test_hello_chooses_the_version(self) -> None:
+        client = self.client()
+        told = b"$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n7.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n:1\r\n"
+        assert client.ask("hello", "3").startswith(b"%7\r\n" + told)
+        assert client.ask("GET", "none") == b"_\r\n"
+        assert client.ask("HELLO", "2", "SETNAME", "ann").startswith(b"*14\r\n")
+        assert client.ask("HELLO", "4") == b"-NOPROTO unsupported protocol version\r\n"
+        assert client.ask("HELLO", "3", "NOW").startswith(b"-ERR syntax error")
+        assert client.ask("CLIENT", "GETNAME") == b"$3\r\nann\r\n"
+
+    def test_small_talk(self) -> None:
+        client = self.client()
+        for words, answer in [
+            (("CLIENT", "SETINFO", "LIB-NAME", "redis-py"), OK),
+            (("CLIENT", "ID"), b":1\r\n"),
+            (("CLIENT", "KILL"), b"-ERR unknown subcommand 'KILL'. Try SETNAME, ID or TRACKING.\r\n"),
+            (("PING",), b"+PONG\r\n"),
+            (("PING", "x"), b"$1\r\nx\r\n"),
+            (("ECHO", "x"), b"$1\r\nx\r\n"),
+            (("SELECT", "0"), OK),
+            (("SELECT", "1"), b"-ERR DB index is out of range\r\n"),
+            (("COMMAND", "DOCS"), b"*0\r\n"),
+            (("AUTH", "any"), OK),
+        ]:
+            assert client.ask(*words) == answer
+        assert b"\r\nloading:0\r\n" in client.ask("INFO")
+
+    def test_the_author_is_the_name_of_the_client(self) -> None:
+        client = self.client()
+        client.ask("CLIENT", "SETNAME", "ü" * AUTHOR_SIZE_MAX)
+        client.ask("SET", "value", "7")
+        assert self.node.store.current.author == "ü" * (AUTHOR_SIZE_MAX // 2)
+
+
+WRITE, READ = "w" * 16, "r" * 16
+
+
+class TokenTests(RedisTestCase):
+    """A node with tokens."""
+
+    tokens: Tokens | None = parse_tokens(f"write {WRITE} ann from the shop\nread {READ}")
+
+    def test_without_a_token_nothing_goes(self) -> None:
+        client = self.client()
+        for words in (("GET", "value"), ("SET", "value", "7"), ("HELLO", "3"), ("PING",), ("INFO",), ("NONE",)):
+            assert client.ask(*words).startswith(b"-NOAUTH Authentication required")
+        assert client.ask("AUTH", "x" * 16).startswith(b"-WRONGPASS ")
+        assert client.ask("QUIT") == OK
+
+    def test_a_token_is_a_password(self) -> None:
+        """Its comment is the author, whatever the client calls itself."""
+        client = self.client()
+        assert client.ask("HELLO", "3", "AUTH", "default", WRITE, "SETNAME", "bob").startswith(b"%7")
+        assert client.ask("SET", "value", "7") == OK
+        assert self.node.store.current.author == "ann from the shop"
+
+    def test_a_reset_takes_the_token_back(self) -> None:
+        """The client has to show one soon, as after it has connected."""
+        client = self.client()
+        client.ask("AUTH", WRITE)
+        assert client.ask("RESET") == b"+RESET\r\n"
+        assert client.ask("GET", "value").startswith(b"-NOAUTH ")
+        self.reactor.advance(GREETING_TIME_MAX_S)
+        assert client.disconnected
+
+    def test_a_token_to_read_does_not_write(self) -> None:
+        client = self.client()
+        assert client.ask("AUTH", "default", READ) == OK
+        assert client.ask("GET", "value") == b"$2\r\n42\r\n"
+        assert client.ask("SET", "value", "7") == b"-NOPERM this token may only read\r\n"
+
+    def test_everybody_reads_if_no_token_is_for_reading(self) -> None:
+        self.tokens = parse_tokens(f"write {WRITE}")
+        client = self.client()
+        assert client.ask("GET", "value") == b"$2\r\n42\r\n"
+        assert client.ask("SET", "value", "7").startswith(b"-NOAUTH ")

@@ -1,0 +1,20 @@
+"""What the Redis protocol leaves open to other hosts."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.secret_files import parse_tokens
+from onevalue.features.redis.feature import exposure
+from onevalue.web.security import Access
+
+
+class ExposureTests(SynchronousTestCase):
+    """The sentences of the log and of /v1/status."""
+
+    def test_it_is_open_off_loopback(self) -> None:
+        """Tokens close it, but whoever listens on the way learns them."""
+        for host in ("127.0.0.1", "localhost", "::1"):
+            assert exposure((host, 6379), Access()) == []
+        [sentence] = exposure(("10.0.0.1", 6379), Access())
+        assert sentence.startswith("the Redis protocol on 10.0.0.1:6379 is open")
+        [sentence] = exposure(("10.0.0.1", 6379), Access(parse_tokens("write " + "w" * 16)))
+        assert "is not encrypted" in sentence

@@ -1,0 +1,155 @@
+"""Test what clients of Redis hear of changes."""
+
+from onevalue.features.redis.listener import NAMES_MAX
+from tests.support.redis_node import Client, RedisTestCase, request
+
+OK = b"+OK\r\n"
+OLD = b">2\r\n$10\r\ninvalidate\r\n*2\r\n$5\r\nvalue\r\n$8\r\nonevalue\r\n"
+
+
+class ChannelTests(RedisTestCase):
+    """Hear of changes."""
+
+    def test_each_change_is_a_message(self) -> None:
+        for resp3, mark in ((False, b"*"), (True, b">")):
+            client = self.client(resp3=resp3)
+            assert client.ask("SUBSCRIBE", "value") == mark + b"3\r\n$9\r\nsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
+            self.learn("new")
+            assert client.drain() == mark + b"3\r\n$7\r\nmessage\r\n$5\r\nvalue\r\n$3\r\nnew\r\n"
+            self.learn("new")
+            assert client.drain() == b"", "a write of the same value is no change"
+            self.learn("old")
+
+    def test_a_pattern_hears_the_channel(self) -> None:
+        """By either of its names."""
+        client = self.client()
+        assert client.ask("PSUBSCRIBE", "one*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\none*\r\n:1\r\n"
+        assert client.ask("PSUBSCRIBE", "val*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\nval*\r\n:2\r\n"
+        self.learn("new")
+        assert client.drain() == (
+            b"*4\r\n$8\r\npmessage\r\n$4\r\none*\r\n$8\r\nonevalue\r\n$3\r\nnew\r\n"
+            b"*4\r\n$8\r\npmessage\r\n$4\r\nval*\r\n$5\r\nvalue\r\n$3\r\nnew\r\n"
+        )
+
+    def test_other_channels_are_refused(self) -> None:
+        """Answer, or a client would wait without end."""
+        client = self.client()
+        assert b"one channel" in client.ask("SUBSCRIBE", "news")
+        assert b"one channel" in client.ask("PSUBSCRIBE", "news*")
+        assert client.ask("PSUBSCRIBE", *["*"] * (NAMES_MAX + 1)).startswith(b"-ERR a client has at most")
+        for number in range(NAMES_MAX):
+            assert client.ask("PSUBSCRIBE", "*" * (number + 1)).startswith(b"*3")
+        assert b"at most" in client.ask("SUBSCRIBE", "value")
+
+    def test_who_leaves_hears_nothing_more(self) -> None:
+        client = self.client()
+        client.ask("SUBSCRIBE", "value", "onevalue")
+        assert client.ask("UNSUBSCRIBE", "value") == b"*3\r\n$11\r\nunsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
+        assert client.ask("UNSUBSCRIBE") == b"*3\r\n$11\r\nunsubscribe\r\n$8\r\nonevalue\r\n:0\r\n"
+        assert client.ask("PUNSUBSCRIBE") == b"*3\r\n$12\r\npunsubscribe\r\n$-1\r\n:0\r\n"
+        self.learn("new")
+        assert client.drain() == b""
+        assert self.service.database.listeners == {}
+
+    def test_version_2_has_no_room_for_other_answers(self) -> None:
+        client = self.client()
+        client.ask("SUBSCRIBE", "value")
+        assert client.ask("GET", "value").startswith(b"-ERR Can't execute 'get'")
+        assert client.ask("PING") == b"*2\r\n$4\r\npong\r\n$0\r\n\r\n"
+        client = self.client(resp3=True)
+        client.ask("SUBSCRIBE", "value")
+        assert client.ask("GET", "value") == b"$2\r\n42\r\n"
+
+
+class TrackingTests(RedisTestCase):
+    """Keep the value in the client's memory."""
+
+    def test_a_client_with_values_in_memory_is_told_which_are_old(self) -> None:
+        assert self.client().ask("CLIENT", "TRACKING", "ON").startswith(b"-ERR ")
+        client = self.client(resp3=True)
+        assert client.ask("CLIENT", "TRACKING", "ON") == OK
+        self.learn("new")
+        assert client.drain() == OLD
+        assert client.ask("CLIENT", "TRACKING", "OFF") == OK
+        self.learn("newer")
+        assert client.drain() == b""
+
+    def test_a_client_with_values_in_memory_reads_its_own_write(self) -> None:
+        """Tell it that its value is old before the write is acknowledged."""
+        client = self.client(resp3=True)
+        client.ask("CLIENT", "TRACKING", "ON")
+        assert client.ask("SET", "value", "7") == OLD + OK
+
+    def test_who_may_have_read_a_value_between_hears_that_the_first_one_is_back(self) -> None:
+        """The node tells of several quick changes at once, and then the value is the one that it has told before."""
+        reader, listener, writer = self.client(resp3=True), self.client(), self.client()
+        reader.ask("CLIENT", "TRACKING", "ON")
+        listener.ask("SUBSCRIBE", "value")
+        writer.ask("SET", "value", "new")
+        assert reader.ask("GET", "value") == b"$3\r\nnew\r\n"
+        writer.ask("SET", "value", "42")
+        self.reactor.turn(2)
+        assert reader.drain() == OLD
+        assert listener.drain().endswith(b"$2\r\n42\r\n")
+
+    def tracking(self, *options: str) -> Client:
+        """Return a client that tracks with these options."""
+        client = self.client(resp3=True)
+        assert client.ask("CLIENT", "TRACKING", "ON", *options) == OK
+        return client
+
+    def test_a_client_may_choose_not_to_hear_of_its_own_writes(self) -> None:
+        """It hears of later writes of others all the same, even if it reads their value late."""
+        client = self.tracking("NOLOOP")
+        assert client.ask("SET", "value", "7") == OK
+        self.learn("new")
+        assert client.drain() == OLD
+        client.bufferSize = 1
+        client.connection.dataReceived(request("SET", "value", "8"))
+        self.reactor.turn(3)
+        self.learn("newer")
+        assert client.drain() + client.drain() == OK + OLD
+
+    def test_a_client_that_opts_in_hears_only_of_what_it_keeps(self) -> None:
+        client = self.tracking("OPTIN")
+        self.learn("new")
+        assert client.drain() == b""
+        assert client.ask("CLIENT", "CACHING", "YES") == OK
+        assert client.ask("GET", "value") == b"$3\r\nnew\r\n"
+        self.learn("newer")
+        assert client.drain() == OLD
+
+    def test_a_prefix_chooses_the_names(self) -> None:
+        one, none = self.tracking("BCAST", "PREFIX", "x", "PREFIX", "val"), self.tracking("BCAST", "PREFIX", "x")
+        self.learn("new")
+        assert one.drain() == b">2\r\n$10\r\ninvalidate\r\n*1\r\n$5\r\nvalue\r\n"
+        assert none.drain() == b""
+
+    def test_wrong_options_change_nothing(self) -> None:
+        client = self.tracking()
+        for words in (
+            "TRACKING",
+            "TRACKING NOW",
+            "TRACKING ON NOW",
+            "TRACKING ON OFF",
+            "TRACKING OFF NOW",
+            "TRACKING ON PREFIX x",
+            "TRACKING ON BCAST PREFIX",
+            "TRACKING ON OPTIN OPTOUT",
+            "TRACKING ON OPTIN BCAST",
+            "TRACKING ON REDIRECT 7",
+            "CACHING YES",
+            "CACHING NO",
+            "CACHING MAYBE",
+        ):
+            assert client.ask("CLIENT", *words.split()).startswith(b"-ERR "), words
+        self.learn("new")
+        assert client.drain() == OLD
+
+    def test_version_2_has_no_room_for_what_is_old(self) -> None:
+        """A client that has gone back to it would take the message for an answer."""
+        client = self.tracking("OPTOUT")
+        assert client.ask("CLIENT", "CACHING", "NO") == OK
+        client.ask("HELLO", "2")
+        self.learn("new")
+        assert client.drain() == b""

@@ -1,0 +1,47 @@
+"""Test the patterns of keys and channels. redis-server 8.8 gives the same answers."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.redis.patterns import PATTERN_SIZE_MAX, fits, key_of
+
+
+class PatternTests(SynchronousTestCase):
+    """Patterns as Redis knows them."""
+
+    def test_parts_of_a_pattern(self) -> None:
+        for pattern, answer in [
+            (b"*", True),
+            (b"val*", True),
+            (b"*l*e", True),
+            (b"v?lue", True),
+            (b"?????", True),
+            (b"????", False),
+            (b"value*?", False),
+            (b"[uvw]alue", True),
+            (b"[^a]*", True),
+            (b"[^v]*", False),
+            (b"[!v]*", True),
+            (b"[a-w]*", True),
+            (b"[w-a]*", True),
+            (b"[a-u]*", False),
+            (rb"[\v]*", True),
+            (rb"\v\alue", True),
+            (rb"\*", False),
+            (b"v[a", False),
+            (b"*[e", True),
+            (b"[]value", False),
+            (b"[^]alue", True),
+            (b"VALUE", False),
+            (b"", False),
+        ]:
+            assert fits(b"value", pattern) == answer, pattern
+        assert fits(b"a*b", rb"a\*b")
+        assert fits(b"a\\", b"a\\")
+        assert fits(b"]", rb"[\]]")
+
+    def test_the_name_that_fits_is_told(self) -> None:
+        assert [key_of(each) for each in (b"*", b"v*", b"o*", b"x*")] == [b"value", b"value", b"onevalue", None]
+
+    def test_a_pattern_of_many_stars_takes_no_time(self) -> None:
+        """Each star may stand for any part of the name, which are too many to try one by one."""
+        assert not fits(b"v" * 1000, b"*v" * (PATTERN_SIZE_MAX // 2 - 1) + b"*x")

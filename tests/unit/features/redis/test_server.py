@@ -1,0 +1,205 @@
+"""Tests of the connections of clients of Redis: their bounds, and their end."""
+
+from unittest.mock import patch
+
+from onevalue.common.scheduler import TURN_TIME_S
+from onevalue.common.secret_files import parse_tokens
+from onevalue.common.services import STOP_GRACE_S
+from onevalue.features.redis import server
+from onevalue.features.redis.server import BEHIND_TIME_MAX_S, GREETING_TIME_MAX_S, REQUEST_TIME_MAX_S
+from tests.support.journals import SlowJournal
+from tests.support.redis_node import RedisTestCase, connect, request
+from tests.support.web_node import logged_errors
+
+GET = request("GET", "value")
+ANSWER = b"$2\r\n42\r\n"
+
+
+class BoundTests(RedisTestCase):
+    """What a client cannot do."""
+
+    def test_connections_above_the_limit_are_refused(self) -> None:
+        """HTTP has the other four fifths of the node's connections."""
+        clients = [self.client() for _ in range(4)]
+        assert connect(self.service) is None
+        assert self.service.events["clients_refused"] == 1
+        clients[0].lose()
+        assert connect(self.service) is not None
+
+    def test_another_host_cannot_take_all_connections(self) -> None:
+        """It gets half of them."""
+        clients = [connect(self.service, "10.0.0.9") for _ in range(3)]
+        assert [client is None for client in clients] == [False, False, True]
+        assert clients[0] is not None
+        clients[0].lose()
+        assert connect(self.service, "10.0.0.9") is not None
+
+    def test_what_is_no_request_ends_the_connection(self) -> None:
+        client = self.client()
+        assert client.send(b"POST / HTTP/1.1\r\nSET value 7\r\n") == b"-ERR Protocol error: this is no HTTP\r\n"
+        assert client.disconnecting
+        assert client.send(b"SET value 7\r\n") == b""
+        assert self.node.store.current.value == 42
+        assert self.service.events["malformed"] == 1
+
+    def test_an_incomplete_request_has_a_deadline(self) -> None:
+        """Each packet may end with a part of the next request, but no request may take so long."""
+        client = self.client()
+        client.send(GET[:5])
+        self.reactor.advance(REQUEST_TIME_MAX_S - 1)
+        assert client.send(GET[5:] + GET[:5]) == ANSWER
+        self.reactor.advance(REQUEST_TIME_MAX_S - 1)
+        assert not client.disconnecting
+        client.send(GET[5:7])
+        self.reactor.advance(1)
+        assert client.disconnected
+        assert self.service.events["clients_too_slow"] == 1
+
+    def test_incomplete_requests_of_all_have_a_bound(self) -> None:
+        with patch.object(server, "INCOMPLETE_SIZE_MAX", 100):
+            one, other = self.client(), self.client()
+            one.send(b"*2\r\n$90\r\n" + b"x" * 80)
+            other.send(b"*2\r\n$90\r\n" + b"x" * 80)
+        assert (one.disconnected, other.disconnected) == (False, True)
+        assert self.service.incomplete_size == len(b"$90\r\n") + 80
+        one.lose()
+        assert self.service.incomplete_size == 0
+
+    def test_idle_clients_stay(self) -> None:
+        client = self.client()
+        self.reactor.advance(100_000)
+        assert client.send(GET) == ANSWER
+
+    def test_a_client_that_does_not_read_is_not_read_from(self) -> None:
+        """Answer the rest when it reads again."""
+        client = self.client()
+        client.bufferSize = 3 * len(ANSWER)
+        client.connection.dataReceived(GET * 10)
+        assert client.unsent() == 4 * len(ANSWER)
+        client.connection.dataReceived(GET)
+        assert client.producerState == "paused"
+        while data := client.drain():
+            assert data in {ANSWER * 4, ANSWER * 3}
+        assert client.producerState == "producing"
+
+    def test_a_client_that_never_reads_is_cut_off(self) -> None:
+        client = self.client()
+        client.bufferSize = 1
+        client.connection.dataReceived(GET)
+        self.reactor.advance(BEHIND_TIME_MAX_S)
+        assert client.disconnected
+        assert self.service.events["clients_too_slow"] == 1
+
+    def test_a_client_that_does_not_read_hears_only_the_last_change(self) -> None:
+        client = self.client()
+        client.ask("SUBSCRIBE", "value")
+        client.bufferSize = 1
+        for value in ("one", "two", "three"):
+            self.learn(value)
+        assert b"$3\r\none\r\n" in client.drain()
+        assert client.drain().count(b"message") == 1
+        assert client.drain() == b""
+
+    def test_connections_take_turns(self) -> None:
+        """A client that sends thousands of requests at once does not hold up another one."""
+        flood, other = self.client(), self.client()
+        self.service.turn.spent_s = TURN_TIME_S
+        flood.connection.dataReceived(GET * 1000)
+        other.connection.dataReceived(GET)
+        assert flood.unsent() == other.unsent() == 0
+        self.service.turn.mark_next()
+        self.reactor.turn(2)
+        assert other.drain() == ANSWER
+        self.reactor.turn(1000)
+        assert flood.drain() == ANSWER * 1000
+
+    def test_thousands_of_writes_may_be_refused_at_once(self) -> None:
+        self.node.context.writer.close()
+        client = self.client()
+        answers = client.send(b"SET value 7\r\n" * 5000)
+        while more := client.drain():
+            answers += more
+        assert answers.count(b"-LOADING ") == 5000
+
+    def test_a_client_without_a_token_has_to_show_one(self) -> None:
+        self.tokens = parse_tokens("read " + "r" * 16)
+        idle, greeted = self.client(), self.client()
+        greeted.ask("AUTH", "r" * 16)
+        self.reactor.advance(GREETING_TIME_MAX_S)
+        assert (idle.disconnected, greeted.disconnected) == (True, False)
+
+
+class EndTests(RedisTestCase):
+    """The end of connections."""
+
+    def test_quit(self) -> None:
+        client = self.client()
+        assert client.send(b"QUIT\r\nGET value\r\n") == b"+OK\r\n"
+        assert client.disconnecting
+
+    def test_a_client_that_closes_its_side_gets_its_answers(self) -> None:
+        """As of `printf 'SET value 7' | nc`."""
+        journal = SlowJournal()
+        self.make(journal)
+        client = self.client()
+        client.send(b"SET value 7\r\nGET value\r\n")
+        client.connection.readConnectionLost()
+        assert not client.disconnecting
+        journal.commits[0].callback(None)
+        assert client.drain() == b"+OK\r\n$1\r\n7\r\n"
+        assert client.disconnecting
+
+    def test_new_tokens_end_what_was_made_for_others(self) -> None:
+        """Also the connections without a token, if they need one from now on."""
+        ann, bob, eve = ("write " + "a" * 16, "read " + "b" * 16, "write " + "e" * 16 + " eve")
+
+        def end_by(*lines: str) -> list[bool]:
+            """Return which clients a new file cuts off: those of ann, bob, eve, and one without a token."""
+            clients = [self.client() for _ in range(4)]
+            for client, letter in zip(clients, "abe", strict=False):
+                assert client.ask("AUTH", letter * 16) == b"+OK\r\n"
+            self.tokens = parse_tokens("\n".join(lines))
+            self.service.tokens_changed()
+            ended = [client.disconnected for client in clients]
+            for client in clients:
+                client.lose()
+            return ended
+
+        self.tokens = parse_tokens(f"{ann}\n{bob}\n{eve}")
+        self.service.tokens_changed()
+        assert end_by(ann, bob, eve) == [False] * 4
+        assert end_by(eve, "write " + "b" * 16, ann) == [False, True, False, True]
+        assert end_by(ann + " ann", "write " + "b" * 16, eve) == [True, False, False, False]
+        assert end_by(ann + " ann", bob) == [False, True, True, True]
+
+    def test_a_stop_waits_for_the_answer_to_a_write(self) -> None:
+        journal = SlowJournal()
+        self.make(journal)
+        idle, busy, stuck = self.client(), self.client(), self.client()
+        busy.ask("SET", "value", "7")
+        stuck.ask("SET", "value", "8")
+        stopped = self.service.stopService()
+        assert connect(self.service) is None
+        assert (idle.disconnecting, busy.disconnecting) == (True, False)
+        journal.commits[0].callback(None)
+        assert busy.drain() == b"+OK\r\n"
+        self.assertNoResult(stopped)
+        self.reactor.advance(STOP_GRACE_S)
+        self.reactor.turn(3)
+        self.successResultOf(stopped)
+        assert stuck.disconnected
+        assert self.service.connections == {}
+
+    def test_a_stop_without_clients_is_over_at_once(self) -> None:
+        self.successResultOf(self.service.stopService())
+
+    def test_a_fault_is_logged_and_the_client_lives_on(self) -> None:
+        journal = SlowJournal()
+        self.make(journal)
+        client = self.client()
+        client.ask("SET", "value", "7")
+        self.patch(self.service.database, "tokens", lambda: 1 / 0)
+        journal.commits[0].callback(None)
+        assert client.drain() == b"+OK\r\n"
+        assert client.ask("GET", "value").startswith(b"-ERR the node failed to do this")
+        assert len(logged_errors(self, ZeroDivisionError)) == 1

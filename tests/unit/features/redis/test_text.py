@@ -1,0 +1,67 @@
+"""Test what the text of a SET means."""
+
+import pytest
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import TooLargeError
+from onevalue.document.values import VALUE_DEPTH_MAX, Value
+from onevalue.features.redis.database import RefusalError
+from onevalue.features.redis.text import parse_text
+from onevalue.store.drafts import Drafts
+
+
+def value_of(text: bytes, size_max: int = 1000) -> Value:
+    """Return what a text means where values have at most so many bytes."""
+    return parse_text(text, Drafts(size_max)).whole
+
+
+class TextTests(SynchronousTestCase):
+    """JSON, and texts without quotes."""
+
+    def test_what_looks_like_json_must_be_json(self) -> None:
+        """Or a comma too many would replace all flags by one text."""
+        for text, why in [
+            ('{"sale": false, "percent": 25,}', "not JSON: "),
+            (" \n[1, 2", "not JSON: "),
+            ("[INFO] closed", "not JSON: "),
+            ('// the flags\n/* of\nall */ {"sale": false}', "not JSON: "),
+            ("'{\"sale\": false}'", "not JSON: "),
+            ('{"a": 1, "a": 2}', 'has "a" twice'),
+            ('{"a": NaN}', "NaN"),
+            ('"two\nlines"', "not JSON: "),
+            ("[" * (VALUE_DEPTH_MAX + 1) + "]" * (VALUE_DEPTH_MAX + 1), "deep"),
+        ]:
+            with pytest.raises(RefusalError, match=why):
+                value_of(text.encode())
+
+    def test_the_words_of_json_have_one_spelling(self) -> None:
+        """The text "False" would be true in most programs."""
+        for text, meant in [
+            ("True", "true"),
+            ("FALSE", "false"),
+            ("False\n", "false"),
+            ("None", "null"),
+            ("NULL", "null"),
+            ("nil", "null"),
+        ]:
+            with pytest.raises(
+                RefusalError, match=f"ERR {text.strip()} is no JSON: write {meant}, or '\"{text.strip()}\"'"
+            ):
+                value_of(text.encode())
+            assert value_of(f'"{text.strip()}"'.encode()) == text.strip()
+
+    def test_other_texts_need_no_quotes(self) -> None:
+        for text in ("v1.2", "on", "no", '"Sale" and "more"', "a {b}", "# {b}", "//cdn/x", "NaN", "1,5"):
+            assert value_of(text.encode()) == text
+
+    def test_the_mark_that_editors_write_does_not_count(self) -> None:
+        for text, value in (('{"a": 1}', {"a": 1}), ("42", 42), ("v1.2", "v1.2")):
+            assert value_of(text.encode("utf-8-sig")) == value
+        with pytest.raises(RefusalError, match="not JSON: "):
+            value_of("{a}".encode("utf-8-sig"))
+        assert value_of('\xa0{"a": 1}'.encode("utf-16")) == {"a": 1}
+
+    def test_the_size_has_a_bound(self) -> None:
+        for text in (b"x" * 99, b"[" + b"1," * 60 + b"1]"):
+            with pytest.raises(TooLargeError):
+                value_of(text, 100)

@@ -1,0 +1,225 @@
+"""Test what the command and clients do with a rollout: begin none blindly, take one back, and read what holds here."""
+
+import shlex
+from collections.abc import Mapping
+from typing import cast
+
+from onevalue.cli.verb import Exit
+from onevalue.client.answers import Place, reading_of
+from onevalue.client.failover import Lost
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.features.rollouts.rolling import Rolling
+from onevalue.store.stage import ROLLOUT, Stage, staged
+from onevalue.store.state import ERA_SIZE, State
+from onevalue.store.store import Source
+from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.scripted_node import state_json
+from tests.support.web_node import WebNode
+
+OLD = {"release": "v1.2"}
+NEXT = {"release": "v1.3"}
+
+
+class PlaceTests(CommandTestCase):
+    """`Place`, which all clients share."""
+
+    def test_a_program_reads_for_the_host_of_the_first_node(self) -> None:
+        """A node on another host must not change what the program reads."""
+        place, state = Place(), state_json(6, staged(dict(OLD), Stage(("n1",), NEXT)))
+        assert place.read(reading_of({**state, "node": "n1"})).value == NEXT
+        assert place.read(reading_of({**state, "node": "n2"})).value == NEXT
+
+    def test_at_a_node_of_an_older_version_a_program_reads_the_old_value(self) -> None:
+        place = Place()
+        found = place.read(reading_of(state_json(6, staged(dict(OLD), Stage(("n1",), NEXT)))))
+        assert (place.host, found.value, found.document["value"]) == ("", OLD, OLD)
+
+    def test_after_an_older_node_has_ended_a_rollout_programs_can_write(self) -> None:
+        """It keeps `$rollout` when it changes a member beside it. The tag must be that of the state."""
+        left = state_json(7, {**cast("dict[str, Value]", staged(dict(OLD), Stage(("n1",), NEXT))), "checkout": False})
+        found = reading_of({**left, "node": "n1"}).on("n1")
+        assert (found.value, found.tag) == ({**OLD, "checkout": False}, left["tag"])
+
+
+class RolloutTests(CommandTestCase):
+    """A node n1 whose value is an object."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5))
+
+    def begin(self, *hosts: str) -> None:
+        """Let the node learn of a stage that somebody else has begun."""
+        stage = staged(dict(OLD), Stage(hosts, NEXT))
+        state = State(Generation(6), stage, "n2", 12.5, "ann@n2", "rollout: 1 of 2 hosts")
+        assert self.node.store.merge(state, Source.EVENT)
+
+    def members_answer(self, *answers: Mapping[str, str]) -> None:
+        """Let these members answer the next questions with this JSON."""
+        said = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
+        self.script["POST /v1/query"] = [answer(200, {"acks": [], "answers": each}) for each in said]
+
+    def test_get_prints_what_holds_on_the_host_of_the_node(self) -> None:
+        self.begin("n1")
+        assert self.run_("get", ".release")[1] == '"v1.3"\n'
+        self.node.store.merge(State(Generation(7), staged(dict(OLD), Stage(("n2",), NEXT))), Source.EVENT)
+        assert self.run_("get", ".release")[1] == '"v1.2"\n'
+
+    def test_at_a_terminal_set_asks_before_it_ends_a_rollout(self) -> None:
+        self.begin("n1")
+        status, _, err = self.at_terminal("set", ".checkout=false", types="n\n")
+        assert (status, ROLLOUT in dict(self.node.store.current.whole or {})) == (1, True)
+        assert "A rollout is under way on 1 host: rollout: 1 of 2 hosts\n" in err
+        assert self.at_terminal("set", ".checkout=false", types="\n")[0] == 0
+        assert self.node.store.current.value == {**OLD, "checkout": False}
+
+    def test_a_script_is_not_asked(self) -> None:
+        """A kill switch must not wait."""
+        self.begin("n1")
+        assert self.run_("set", ".checkout=false")[0] == 0
+        assert self.node.store.current.value == {**OLD, "checkout": False}
+
+    def test_back_takes_any_rollout_back(self) -> None:
+        self.begin("n1")
+        assert self.run_("rollout", "--back", "-m", "INC-412")[:2] == (0, "All hosts have the old value again\n")
+        assert (self.node.store.current.value, self.node.store.current.message) == (OLD, "INC-412")
+        assert self.run_("rollout", "--back")[::2] == (1, "onevalue: no rollout is under way\n")
+
+    def test_in_a_strict_cluster_the_old_value_is_back_whoever_has_written_it(self) -> None:
+        """A node freezes, and the next one has the old value already."""
+        self.environ["ONEVALUE_URL"] = f"{URL},127.0.0.2"
+        stage = state_json(ERA_SIZE + 6, staged(dict(OLD), Stage(("n1",), NEXT)))
+        back, other = state_json(ERA_SIZE + 7, dict(OLD)), state_json(ERA_SIZE + 7, 43)
+        looks = ((back, answer(200, back), 0), (other, answer(200, other), 5), (back, answer(401, {}), 5))
+        for now, look, status in looks:
+            self.script["GET /v1/value"] = [answer(200, stage), look]
+            self.script["DELETE /v1/rollout"] = [Lost("no answer in time"), answer(412, {"current": now})]
+            assert self.run_("rollout", "--back")[0] == status
+
+    def test_the_rest_of_a_rollout_that_an_older_node_has_ended_hinders_no_other(self) -> None:
+        self.begin("n1")
+        left = {**cast("dict[str, Value]", self.node.store.current.value), "checkout": False}
+        assert self.node.store.merge(State(Generation(7), left, "n2", 12.5), Source.EVENT)
+        self.members_answer({"n1": '{"tag": "7-0", "applied": null}'})
+        assert "nobody would notice" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
+
+    def test_one_rollout_at_a_time(self) -> None:
+        self.begin("n1")
+        assert "a rollout is under way: ann@n2" in self.run_("rollout", ".release=1")[2]
+
+    def test_nothing_is_written_if_nobody_would_notice_a_failure(self) -> None:
+        self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+        status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")
+        assert (status, self.node.store.current.value) == (2, OLD)
+        assert "nobody would notice" in err
+
+    def test_nothing_is_written_if_there_is_no_such_check(self) -> None:
+        for check in ("/nonexistent/healthy.sh", ""):
+            self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+            status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%", "--check", check)
+            assert (status, self.node.store.current.value) == (2, OLD)
+            assert f"--check: there is no command {check!r}" in err
+
+    def plan_only(self, *words: str) -> tuple[list[tuple[str, ...]], str]:
+        """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
+        stages: list[tuple[str, ...]] = []
+        self.members_answer(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
+        self.patch(Rolling, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
+        return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
+
+    def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
+        for check in ("true && false", "true | false", "true a; false", "true 'a b' ||false", "true > log", "true &"):
+            status, _, err = self.run_("rollout", '.release="v1.3"', "--check", check)
+            assert (status, self.node.store.current.value) == (2, OLD), check
+            [advised] = shlex.split(err.rpartition("--check ")[2].splitlines()[0])
+            assert shlex.split(advised) == ["sh", "-c", check]
+            assert self.plan_only("--check", advised)[1] == ""
+
+    def test_quoted_operators_and_urls_are_plain_arguments(self) -> None:
+        for check in ("true '&&' \\; \"|\"", 'true --if="a && b"', "true http://h/?a=1&b=2", "true \\$A 'a;' b"):
+            stages, err = self.plan_only("--check", check)
+            assert (bool(stages), err) == (True, ""), check
+
+    def test_other_shell_syntax_in_a_check_gets_a_warning(self) -> None:
+        for check in ("true $ONEVALUE_HOSTS", 'true "$A"', "true a|b", "true >/dev/null 2>&1", "true\nfalse"):
+            stages, err = self.plan_only("--check", check)
+            assert (bool(stages), "sh -c" in err) == (True, True), check
+
+    def test_a_check_with_an_unclosed_quote_is_refused(self) -> None:
+        assert self.run_("rollout", '.release="v1.3"', "--check", "true 'a")[0] == 2
+
+    def test_each_stage_without_a_host_is_named(self) -> None:
+        stages, err = self.plan_only("--check", "true", "--stages", "web-2,web3,zone=b,web-2,1%,50,100%,")
+        assert len(stages) == 2
+        first, second, third = err.splitlines()
+        assert ("'web3'" in first, "web-3" in first, "'zone=b'" in second, "'50'" in third) == (True,) * 4
+
+    def test_repeated_stages_add_up(self) -> None:
+        stages, err = self.plan_only("--check", "true", "--stages", "web-2", "--stages", "web-1")
+        assert (stages, err) == ([("web-2",), ("web-1", "web-2"), ("web-1", "web-2", "web-3")], "")
+
+    def test_a_member_whose_answer_was_lost_is_asked_again(self) -> None:
+        members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]}
+        self.script["GET /v1/members"] = [answer(200, members)]
+        self.members_answer({}, {}, {"n1": '{"tag": "5-0", "applied": null}'})
+        assert "nobody would notice" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
+
+    def test_a_part_that_may_be_cut_off_begins_no_rollout(self) -> None:
+        """It could overwrite a kill switch of the other part. Hosts that were never seen count, too."""
+
+        def begins(expected: int, *statuses: str) -> str:
+            told = [{"name": f"n{n}", "status": each, "tags": {"http": "1"}} for n, each in enumerate(statuses, 1)]
+            self.script["GET /v1/members"] = [answer(200, {"members": told})]
+            fleet = {"expected": expected, "asked": 1, "have": 1, "health": {"troubles": []}}
+            self.script["GET /v1/fleet"] = [answer(200, fleet)]
+            self.members_answer(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)
+            return self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
+
+        assert "1 of 2 hosts are down or cut off" in begins(2, "alive", "failed", "left")
+        assert "2 of 4 hosts are down or cut off" in begins(4, "alive", "alive")
+        assert "nobody would notice" in begins(3, "alive", "alive", "failed", "left")
+        assert self.node.store.current.value == OLD
+
+    def test_advice_names_the_rollout_and_not_a_write_to_all_hosts(self) -> None:
+        """Also for what is odd, and rolled out all the same."""
+        for words, right in [
+            ([".release=1.10"], """onevalue rollout '.release="1.10"'"""),
+            ([".release", "v1.3"], """onevalue rollout '.release="v1.3"'"""),
+        ]:
+            assert right in self.run_("rollout", *words)[2]
+        self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+        self.patch(Rolling, "carry_out", lambda _: Exit.DONE)
+        told = 'was the text "v1.2" and is a number now. For a text: onevalue rollout \'.release="2.0"\''
+        err = self.run_("rollout", ".release=2.0", "--stages", "n1,100%", "--check", "true")[2]
+        assert err == f"onevalue: this is rolled out, and .release {told}\n"
+
+    def test_nothing_is_written_without_a_host_in_the_first_stage(self) -> None:
+        """Hosts of older versions are in no stage, and the user hears of them."""
+        self.members_answer({"n1": '{"tag": "5-0"}'})
+        status, _, err = self.run_("rollout", '.release="v1.3"', "--check", "true")
+        assert (status, self.node.store.current.value) == (2, OLD)
+        assert "--stages: no host that answers is 10%" in err
+
+    def test_if_all_hosts_are_voters_the_user_hears_what_is_missing(self) -> None:
+        self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+        self.script["GET /v1/status"] = [answer(200, {"strict": {"voters": [{"name": "n1", "answers": True}]}})]
+        status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "50%,100%", "--check", "true")
+        assert (status, self.node.store.current.value) == (2, OLD)
+        assert "no host that answers is 50%. Voters do not count, as they get the change last" in err
+
+    def test_what_cannot_be_rolled_out_is_refused(self) -> None:
+        for words, why in (
+            ([], "needs a new value"),
+            ([".a=1", "--back"], "needs a new value"),
+            (["43"], "only an object"),
+            (["{"], "a } is missing"),
+            (["{}", "{}"], "one argument"),
+            ([".a=1", "--every", "soon"], "is no time"),
+            (['.release="v1.2"'], "like this already"),
+        ):
+            status, _, err = self.run_("rollout", *words)
+            assert (status in {1, 2}, why in err) == (True, True), (words, err)
+        self.node.put(b"43")
+        assert "only an object" in self.run_("rollout", "{}")[2]
+        assert self.node.store.current.value == 43

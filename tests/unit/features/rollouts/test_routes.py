@@ -1,0 +1,300 @@
+"""Test the routes of staged rollouts, and what each way to read answers while one is under way."""
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from twisted.internet.defer import fail, succeed
+from twisted.logger import capturedLogs, formatEvent
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import BusyError, JournalError
+from onevalue.common.members import QueryResult
+from onevalue.common.secret_files import parse_tokens
+from onevalue.common.types import Generation
+from onevalue.document.values import VALUE_SIZE_DEFAULT, canonical, tag_of
+from onevalue.features.rollouts.service import RETRY_S
+from onevalue.health.applied import SILENT_S
+from onevalue.store.reports import REASON_SIZE_MAX, Report
+from onevalue.store.stage import ROLLOUT, Stage, staged
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.fakes import make_member
+from tests.support.journals import SlowJournal
+from tests.support.web_node import Response, WebNode
+
+OLD = {"release": "v1.2"}
+NEXT = {"release": "v1.3"}
+NODES = ("n1", "n2", "n3", "n4")
+
+
+class RolloutTestCase(SynchronousTestCase):
+    """A node n1 whose value can be rolled out."""
+
+    def setUp(self) -> None:
+        self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5)).start_guests()
+        nodes = [make_member(name, http="http:8080") for name in NODES]
+        self.node.membership.set_members(make_member("agent"), make_member("new", http="http:8080", ov="0.2.0"), *nodes)
+        self.answer()
+
+    def answer(self, **answers: bytes) -> None:
+        """Have these members answer each question. Silence does not keep a host from a stage."""
+        self.node.membership.query_result = succeed(QueryResult((), tuple(answers.items())))
+
+    def send(self, method: str, path: str, document: Mapping[str, Any] | None = None, **headers: str) -> Response:
+        """Send a request with a JSON body."""
+        body = b"" if document is None else json.dumps(document).encode()
+        named = {name.replace("_", "-"): value for name, value in headers.items()}
+        return self.node.request(method, path, body, {"Content-Type": "application/json", **named})
+
+    def begin(self, *hosts: str, **headers: str) -> Response:
+        """Begin a stage on these hosts."""
+        return self.send("PUT", "/v1/rollout", {"on": hosts, "next": NEXT}, **headers)
+
+    def report(self, value: object, *, ok: bool, reason: str = "") -> Response:
+        """Report as a program that has read this value."""
+        etag = tag_of(canonical(value))
+        return self.send("POST", "/v1/applied", {"etag": f'"{etag}"', "ok": ok, "reason": reason})
+
+    @property
+    def value(self) -> Any:
+        """The whole value."""
+        return self.node.store.current.whole
+
+
+class StageTests(RolloutTestCase):
+    """PUT and DELETE /v1/rollout."""
+
+    def test_a_stage_is_a_member_of_the_value(self) -> None:
+        written = self.begin("n1", "n7")
+        assert (written.status, written.json["generation"]) == (200, 6)
+        assert self.value == {**OLD, ROLLOUT: {"on": ["n1", "n7"], "next": NEXT, "from": tag_of(canonical(dict(OLD)))}}
+        assert self.node.get("/v1/value").json["value"] == self.value
+
+    def test_programs_on_a_host_of_the_stage_read_the_new_value(self) -> None:
+        self.begin("n1")
+        assert self.node.get("/get").body == self.node.get("/v1/value.json").body == canonical(dict(NEXT))
+        assert self.node.get("/v1/value.json?pointer=/release").json == "v1.3"
+
+    def test_programs_on_other_hosts_notice_nothing(self) -> None:
+        """Keep the ETag, too."""
+        before = self.node.get("/v1/value.json")
+        self.begin("n2")
+        after = self.node.get("/v1/value.json")
+        assert (after.body, after.headers["etag"]) == (before.body, before.headers["etag"])
+        assert self.node.get("/get").body == canonical(dict(OLD))
+
+    def test_a_host_must_be_able_to_read_the_new_value(self) -> None:
+        """Refuse a stage of strangers, Serf agents and nodes that do not know rollouts. One good host is enough."""
+        self.answer(n2=b'{"tag": "5-0"}', new=b"", n3=b'{"tag": "5-0", "applied": null}')
+        for hosts, status in (
+            (["n7"], 409),
+            (["agent"], 409),
+            (["n2", "n7", "agent"], 409),
+            (["n2", "n3"], 200),
+            (["n2", "n4"], 200),
+            (["n2", "n1"], 200),
+            (["n2", "new"], 200),
+        ):
+            before = self.value
+            assert self.begin(*hosts).status == status, hosts
+            assert (self.value == before) == (status == 409)
+
+    def test_a_node_that_is_not_ready_says_so(self) -> None:
+        """It may not know the members yet, and a client tries again only after 503."""
+        self.node.context.writer.close()
+        assert self.begin("n7").status == 503
+
+    def test_a_node_that_cannot_ask_the_hosts_begins_the_stage(self) -> None:
+        """Too many questions may be under way."""
+        self.node.membership.query_result = fail(BusyError("64 queries are under way already"))
+        assert self.begin("n2").status == 200
+
+    def test_the_next_stage_keeps_the_old_value(self) -> None:
+        self.begin("n1")
+        self.begin("n1", "n2")
+        assert self.value[ROLLOUT]["on"] == ["n1", "n2"]
+        assert self.value["release"] == "v1.2"
+
+    def test_a_rollout_is_taken_back(self) -> None:
+        self.begin("n1")
+        assert self.send("DELETE", "/v1/rollout").json["value"] == OLD
+        assert self.send("DELETE", "/v1/rollout").status == 404
+        assert self.value == OLD
+
+    def test_conditions_hold_for_stages_too(self) -> None:
+        tag = self.node.store.current.tag
+        assert self.begin("n1", If_Match=f'"{tag}"').status == 200
+        assert self.begin("n1", "n2", If_Match=f'"{tag}"').status == 412
+        assert self.send("DELETE", "/v1/rollout", If_Match=f'"{tag}"').status == 412
+
+    def test_what_is_no_stage_is_refused(self) -> None:
+        stages: list[dict[str, Any]] = [{"on": ["n1"]}, {"on": [], "next": {}}, {"on": ["n1"], "next": 7}]
+        for document in stages:
+            assert self.send("PUT", "/v1/rollout", document).status == 400, document
+        assert self.send("PUT", "/v1/rollout", {"on": ["n1"], "next": {"a": "x" * VALUE_SIZE_DEFAULT}}).status == 413
+        self.node.put(b"43")
+        refused = self.begin("n1")
+        assert (refused.status, refused.json["current"]["value"]) == (409, 43)
+
+
+class OtherWriteTests(RolloutTestCase):
+    """Every other write ends the rollout, and holds on all hosts at once."""
+
+    def test_a_change_of_a_part_changes_the_old_value(self) -> None:
+        self.begin("n1")
+        changed = self.send("PATCH", "/v1/value", {"checkout": False})
+        assert changed.json["value"] == self.value == {**OLD, "checkout": False}
+
+    def test_nobody_can_write_a_stage_as_a_value(self) -> None:
+        """An old editor sends back the whole value that it has read."""
+        self.begin("n1")
+        whole = self.value
+        self.node.put(json.dumps({**whole, "checkout": False}).encode())
+        assert self.value == {**OLD, "checkout": False}
+        self.send("PATCH", "/v1/value", {ROLLOUT: whole[ROLLOUT]})
+        assert self.value == {**OLD, "checkout": False}
+
+    def test_a_member_of_this_name_that_is_no_rollout_is_refused(self) -> None:
+        """Write nothing: the user would miss it. A way back, which is forced, leaves it out."""
+        for mine in (7, None, {}, {"on": "n1", "next": {}, "from": ""}):
+            document = {"a": 1, ROLLOUT: mine}
+            refused = self.node.put(json.dumps(document).encode())
+            assert (refused.status, "reserved" in refused.json["detail"], self.value) == (400, True, OLD)
+        assert self.send("PATCH", "/v1/value", {ROLLOUT: 7}).status == 400
+        assert self.send("PATCH", "/v1/value", {ROLLOUT: None}).status == 200
+        assert self.send("PUT", "/v1/value?force=true", {"a": 1, ROLLOUT: 7}).json["value"] == {"a": 1}
+
+    def test_a_program_cannot_give_the_new_value_to_all_hosts(self) -> None:
+        """Refuse a write under the tag that a program makes of what it has read."""
+        self.begin("n1")
+        assert self.node.put(b"{}", If_Match=f'"{self.node.store.here.tag}"').status == 412
+
+    def test_an_undo_takes_the_whole_rollout_back(self) -> None:
+        self.begin("n1")
+        self.begin("n1", "n2")
+        found = self.node.get("/v1/undo").json
+        assert (found["value"], found["undoes"]["tag"]) == (OLD, self.node.store.current.tag)
+
+    def test_an_undo_sorts_the_members_of_its_value(self) -> None:
+        """The live page compares it by lines with the state, whose members are sorted."""
+        self.node.put(b'{"b": 1, "a": 1}')
+        self.node.put(b'{"b": 2, "a": 1}')
+        found = self.node.get("/v1/undo").body
+        assert b'"value": {"a": 1, "b": 1}}' in found
+
+    def test_an_undo_never_brings_a_stage_back(self) -> None:
+        self.begin("n1")
+        self.node.put(json.dumps(NEXT).encode())
+        assert self.node.get("/v1/undo").json["value"] == OLD
+
+
+class ReportTests(RolloutTestCase):
+    """POST /v1/applied."""
+
+    def test_a_program_that_has_ended_is_forgotten(self) -> None:
+        """It has never reported a value that stood for long. Otherwise each rollout would wait for it in vain."""
+        for pause_s, forgotten in ((SILENT_S - 1, False), (SILENT_S, True)):
+            self.report(self.value, ok=True)
+            for value in (b"1", b"2"):
+                assert self.node.put(value).status == 200
+                self.node.clock.advance(pause_s)
+            assert (self.node.applied.report is None) == forgotten
+
+    def test_a_failure_with_the_new_value_takes_the_rollout_back(self) -> None:
+        """Give host and reason as the message."""
+        self.begin("n1")
+        self.report(NEXT, ok=False, reason="./apply.sh failed with status 1")
+        self.node.clock.advance(0)
+        assert self.value == OLD
+        assert self.node.store.current.message == "rollout taken back: n1: ./apply.sh failed with status 1"
+
+    def test_a_failure_reported_outside_the_stage_is_ignored_also_in_later_stages(self) -> None:
+        self.begin("n2")
+        assert self.report(NEXT, ok=False).status == 200
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+        self.begin("n1", "n2")
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+
+    def test_an_earlier_failure_does_not_abort_a_stage_of_other_hosts(self) -> None:
+        self.report(NEXT, ok=False)
+        self.begin("n2")
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+
+    def test_with_tokens_only_an_authenticated_reason_enters_the_history(self) -> None:
+        """A report without a token still aborts the rollout: pods and `watch --exec` often have none."""
+        token, report = "w" * 16, {"etag": tag_of(canonical(dict(NEXT))), "ok": False, "reason": "call 555"}
+        self.node.context.access.tokens = parse_tokens(f"write {token}")
+        valid = {"Authorization": f"Bearer {token}"}
+        for headers, is_recorded in (({}, False), ({"Authorization": "Bearer wrong"}, False), (valid, True)):
+            self.report(NEXT, ok=True)
+            assert self.begin("n1", **valid).status == 200
+            with capturedLogs() as events:
+                self.send("POST", "/v1/applied", report, **headers)
+                self.node.clock.advance(0)
+            assert self.value == OLD
+            assert ("call 555" in self.node.store.current.message) is is_recorded
+            assert any("call 555" in formatEvent(event) for event in events)
+
+    def test_success_and_reports_about_other_values_change_nothing(self) -> None:
+        self.begin("n1")
+        for value, ok in ((NEXT, True), (OLD, False), ({}, False)):
+            assert self.report(value, ok=ok).status == 200
+            self.node.clock.advance(0)
+            assert ROLLOUT in self.value
+
+    def test_a_stage_that_was_written_at_the_same_moment_is_taken_back_too(self) -> None:
+        self.begin("n1")
+        self.report(NEXT, ok=False)
+        self.node.clock.advance(0)
+        stage = staged(dict(OLD), Stage(("n1", "n2"), NEXT))
+        self.node.store.merge(State(Generation(8), stage, "n2"), Source.EVENT)
+        self.node.clock.advance(0)
+        assert (self.value, self.node.store.current.generation) == (OLD, 9)
+
+    def test_while_the_disk_fails_the_node_tries_again(self) -> None:
+        journal = SlowJournal()
+        self.node = WebNode(journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")).start_guests()
+        self.report(NEXT, ok=False)
+        self.node.clock.advance(0)
+        journal.commits[0].errback(JournalError("the disk is full"))
+        assert ROLLOUT in self.value
+        self.node.clock.advance(RETRY_S)
+        journal.commits[1].callback(None)
+        assert self.value == OLD
+
+    def test_while_another_write_that_ends_the_rollout_waits_for_the_disk_the_node_waits_too(self) -> None:
+        """Look again after a pause, and not in each turn of the reactor. The other write may fail."""
+        journal = SlowJournal()
+        self.node = WebNode(journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")).start_guests()
+        self.node.start_request("PUT", "/v1/value", b'{"release": "v1.4"}')
+        self.node.clock.advance(0)
+        self.report(NEXT, ok=False)
+        self.node.clock.advance(0)
+        journal.commits[0].errback(JournalError("the disk is full"))
+        self.node.clock.advance(RETRY_S)
+        journal.commits[1].callback(None)
+        assert self.value == OLD
+
+    def test_a_node_that_stops_takes_nothing_back(self) -> None:
+        self.begin("n1")
+        for feature in self.node.context.features:
+            for service in feature.services:
+                service.stopService()
+        self.report(NEXT, ok=False)
+        self.node.clock.advance(RETRY_S)
+        assert ROLLOUT in self.value
+
+    def test_the_node_keeps_the_last_report_without_control_characters(self) -> None:
+        self.report(OLD, ok=True)
+        self.report(OLD, ok=False, reason="a\nb" + "ü" * REASON_SIZE_MAX)
+        kept = self.node.applied.report
+        assert kept == Report(tag_of(canonical(dict(OLD))), False, "a b" + "ü" * ((REASON_SIZE_MAX - 3) // 2))
+
+    def test_a_report_must_name_a_value_and_an_outcome(self) -> None:
+        for document in ({"ok": True}, {"etag": "x", "ok": True}, {"etag": "0" * 16}, {"etag": "0" * 16, "ok": 1}):
+            assert self.send("POST", "/v1/applied", document).status == 400, document
+        assert self.node.applied.report is None

@@ -1,0 +1,181 @@
+"""Test `onevalue rollout` in a cluster that supports ids, with other writers, lost responses and failovers."""
+
+import json
+import signal
+from collections.abc import Callable
+from unittest.mock import patch
+
+from twisted.internet.defer import Deferred
+
+from onevalue.client.failover import Lost, NotSent, Outcome, Request
+from onevalue.common.members import KEYS_TAG
+from onevalue.document.values import Value
+from onevalue.features.rollouts import writes_by_id
+from onevalue.features.rollouts.stages import end_rollout
+from onevalue.health.node_status import encode_holding
+from onevalue.store.reports import Report
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.command_in_memory import URL, answer
+from tests.support.web_node import WebNode
+from tests.unit.features.rollouts.test_writes import BACK, NEW, OLD, OTHER_URL, STAGE, DisturbedCase
+
+PROMOTE, WAIT = "POST /v1/rollout/promote", "GET /v1/value?wait="
+
+
+class ByIdTests(DisturbedCase):
+    """One node, whose members all have KEYS_TAG."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.history: list[State] = []
+        self.node.store.observe(lambda change: self.history.append(change.new))
+
+    def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
+        if request.path == "/v1/members":
+            return answer(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1", KEYS_TAG: "1"}}]})
+        if request.path == "/v1/query":
+            applied = self.node.applied
+            works = None if applied.verdict is None else applied.verdict.ok
+            holding = encode_holding(
+                self.node.store.current, learning=False, held_s=0.0, rollout=applied.rollout_id, works=works
+            )
+            return answer(200, {"answers": [{"from": "n1", "payload": holding.decode()}]})
+        if request.path.startswith("/v1/history"):  # Wire cannot parse its chunked response
+            return answer(200, {"history": [{**each.to_json(), "tag": each.tag} for each in reversed(self.history)]})
+        return super().exchange(url, request, timeout_s, ca_file)
+
+    def write(self, document: dict[str, Value], author: str = "bob") -> None:
+        """Patch the value, as another team does."""
+        body, headers = json.dumps(document).encode(), {"Content-Type": "application/json"}
+        self.node.start_request("PATCH", f"/v1/value?author={author}", body, headers)
+        self.end_commits()
+
+    def before(self, route: str, action: Callable[[], Outcome | None]) -> None:
+        """Run `action` once before a request. An outcome replaces the request."""
+        actions = [action]
+        self.refuse = lambda _, request: (
+            actions.pop()() if actions and f"{request.method} {request.path}".startswith(route) else None
+        )
+
+    def lose_response(self) -> Outcome:
+        self.end_commits()
+        return Lost("the connection was closed")
+
+    def test_a_write_before_every_request_neither_ends_the_rollout_nor_is_reverted(self) -> None:
+        for check, status, release in (("false", 1, OLD), ("true", 0, NEW)):
+            self.refuse = lambda *_: self.write({"n": len(self.asked)})
+            assert self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", check)[0] == status
+            assert self.node.store.current.whole == {**release, "n": len(self.asked)}
+
+    def test_the_write_that_ended_the_rollout_is_named_although_others_followed(self) -> None:
+        def interfere() -> None:
+            self.write({"n": 1})
+            self.write({"release": "v0"}, "ann")
+            self.write({"n": 2})
+
+        self.before(WAIT, interfere)
+        status, err = self.roll_out()
+        assert (status, err.endswith('has written: ann\n    .release: "v1" -> "v0"\n')) == (3, True), err
+
+    def test_a_change_of_its_key_just_before_the_start_is_not_overwritten(self) -> None:
+        self.before(STAGE, lambda: self.write({"release": "v0"}, "ann"))
+        status, err = self.roll_out()
+        assert (status, "ann" in err, self.node.store.current.whole) == (3, True, {"release": "v0"})
+
+    def test_a_failed_host_is_named_although_the_message_of_its_rollback_is_lost(self) -> None:
+        def fail() -> None:
+            self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
+            Deferred.fromCoroutine(end_rollout(self.node.context.writer))
+            self.end_commits()
+
+        self.before(WAIT, fail)
+        status, err = self.roll_out()
+        assert (status, err.endswith("back on all hosts: n1 does not work with the new value\n")) == (1, True), err
+
+    def test_lost_responses_change_nothing(self) -> None:
+        self.disturb = {STAGE: self.lose_response, PROMOTE: self.lose_response}
+        status, err = self.roll_out()
+        assert (status, self.node.store.current.whole, self.node.store.current.generation) == (0, NEW, 7), err
+
+    def test_a_lost_start_is_not_repeated(self) -> None:
+        self.before(STAGE, lambda: Lost("no response"))
+        with patch.object(writes_by_id, "OUTCOME_TIME_MAX_S", 0.2):
+            assert (self.roll_out()[0], self.node.store.current.generation) == (1, 5)
+
+    def test_a_node_that_is_not_ready_is_asked_again(self) -> None:
+        for route in (PROMOTE, STAGE):
+            self.setUp()
+            self.before(route, lambda: answer(503, {"detail": "still learning"}))
+            assert (self.roll_out()[0], self.node.store.current.whole) == (0, NEW)
+
+    def test_a_refused_start_leaves_nothing_to_roll_back(self) -> None:
+        self.before(STAGE, lambda: answer(403, {"detail": "this token may only read"}))
+        assert self.roll_out() == (1, "onevalue: 403 this token may only read\n")
+
+    def test_ctrl_c_during_the_start_rolls_back(self) -> None:
+        self.disturb[STAGE] = self.interrupt
+        assert (*self.roll_out(), self.node.store.current.whole) == (130, BACK, OLD)
+
+    def test_ctrl_c_before_the_promotion_arrives_rolls_back(self) -> None:
+        self.before(PROMOTE, lambda: signal.raise_signal(signal.SIGINT))
+        assert (self.roll_out()[0], self.node.store.current.whole) == (130, OLD)
+
+    def test_ctrl_c_after_the_promotion_says_how_to_revert_it(self) -> None:
+        self.disturb[PROMOTE] = self.interrupt
+        status, err = self.roll_out()
+        assert (status, err.endswith(f"onevalue undo {self.node.store.current.tag}\n")) == (130, True), err
+        assert self.node.store.current.whole == NEW
+
+    def test_if_the_disk_never_responds_the_command_says_what_to_do(self) -> None:
+        self.held = 1000
+        with patch.object(writes_by_id, "OUTCOME_TIME_MAX_S", 0.0):
+            status, err = self.roll_out()
+        assert (status, "The old value may not be back on all hosts" in err) == (1, True)
+
+    def test_a_node_that_has_newer_writes_but_not_yet_the_stage_does_not_end_the_rollout(self) -> None:
+        first, second = self.node, WebNode(state=self.node.store.current)
+        second.context.__dict__["name"], second.store.writer = "n2", "n2"
+        self.environ["ONEVALUE_URL"] = f"{URL},{OTHER_URL}"
+        asked: list[str] = []
+
+        def fail_over(url: str, request: Request) -> Outcome | None:
+            if url == URL:
+                return NotSent("connection refused") if asked or "wait=" in request.path else None
+            self.node = second
+            asked.append(request.path)
+            if len(asked) == 1:
+                self.write({"n": 1})
+                self.write({"n": 2})
+            if len(asked) == 2:
+                second.store.merge(first.store.current, Source.EVENT)
+            return None
+
+        self.refuse = fail_over
+        status, err = self.roll_out("0.8s")
+        assert (status, second.store.current.whole) == (0, {**NEW, "n": 2}), err
+
+    def start_elsewhere(self) -> None:
+        body = json.dumps({"id": "r1", "on": ["n1"], "next": NEW}).encode()
+        self.node.start_request("PUT", "/v1/rollout?author=ann", body, {"Content-Type": "application/json"})
+        self.end_commits()
+
+    def test_back_is_not_starved_by_other_writes_or_confused_by_a_lost_response(self) -> None:
+        self.start_elsewhere()
+        self.refuse = lambda *_: self.write({"n": len(self.asked)})
+        self.disturb["DELETE /v1/rollout"] = self.lose_response
+        assert self.run_("rollout", "--back")[0] == 0
+        assert self.node.store.current.whole == {**OLD, "n": len(self.asked)}
+
+    def test_set_asks_only_if_it_ends_the_rollout(self) -> None:
+        self.start_elsewhere()
+        status, _, err = self.at_terminal("set", ".checkout=false")
+        assert (status, "rollout" in err) == (0, False)
+        status, _, err = self.at_terminal("set", '.release="v1"', types="n\n")
+        assert (status, "on 1 host, started by ann\nThis write ends it" in err) == (1, True)
+        assert "by ann on n1. To take it back" in self.run_("status")[1]
+
+    def test_undo_says_when_it_rolls_back(self) -> None:
+        self.start_elsewhere()
+        status, _, err = self.run_("undo", "--yes")
+        assert (status, '-  "release": "v2"' in err, self.node.store.current.whole) == (0, True, OLD), err

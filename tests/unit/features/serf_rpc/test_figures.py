@@ -1,0 +1,67 @@
+"""Tests of the counters of the agent RPC, for status and metrics."""
+
+import msgpack
+
+from onevalue.features.serf_rpc.server import CONNECTIONS_MAX
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S
+from tests.support.rpc_node import Client, RpcTestCase
+
+
+class FigureTests(RpcTestCase):
+    """A node whose RPC has a key."""
+
+    key = "sesame"
+
+    def test_it_tells_where_it_listens_and_how_many_clients_there_are(self) -> None:
+        """Leave out a client that has gone."""
+        clients = [self.client() for _ in range(3)]
+        clients[0].lose()
+        figures = self.rpc.figures()
+        assert (figures.clients, figures.clients_max) == (2, CONNECTIONS_MAX)
+        assert figures.address == "0.0.0.0:7373"
+
+    def test_requests_count_by_command(self) -> None:
+        """Count an unknown command under no name."""
+        client = self.client()
+        client.ask("auth", 1, rpc.Auth("sesame"))
+        client.ask("stats", 2)
+        client.ask("stats", 3)
+        client.send(msgpack.packb({"Command": "nix", "Seq": 4}))
+        requests = self.rpc.figures().requests
+        assert {name: count for name, count in requests.items() if count} == {"handshake": 1, "auth": 1, "stats": 2}
+        assert self.rpc.figures().status["requests"] == 4
+
+    def test_what_is_refused_counts(self) -> None:
+        """Count a wrong key among the refused requests, and apart."""
+        client = self.client()
+        client.ask("stats", 1)
+        client.ask("auth", 2, rpc.Auth("guess"))
+        client.ask("auth", 3, rpc.Auth("sesame"))
+        events = self.rpc.figures().events
+        assert (events["refused"], events["wrong_keys"]) == (2, 1)
+
+    def test_clients_that_are_turned_away_or_cut_off_count(self) -> None:
+        """Count clients beyond CONNECTIONS_MAX, and clients that did not read."""
+        clients = [self.client() for _ in range(CONNECTIONS_MAX)]
+        assert self.rpc.buildProtocol(None) is None
+        for client in clients:
+            client.ask("auth", 1, rpc.Auth("sesame"))
+        clients[0].protocol._outgoing.pauseProducing()
+        self.wait(BEHIND_TIME_MAX_S + 0.2)
+        events = self.rpc.figures().events
+        assert (events["clients_refused"], events["clients_too_slow"]) == (1, 1)
+
+    def test_status_tells_all_but_the_commands(self) -> None:
+        """Show address, clients and counters."""
+        Client(self)
+        assert dict(self.rpc.figures().status) == {
+            "address": "0.0.0.0:7373",
+            "clients": 1,
+            "clients_max": CONNECTIONS_MAX,
+            "requests": 0,
+            "refused": 0,
+            "wrong_keys": 0,
+            "clients_refused": 0,
+            "clients_too_slow": 0,
+        }

@@ -1,0 +1,138 @@
+"""Tests of the agent RPC of a whole node, on the real reactor and loopback."""
+
+import socket
+from typing import Any
+
+import msgpack
+import pytest
+from twisted.internet import reactor as _reactor
+from twisted.internet.defer import inlineCallbacks
+from twisted.internet.endpoints import TCP4ClientEndpoint, connectProtocol
+from twisted.internet.protocol import Protocol
+from twisted.logger import formatEvent, globalLogPublisher
+
+from onevalue.features.serf_rpc.server import RpcService
+from onevalue.gossip.agent import flow, rpc
+from onevalue.gossip.agent.rpc import encode_request
+from onevalue.node.process import Reloading
+from onevalue.node.service import StartError
+from onevalue.tap import build_node
+from tests.unit.node.test_tap import WholeNodeTestCase, configured, free_port
+from tests.unit.store.test_journal import Steps
+
+reactor: Any = _reactor
+HOST = "127.0.0.3"
+HELLO = encode_request("handshake", 0, rpc.Handshake())
+
+
+class Collecting(Protocol):
+    """A client that keeps what it receives."""
+
+    def __init__(self) -> None:
+        self.data = b""
+
+    def dataReceived(self, data: bytes) -> None:
+        self.data += data
+
+    @property
+    def objects(self) -> list[Any]:
+        """Return the msgpack objects that have come."""
+        unpacker = msgpack.Unpacker()
+        unpacker.feed(self.data)
+        return list(unpacker)
+
+
+class RpcNodeTests(WholeNodeTestCase):
+    """A node and its clients."""
+
+    def serve(self, *arguments: str) -> tuple[Any, RpcService, int]:
+        """Return a node with an RPC, the service of the RPC, and its port."""
+        port = free_port(HOST)  # of an address of its own, as the node looks for free ports too
+        node = self.start("n", f"--rpc={HOST}:{port}", *arguments, host="127.0.0.1")
+        return node, self.part(node, RpcService), port
+
+    @inlineCallbacks
+    def test_a_client_is_served_until_the_node_stops(self) -> Steps:
+        """Read the key again at SIGHUP, and cut off the clients that showed the old one."""
+        path = self.folder / "auth"
+        path.write_text("sesame\n")
+        path.chmod(0o600)
+        node, service, port = self.serve(f"--rpc-auth-file={path}")
+        first = yield connectProtocol(TCP4ClientEndpoint(reactor, HOST, port), Collecting())
+        auth = encode_request("auth", 1, rpc.Auth("sesame"))
+        first.transport.write(HELLO + auth + encode_request("members", 2))
+        yield self.until(lambda: len(first.objects) == 4, "the members are told")
+        assert [each["Name"] for each in first.objects[3]["Members"]] == ["n"]
+
+        self.part(node, Reloading).reload()
+        assert len(service.connections) == 1
+        path.write_text("\n")
+        self.part(node, Reloading).reload()  # it is broken
+        assert len(service.connections) == 1
+        path.write_text("other\n")
+        self.part(node, Reloading).reload()
+        yield self.until(lambda: not service.connections, "the client is cut off")
+
+        second = yield connectProtocol(TCP4ClientEndpoint(reactor, HOST, port), Collecting())
+        second.transport.write(HELLO + auth + encode_request("auth", 2, rpc.Auth("other")))
+        yield self.until(lambda: len(second.objects) == 3, "the keys are judged")
+        assert [each["Error"] for each in second.objects] == ["", "Invalid authentication token", ""]
+        yield node.stopService()
+
+    @inlineCallbacks
+    def test_a_port_that_is_taken_keeps_the_node_from_starting(self) -> Steps:
+        """Name the port in one line; the node can be stopped all the same."""
+        port = free_port(HOST)
+        with socket.create_server((HOST, port)):
+            node: Any = build_node(
+                configured("--name=n", "--no-journal", f"--rpc={HOST}:{port}", host="127.0.0.1"), reactor
+            )
+            with pytest.raises(StartError, match=f"cannot listen on {HOST} port {port}"):
+                node.privilegedStartService()
+            yield node.stopService()
+
+    @inlineCallbacks
+    def test_what_is_open_to_others_is_said(self) -> Steps:
+        """Warn at the start, as for the other ports."""
+        said: list[str] = []
+        hear: Any = lambda event: said.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
+        globalLogPublisher.addObserver(hear)
+        self.addCleanup(globalLogPublisher.removeObserver, hear)
+        node: Any = build_node(configured("--name=n", "--no-journal", "--rpc=192.0.2.1", host="127.0.0.1"), reactor)
+        assert [line for line in said if line.startswith("the agent RPC on 192.0.2.1:7373 is open")]
+        yield node.stopService()
+
+    @inlineCallbacks
+    def test_a_client_that_does_not_read_is_cut_off(self) -> Steps:
+        """Stop reading from the client, so that little waits for it."""
+        self.patch(flow, "BEHIND_TIME_MAX_S", 0.5)
+        node, service, port = self.serve()
+        with socket.socket() as slow:
+            slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+            slow.connect((HOST, port))
+            slow.setblocking(False)
+            slow.send(HELLO)
+            yield self.until(lambda: service.connections, "it is connected")
+            [connection] = service.connections
+            transport: Any = connection.transport
+            transport.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+            slow.send(encode_request("stats", 1) * 2000)
+            yield self.until(lambda: connection._outgoing._caught_up, "it does not read")
+            unsent = len(transport.dataBuffer) + transport._tempDataLen
+            assert unsent < 2 * transport.bufferSize
+            yield self.until(lambda: not service.connections, "it is cut off")
+        yield node.stopService()
+
+    @inlineCallbacks
+    def test_a_client_for_whom_ever_more_records_wait_is_cut_off(self) -> Steps:
+        """Count what waits, although Twisted pauses the producer again at each write."""
+        self.patch(flow, "UNSENT_SIZE_MAX", 1 << 18)
+        node, service, port = self.serve()
+        with socket.create_connection((HOST, port)):
+            yield self.until(lambda: service.connections, "it is connected")
+            [connection] = service.connections
+            for _ in range(10):
+                connection._send_record(1, bytes(1 << 16))
+            yield self.until(lambda: not service.connections, "it is cut off")
+        assert service.figures().events["clients_too_slow"] == 1
+        yield node.stopService()

@@ -1,0 +1,227 @@
+"""Tests of the streams of the agent RPC: which events a client gets, and which queries it may answer."""
+
+import pytest
+
+from onevalue.common.errors import LocalProtocolError
+from onevalue.common.members import UserEvent
+from onevalue.common.types import LamportTime
+from onevalue.features.serf_rpc.sessions import RECEIVED_MAX, STREAMS_MAX, EventFilter
+from onevalue.gossip.agent import rpc
+from onevalue.gossip.agent.rpc import MEMBER_EVENTS, ErrorText
+from onevalue.gossip.serf import events as told
+from onevalue.gossip.wire.memberlist_messages import User
+from onevalue.gossip.wire.packets import encode_message
+from onevalue.gossip.wire.serf_messages import SerfMessage, UserEventMessage, encode_serf
+from tests.support.rpc_node import Client, RpcTestCase
+
+
+class FilterTests(RpcTestCase):
+    """The list of kinds in a `stream` command."""
+
+    def test_kinds_and_names_are_let_through(self) -> None:
+        """Match the kinds and names of the list, and no others."""
+        everything = [*((kind, "") for kind in MEMBER_EVENTS), ("user", "a"), ("user", "b"), ("query", "a")]
+        for text, wanted in [
+            ("", everything),
+            ("*", everything),
+            ("member-leave,member-join", [("member-join", ""), ("member-leave", "")]),
+            ("user", [("user", "a"), ("user", "b")]),
+            ("user:", [("user", "a"), ("user", "b")]),
+            ("user:b,query", [("user", "b"), ("query", "a")]),
+            ("query:b", []),
+            ("user:b,*", everything),
+        ]:
+            found = EventFilter(text)
+            assert [each for each in everything if found.matches(*each)] == wanted, text
+
+    def test_other_kinds_are_refused(self) -> None:
+        """Refuse the same texts as an agent."""
+        for text in ("member", "members", "member-join,", " user", "user, query", "member-join:n1", "nix", "*:a", ","):
+            with pytest.raises(LocalProtocolError, match=ErrorText.INVALID_FILTER):
+                EventFilter(text)
+
+
+class StreamTestCase(RpcTestCase):
+    """Streams, and events for them."""
+
+    def stream(self, kinds: str, client: Client | None = None, seq: int = 1) -> Client:
+        """Return a client that follows these kinds of events."""
+        client = client or self.client()
+        assert client.ask("stream", seq, rpc.Stream(kinds)) == []
+        return client
+
+    def hear(self, message: SerfMessage) -> None:
+        """Receive a Serf message by gossip."""
+        self.receive(encode_message(User(encode_serf(message))))
+
+    def hear_event(self, name: str, ltime: int = 5) -> None:
+        """Receive a user event of another member."""
+        self.hear(UserEventMessage(LamportTime(ltime), name, b"p", coalesce=True))
+
+    def told(self, client: Client) -> list[str]:
+        """Return kind and name of the records that came."""
+        return [f"{each['Event']}:{each.get('Name', '')}" for each in client.more()[1::2]]
+
+
+class RecordTests(StreamTestCase):
+    """The records that a stream sends."""
+
+    def test_members_events_and_queries_are_told(self) -> None:
+        """Send each record after a header with the seq of the stream."""
+        client = self.stream("*")
+        self.hear_of("n2", role="db")
+        self.hear_event("deploy")
+        self.client().ask("query", 1, rpc.Query("uptime", b"?"))
+        found = client.more()
+        assert found[::2] == [{"Error": "", "Seq": 1}] * 3
+        joined, event, query = found[1::2]
+        assert joined["Event"] == "member-join"
+        assert [(each["Name"], each["Status"]) for each in joined["Members"]] == [("n2", "alive")]
+        assert event == {"Event": "user", "LTime": 5, "Name": "deploy", "Payload": b"p", "Coalesce": True}
+        assert {**query, "LTime": 0} == {"Event": "query", "ID": 1, "LTime": 0, "Name": "uptime", "Payload": b"?"}
+
+    def test_what_happens_to_members_has_its_kind(self) -> None:
+        """Tell apart new tags, a join, a failure, a leave and a prune."""
+        client = self.stream("*")
+        self.client().ask("tags", 1, rpc.Tags({"a": "b"}))
+        self.hear_of("n2")
+        self.wait(60)  # it does not answer
+        self.client().ask("force-leave", 1, rpc.ForceLeave("n2", prune=True))
+        assert self.told(client) == [
+            *("member-update:", "member-join:", "member-failed:", "member-leave:", "member-reap:"),
+        ]
+
+    def test_own_events_are_told_too(self) -> None:
+        """Send the events of clients, and those that carry the value."""
+        client = self.stream("user")
+        self.client().ask("event", 1, rpc.Event("deploy", b"7", coalesce=False))
+        self.gossip.send_event("shown", b"", coalesce=False)
+        self.gossip.send_value_event(b"v", [])
+        assert self.told(client) == ["user:deploy", "user:shown", "user:onevalue"]
+
+    def test_an_event_that_is_too_long_is_refused_and_not_told(self) -> None:
+        client = self.stream("user")
+        [header] = self.client().ask("event", 1, rpc.Event("deploy", b"x" * 600, coalesce=False))
+        assert "at most 512" in header["Error"]
+        assert self.told(client) == []
+
+    def test_an_event_by_the_name_of_the_values_is_refused(self) -> None:
+        """Refuse an event that its receivers would take for a write."""
+        client = self.stream("user")
+        [header] = self.client().ask("event", 1, rpc.Event("onevalue", b"{}", coalesce=False))
+        assert "carry the value" in header["Error"]
+        assert self.told(client) == []
+
+    def test_only_what_is_wanted_is_told(self) -> None:
+        """Filter for each stream, also for two of one client."""
+        client = self.stream("user:deploy", self.stream("member-join"), seq=2)
+        for name in ("deploy", "other"):
+            self.hear_event(name)
+        self.hear_of("n2")
+        found = client.more()
+        assert [each["Seq"] for each in found[::2]] == [2, 1]
+        assert [each["Event"] for each in found[1::2]] == ["user", "member-join"]
+
+    def test_a_stream_ends(self) -> None:
+        """End a stream when it is stopped or its client goes, and observe the engine only while there is a stream."""
+        client, gone = self.stream("*"), self.stream("*")
+        assert client.ask("stop", 2, rpc.Stop(1)) == []
+        assert client.ask("stop", 3, rpc.Stop(1)) == []
+        gone.lose()
+        self.hear_event("deploy")
+        assert self.told(client) == []
+        assert self.gossip.serf_side._observers == {}
+        self.stream("*", client)
+        self.hear_event("again", 6)
+        assert self.told(client) == ["user:again"]
+
+    def test_a_seq_has_one_stream_and_a_client_so_many(self) -> None:
+        """Refuse a second stream with the same seq, and more than STREAMS_MAX."""
+        client = self.client()
+        [header] = client.ask("stream", 1, rpc.Stream("nix"))
+        assert header["Error"] == ErrorText.INVALID_FILTER
+        for seq in range(STREAMS_MAX):
+            self.stream("user", client, seq)
+        [header] = client.ask("stream", 1, rpc.Stream("user"))
+        assert header["Error"] == ErrorText.STREAM_EXISTS
+        [header] = client.ask("stream", 999, rpc.Stream("user"))
+        assert f"at most {STREAMS_MAX}" in header["Error"]
+
+    def test_events_from_before_a_join_are_told_only_with_replay(self) -> None:
+        """Send events that come by gossip meanwhile in any case."""
+        side = self.gossip.serf_side
+        client = self.stream("user")
+        for replay in (False, True):
+            side.join(["somewhere"], replay=replay)
+            self.hear_event("gossip", 10 + replay)
+            for event in self._from_push_pull("old", 20 + replay):
+                side.hear(event)
+            assert self.told(client) == ["user:gossip"] + ["user:old"] * replay
+            self.names.answer(-1)
+            self.turn()
+        assert side._joins_without_replay == 0
+
+    def _from_push_pull(self, name: str, ltime: int) -> list[told.SerfEvent]:
+        time = LamportTime(ltime)
+        raw = encode_serf(UserEventMessage(time, name, b""))
+        return [told.UserEvents((UserEvent(name, b"", raw, relay_wanted=False, by_push_pull=True),))]
+
+
+class RespondTests(StreamTestCase):
+    """The command `respond`."""
+
+    def ask(self, timeout_s: float = 5.0) -> Client:
+        """Return a client that has asked a query."""
+        asker = self.client()
+        assert asker.ask("query", 1, rpc.Query("uptime", timeout_ns=int(timeout_s * 1e9))) == []
+        return asker
+
+    def test_a_query_is_answered_once(self) -> None:
+        """Use the id under which this client knows the query."""
+        client, other = self.stream("query"), self.stream("query")
+        for _ in range(2):
+            asker = self.ask()
+        assert [each["ID"] for each in client.more()[1::2]] == [1, 2]
+        assert [each["ID"] for each in other.more()[1::2]] == [1, 2]
+        assert client.ask("respond", 2, rpc.Respond(2, b"7 days")) == []
+        [header] = client.ask("respond", 3, rpc.Respond(2, b"8 days"))
+        assert "answered before" in header["Error"]
+        assert asker.more()[1] == {"From": "n1", "Payload": b"7 days", "Type": "response"}
+
+    def test_an_unknown_query_cannot_be_answered(self) -> None:
+        """Refuse also a query that only another client got, and one whose time is up."""
+        client = self.stream("query:uptime")
+        [header] = client.ask("respond", 2, rpc.Respond(1, b""))
+        assert header["Error"] == ErrorText.NO_SUCH_QUERY
+        self.ask(1.0)
+        [header] = self.client().ask("respond", 2, rpc.Respond(1, b""))
+        assert header["Error"] == ErrorText.NO_SUCH_QUERY
+        self.wait(1.2)
+        client.more()
+        [header] = client.ask("respond", 2, rpc.Respond(1, b""))
+        assert header["Error"] == ErrorText.NO_SUCH_QUERY
+
+    def test_an_answer_that_is_too_long_is_refused_and_another_may_follow(self) -> None:
+        """Send nothing of the long answer."""
+        client = self.stream("query")
+        asker = self.ask()
+        client.more()
+        [header] = client.ask("respond", 2, rpc.Respond(1, b"x" * 2000))
+        assert "at most 1024" in header["Error"]
+        assert client.ask("respond", 3, rpc.Respond(1, b"short")) == []
+        assert asker.more()[1]["Payload"] == b"short"
+
+    def test_only_so_many_queries_wait_for_an_answer(self) -> None:
+        """Forget queries whose time is up, then the oldest."""
+        client = self.stream("query")
+        session = client.protocol._session
+        self.ask()
+        [received] = session._received.values()
+        assert received is not None
+        for _ in range(RECEIVED_MAX):
+            session.receive(received)
+        assert next(iter(session._received)) == 2
+        assert len(session._received) == RECEIVED_MAX
+        self.wait(6)
+        session.receive(received)
+        assert len(session._received) == 1

@@ -1,0 +1,81 @@
+"""The routes by which programs ask who runs a task."""
+
+import json
+from collections.abc import Mapping
+from typing import Any, cast
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.features.tasks.register import TASKS_MAX, Document, Request, Run, decide
+from onevalue.features.tasks.routes import ROUTE, TaskRoutes
+from onevalue.features.tasks.service import Tasks
+from onevalue.web.feature import Feature
+from tests.support.web_node import Response, WebNode
+
+RUN, OTHER = "0" * 12, "1" * 12
+
+
+class OneVoter:
+    """Decides alone, in place of `Tasks`."""
+
+    def __init__(self) -> None:
+        self.document: Document = {}
+
+    async def ask(self, request: Request) -> Run | None:
+        """See Tasks."""
+        self.document = decide(self.document, request, "web-1", 100 + len(self.document))
+        return Run.of(self.document, request.name)
+
+    async def all(self) -> Mapping[str, Run | None]:
+        """See Tasks."""
+        return {name: Run.of(self.document, name) for name in self.document}
+
+
+class TaskRouteTests(SynchronousTestCase):
+    """GET and POST /v1/tasks."""
+
+    def setUp(self) -> None:
+        self.voter = OneVoter()
+        routes = TaskRoutes(cast("Tasks", self.voter))
+        self.node = WebNode(features=[Feature(routes=lambda *_: [routes])])
+
+    def ask(self, **fields: object) -> Response:
+        """Post a request."""
+        return self.node.request("POST", ROUTE, json.dumps(fields).encode(), {"Content-Type": "application/json"})
+
+    def refusal(self, **fields: object) -> str:
+        """Return why a request is refused as malformed."""
+        response = self.ask(**fields)
+        assert response.status == 400
+        return str(response.json["detail"])
+
+    def test_the_answer_has_the_last_run_of_the_task(self) -> None:
+        """So the client sees whether the task is its own."""
+        task: Any = {"name": "a", "host": "web-1", "run": RUN, "began": 100, "heard": 100, "status": None}
+        task["keep"] = 60
+        assert self.ask(do="begin", name="a", run=RUN, keep=60).json == {"task": task}
+        assert self.ask(do="begin", name="a", run=OTHER).json == {"task": task}
+        assert self.ask(do="end", name="a", run=RUN, status=3).json["task"]["status"] == 3
+        assert self.ask(do="look", name="b").json == {"task": None}
+
+    def test_the_list_begins_with_the_latest(self) -> None:
+        """Of those that began in the same second, the names decide."""
+        for name in ("b", "a"):
+            self.ask(do="begin", name=name, run=RUN)
+        assert [each["name"] for each in self.node.get(ROUTE).json["tasks"]] == ["a", "b"]
+
+    def test_malformed_requests_are_refused(self) -> None:
+        """The answer says what would do."""
+        assert "do must be begin, live" in self.refusal(do="start", name="a")
+        assert "at most 64 letters" in self.refusal(do="begin", name="a b", run=RUN)
+        assert "12 hex digits" in self.refusal(do="begin", name="a")
+        assert "12 hex digits" in self.refusal(do="look", name="a", run="x")
+        assert "from 0 to 255" in self.refusal(do="end", name="a", run=RUN, status=256)
+        assert "keep" in self.refusal(do="begin", name="a", run=RUN, keep=0)
+        assert self.voter.document == {}
+
+    def test_a_task_for_which_there_is_no_room_is_refused(self) -> None:
+        """With the command that makes room."""
+        self.voter.document = {str(number): ["web-1", RUN, 0, 0, 0] for number in range(TASKS_MAX)}
+        response = self.ask(do="begin", name="a", run=RUN)
+        assert (response.status, "--forget" in response.json["detail"]) == (409, True)

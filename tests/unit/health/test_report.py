@@ -1,0 +1,135 @@
+"""Test `HealthReport`: what it gathers of this node."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.members import EVENT_NAME, Member, Status, UserEvent
+from onevalue.common.problems import Trouble
+from onevalue.common.types import Generation
+from onevalue.health.checks import Observed
+from onevalue.health.report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_TOLD_S
+from onevalue.replication.rumours import encode_event
+from onevalue.store.state import State
+from tests.support.fakes import make_member
+from tests.support.journals import FailingJournal
+from tests.support.web_node import WALL_TIME_S, WebNode
+
+
+class IsolatedTests(SynchronousTestCase):
+    """Whether this node is cut off, by what is known of the others."""
+
+    def why(self, *others, contact_s=0.5, expects=True, learning=False):
+        """Return the reason, or "" for none."""
+        node = WebNode(serves=False, expects_others=expects)
+        node.membership.contact_s = contact_s
+        node.membership.set_members(
+            make_member("n1"), *(make_member(f"m{number}", status=status) for number, status in enumerate(others))
+        )
+        if learning:
+            node.spread.start(0.0, somebody_to_ask=True)
+        return node.health.isolated() or ""
+
+    def test_a_node_among_others_is_not(self):
+        """As long as one of them is there, and was heard lately."""
+        assert self.why(Status.ALIVE, Status.FAILED) == ""
+        assert self.why(Status.ALIVE, contact_s=ISOLATED_AFTER_S) == ""
+        assert "11 s" in self.why(Status.ALIVE, contact_s=ISOLATED_AFTER_S + 1)
+
+    def test_a_node_whose_others_have_failed_is(self):
+        """Those who left are not missed, however long ago it was, nor when they are forgotten."""
+        assert "cut off" in self.why(Status.FAILED, Status.LEFT)
+        assert self.why(Status.LEFT, contact_s=9999.0) == ""
+        assert self.why(contact_s=99999.0) == ""
+
+    def test_a_node_that_never_met_anybody_is(self):
+        """If it was told of somebody."""
+        assert "alone" in self.why(contact_s=None)
+        assert self.why(contact_s=None, expects=False) == ""
+
+    def test_a_node_that_still_looks_for_them_is_not_yet(self):
+        """Neither one that was told of them, nor one that remembers them from before its restart."""
+        assert self.why(contact_s=None, learning=True) == ""
+        assert self.why(Status.FAILED, contact_s=None, learning=True) == ""
+
+    def test_who_failed_long_ago_is_missed_too(self):
+        """It is no member any more, but still looked for; the node itself is none of the others."""
+        node = WebNode(serves=False)
+        assert node.health.isolated() is None
+        node.membership.lost_members = [make_member("n2", status=Status.FAILED)]
+        assert "cut off" in node.health.isolated()
+        node.membership.set_members(make_member("n1"), make_member("n2"))
+        node.membership.lost_members, node.membership.contact_s = [], 0.5
+        assert node.health.isolated() is None
+
+
+class HereTests(SynchronousTestCase):
+    """What is wrong with this node."""
+
+    def test_disk_checks_and_engine_are_evaluated_each_time(self):
+        journal = FailingJournal()
+        node = WebNode(journal, serves=False)
+        assert (node.health.health().level, node.health.worry()) == ("good", "")
+        journal.fail("the disk is full")
+        problems = [Trouble("the value file of n1 is old: no such folder", here=True), Trouble("a voter is down")]
+        node.health.checks.append(lambda: problems)
+        assert [trouble.text for trouble in node.health.health().troubles] == [
+            "the disk of n1 takes no writes: the disk is full",
+            "the value file of n1 is old: no such folder",
+            "a voter is down",
+        ]
+        assert node.health.worry() == "the value file of n1 is old: no such folder"
+        problems.clear()
+        journal.fail(None)
+        node.membership.engine_trouble = "The Serf agent is away."
+        assert [trouble.text for trouble in node.health.health().troubles] == ["The Serf agent is away"]
+
+    def test_an_observed_problem_of_another_host_is_passed_on_but_is_not_this_hosts(self):
+        node = WebNode(serves=False)
+        node.health.checks.append(lambda: [Observed("n3 does not respond to n1")])
+        assert node.health.worry() == "n3 does not respond to n1"
+        assert [each.here for each in node.health.health().troubles] == [False]
+
+    def test_a_node_that_others_do_not_reach_says_so(self):
+        """On its host, and to those who ask from elsewhere."""
+        node = WebNode(serves=False)
+        node.membership.out_of_reach = "others do not reach n1 at 10.0.0.1:7946"
+        assert node.health.health().troubles[0].text == node.health.worry() == node.membership.out_of_reach
+
+    def test_a_newer_value_that_it_cannot_get_is_told_with_its_place(self):
+        """After some seconds, while its holder is there; also to those who ask from elsewhere."""
+        node = WebNode(serves=False)
+
+        def see(n2: Member) -> None:
+            node.membership.set_members(make_member("n1"), n2)
+            node.spread.members_changed(node.membership.members(), node.clock.seconds())
+
+        see(make_member("n2", "10.0.0.2", http="http:8080"))
+        event = encode_event(State(Generation(7), "x" * 5000, "n2", 12.5))
+        node.spread.receive_events([UserEvent(EVENT_NAME, event, b"", relay_wanted=False)], node.clock.seconds())
+        assert node.health.missed() is None
+        node.clock.advance(MISSED_AFTER_S)
+        old = "n1 has an old value: it cannot fetch generation 7 of n2 "
+        assert node.health.health().troubles[0].text == node.health.worry() == f"{old}from http://10.0.0.2:8080"
+        see(make_member("n2", http="-"))
+        assert node.health.missed() == f"{old}as its HTTP is for its own host only"
+        see(make_member("n2", http="-", status=Status.FAILED))
+        assert node.health.missed() is None
+
+    def test_a_node_that_stops_or_learns_takes_no_writes(self):
+        node = WebNode(serves=False)
+        node.spread.start(0.0, somebody_to_ask=True)
+        assert node.health.health().level == "wait"
+        node = WebNode(serves=False)
+        node.context.writer.close()
+        [trouble] = node.health.health().troubles
+        assert trouble.text == "this host takes no writes: this node is stopping; write on another"
+
+    def test_a_start_is_news_for_some_minutes_if_there_was_a_value_before(self):
+        for written_s, after_s, is_news in [
+            (WALL_TIME_S - 60, 1.0, True),
+            (WALL_TIME_S - 60, RESTART_TOLD_S, False),
+            (0.0, 1.0, False),
+            (WALL_TIME_S + 1, 2.0, False),
+        ]:
+            node = WebNode(state=State(Generation(3), 7, "n1", written_s), serves=False)
+            node.clock.advance(after_s)
+            assert (node.health.here().up_s is not None) is is_news
