@@ -74,9 +74,7 @@ class Disk:
             clock.callLater(self._rng.uniform(0, self.write_s), done)
 
     def write(self, transaction: Transaction) -> None:
-        """Do as `store.journal.sqlite_file` does with a transaction, but keep no history. Raise its errors while the disk is
-        broken.
-        """
+        """Apply a transaction as the SQLite file would, without a history. Raise its errors while the disk fails."""
         if self.broken is not None:
             raise sqlite3.OperationalError(self.broken)
         state = self.contents.state
