@@ -1,6 +1,10 @@
 """Order the tests, divide them between `make test` and `make test-all`, and measure coverage of unit tests only."""
 
+import gc
+
 import pytest
+
+GC_THRESHOLDS = (50_000, 20, 100)
 
 
 @pytest.hookimpl(trylast=True)
@@ -11,6 +15,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     tests come the long ones: a long test at the end would run alone.
     """
     items.sort(key=lambda item: ("unit" not in item.path.parts, item.get_closest_marker("long") is None))
+
+
+def pytest_collection_finish() -> None:
+    """Exempt the collected tests from garbage collection, and collect less often: simulations allocate a lot."""
+    gc.collect()
+    gc.freeze()
+    gc.set_threshold(*GC_THRESHOLDS)
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

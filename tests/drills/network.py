@@ -9,7 +9,7 @@ import os
 import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 from threading import Thread
@@ -58,18 +58,9 @@ class Namespace:
         if _LIBC.unshare(_CLONE_NEWNET) == 0:
             self._file = os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
 
-    @contextmanager
-    def inside(self) -> Iterator[None]:
+    def inside(self) -> AbstractContextManager[None]:
         """Sockets and processes that this thread makes belong to this network."""
-        home = os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            _enter(self._file)
-            try:
-                yield
-            finally:
-                _enter(home)
-        finally:
-            os.close(home)
+        return inside(f"/proc/self/fd/{self._file}")
 
     def ip(self, arguments: str) -> None:
         """Run the command `ip`. Raise DrillError with its complaint if it fails."""
@@ -135,6 +126,29 @@ def run(command: Sequence[str], *, admitted: Sequence[int] = (0,)) -> None:
     if done.returncode not in admitted:
         complaint = (done.stderr.strip() or done.stdout.strip() or f"exit status {done.returncode}").splitlines()[0]
         raise DrillError(f"{Path(command[0]).name}: {complaint}")
+
+
+@contextmanager
+def inside(namespace: str) -> Iterator[None]:
+    """Move this thread into the network namespace at this path for the duration of the block."""
+    home = os.open(_OWN, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        enter(namespace)
+        try:
+            yield
+        finally:
+            _enter(home)
+    finally:
+        os.close(home)
+
+
+def enter(namespace: str) -> None:
+    """Move this thread into the network namespace at this path."""
+    file = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        _enter(file)
+    finally:
+        os.close(file)
 
 
 def _enter(file: int) -> None:

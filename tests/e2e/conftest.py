@@ -38,12 +38,20 @@ def house(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[House, No
     pytest_twisted.blockon(started(place.close()))
 
 
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Generator[Browser, None, None]:
-    """One for all tests of a file."""
+@pytest.fixture(scope="session")
+def chromium(tmp_path_factory: pytest.TempPathFactory) -> Generator[Browser, None, None]:
+    """One browser for all tests of a worker."""
     browser = Browser(tmp_path_factory.mktemp("chromium"))
     yield browser
     browser.close()
+
+
+@pytest.fixture
+def browser(chromium: Browser) -> Generator[Browser, None, None]:
+    """The shared browser. The page is closed after the test, or it would keep reconnecting to its node."""
+    yield chromium
+    chromium.driver.get("about:blank")
+    chromium.complaints()
 
 
 @pytest.fixture

@@ -1,7 +1,5 @@
 """Real nodes with different cluster names stay apart, except in a cluster that had several names before its upgrade."""
 
-from pathlib import Path
-
 import pytest
 
 from tests.e2e.test_agent_engine import Beside
@@ -93,9 +91,9 @@ async def test_a_serf_agent_does_not_connect_two_clusters(house: House) -> None:
 @pytest.mark.slow
 @pytest.mark.without("cluster-name")
 @ensure_deferred
-async def test_a_cluster_with_several_names_survives_its_upgrade(house: House, tmp_path: Path) -> None:
+async def test_a_cluster_with_several_names_survives_its_upgrade(house: House) -> None:
     """Through a rolling upgrade, a restart of all nodes, and the addition of a host."""
-    hosts, old = [free_address(), free_address()], {"PYTHONPATH": code_of("acaf664", tmp_path)}
+    hosts, old = [free_address(), free_address()], {"PYTHONPATH": code_of("acaf664")}
     nodes = [
         house.node(name, host=host, join=hosts, options=("--cluster-name", name, *FAST), environ=dict(old))
         for name, host in zip(("eu", "us"), hosts, strict=True)

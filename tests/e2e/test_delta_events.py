@@ -1,7 +1,5 @@
 """One key of a large document reaches real nodes in a patch event, and nodes of release 0.2 fetch it."""
 
-from pathlib import Path
-
 import pytest
 
 from onevalue.document.values import canonical
@@ -29,7 +27,7 @@ async def fetches(node: Node) -> int:
 
 @pytest.mark.without("value-dir")
 @ensure_deferred
-async def test_only_old_nodes_fetch_the_document(house: House, tmp_path: Path) -> None:
+async def test_only_old_nodes_fetch_the_document(house: House) -> None:
     """With a deep context, also during a rollout, and beside an old node."""
     writer, reader = await house.cluster(2, options=EVENTS_ONLY)
     document = flag_document(20_000)
@@ -45,7 +43,7 @@ async def test_only_old_nodes_fetch_the_document(house: House, tmp_path: Path) -
     assert (await reader.value())["message"] == "INC-412"
     assert (await writer.call("GET", "/v1/value.json?pointer=/release")).text == '"v2"'
 
-    environ = {"PYTHONPATH": code_of("acaf664", tmp_path)}
+    environ = {"PYTHONPATH": code_of("acaf664")}
     old = await house.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
     await writer.sees({"old": "alive"})
     assert (await writer.call("PATCH", "/v1/value", data=b'{"counter":3}')).status == 200

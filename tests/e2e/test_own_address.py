@@ -37,7 +37,7 @@ async def plug(host: Host) -> None:
 
 def finder(house: House, host: Host, name: str, join: list[str], release: str | None = None) -> Finder:
     """Return a node on a host, of an earlier release if one is named."""
-    environ = {} if release is None else {"PYTHONPATH": code_of(release, house.folder)}
+    environ = {} if release is None else {"PYTHONPATH": code_of(release)}
     node = Finder(name, LOOPBACK, house.folder, join, environ=environ, prefix=host.enter, without=house.without)
     house.nodes.append(node)
     return node

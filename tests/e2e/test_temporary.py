@@ -118,7 +118,7 @@ async def test_a_host_whose_clock_is_two_hours_ahead(house: House) -> None:
 @ensure_deferred
 async def test_a_ttl_survives_an_upgrade_and_a_restart(house: House) -> None:
     """The upgrade resumes by the wall clock. The restart uses the saved remainder, although the clock has jumped."""
-    old = {"PYTHONPATH": code_of("acaf664", house.folder), **faked_clock("-10m")}
+    old = {"PYTHONPATH": code_of("acaf664"), **faked_clock("-10m")}
     node = await house.node("n1", environ=old).start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
     await node.call("PATCH", "/v1/value?for=3600", json={"checkout": False})

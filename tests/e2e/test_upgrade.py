@@ -119,7 +119,7 @@ async def overrides(node: Node) -> list[str]:
 @ensure_deferred
 async def test_a_rolling_upgrade_and_a_downgrade_lose_nothing(house: House) -> None:
     """Any write ends a rollout of the old release, so the writers pause while its canary is upgraded."""
-    old = {"PYTHONPATH": code_of(TWO_LEVEL, house.folder)}
+    old = {"PYTHONPATH": code_of(TWO_LEVEL)}
     one, two, three = nodes = await house.cluster(3, environ=old)
     writers = Writers(one, three)
     assert (await one.call("PUT", "/v1/value?ack=all", json=DOCUMENT)).status == 200

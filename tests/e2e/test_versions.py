@@ -1,7 +1,6 @@
 """A node of an earlier release and a node of today share a cluster, and read the same data folder."""
 
 import json
-from pathlib import Path
 
 import pytest
 
@@ -11,9 +10,9 @@ from tests.support.waiting import ensure_deferred, eventually
 
 
 @pytest.fixture(params=RELEASES)
-def before(request: pytest.FixtureRequest, tmp_path: Path) -> str:
+def before(request: pytest.FixtureRequest) -> str:
     """Return a folder with the code of an earlier release."""
-    return code_of(str(request.param), tmp_path)
+    return code_of(str(request.param))
 
 
 @ensure_deferred

@@ -8,7 +8,6 @@ from urllib.parse import urljoin
 from selenium import webdriver
 from selenium.webdriver.chrome.service import Service
 from selenium.webdriver.common.by import By
-from selenium.webdriver.common.keys import Keys
 
 from tests.support.waiting import PATIENCE, eventually
 
@@ -17,7 +16,11 @@ CHROMEDRIVER = shutil.which("chromedriver")
 FLAGS = (
     *("--headless=new", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--hide-scrollbars"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
+    # Fewer renderer processes, and none for the browser's own interface: each costs half a second of CPU time.
+    *("--disable-site-isolation-trials", "--disable-extensions"),
+    "--disable-features=SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI",
 )
+TAB_KEY = {"key": "Tab", "code": "Tab", "windowsVirtualKeyCode": 9}
 DISCONNECTED_WITHIN_S = 20.0
 """A page that hears nothing says so after 12 s."""
 
@@ -88,7 +91,7 @@ class Browser:
 
     def focused(self) -> str:
         """Return the id of the element that has the focus."""
-        return str(self.driver.switch_to.active_element.get_attribute("id"))
+        return str(self.script("return document.activeElement.id"))
 
     def usable(self, name: str) -> bool:
         """Return whether the button with this id is enabled."""
@@ -104,7 +107,8 @@ class Browser:
         for _ in range(at_most):
             if self.focused() == name:
                 return
-            self.press(Keys.TAB)
+            for kind in ("rawKeyDown", "keyUp"):  # several times as fast as `press`
+                self.driver.execute_cdp_cmd("Input.dispatchKeyEvent", {"type": kind, **TAB_KEY})
         raise AssertionError(f"the tabulator does not lead to {name}")
 
     def script(self, text: str, *arguments: Any) -> Any:

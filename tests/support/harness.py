@@ -33,6 +33,8 @@ SEEN_WITHIN_S = 45.0
 push/pull, after up to 30 s."""
 TWISTD = str(Path(sys.executable).with_name("twistd"))
 SERF = shutil.which("serf")
+NAMESPACE_OPTION = "--net="
+"""With `nsenter` before it and a path after it, the prefix that runs a command in a network namespace."""
 
 
 def free_address() -> str:
@@ -88,7 +90,7 @@ class Node:
     without: Sequence[str] = ()
     keep: bool = True
     prefix: Sequence[str] = ()
-    forked: bool = False
+    forked: bool = True
     process: Program | None = None
     earlier_output: str = ""
 
@@ -115,8 +117,12 @@ class Node:
         tree = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}  # the one under test
         options = every_option(self.folder, self.name, self.host, self.without)
         environ = {**tree, "HOME": str(self.folder), **options, **self.environ}
-        if self.forked and not self.prefix and not self.environ:
-            self.process = ForkedNode(self.name, *forker().fork(self.command(), environ, self.folder))
+        command = self.command()
+        namespace = None
+        if len(self.prefix) == 2 and self.prefix[1].startswith(NAMESPACE_OPTION):
+            namespace, command = self.prefix[1].removeprefix(NAMESPACE_OPTION), command[2:]
+        if self.forked and command[0] == TWISTD and not self.environ:
+            self.process = ForkedNode(self.name, *forker().fork(command, environ, self.folder, namespace))
         else:
             self.process = Process(self.name, self.command(), environ, self.folder)
         return self.process

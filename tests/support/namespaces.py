@@ -7,26 +7,21 @@ network is not touched. Linux only; needs root, and the commands ip (iproute2), 
 import os
 import shutil
 import sys
-from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.http_headers import Headers
 
-from tests.support.harness import HTTP_PORT, Answer, Node
+from tests.drills.asking import ask
+from tests.drills.network import inside
+from tests.support.harness import NAMESPACE_OPTION, Answer, Node
 from tests.support.processes import Process
 from tests.support.waiting import eventually
 
 ENVIRON = {"PATH": os.environ["PATH"] + ":/usr/sbin:/sbin"}
-HTTP_CALL = """
-import http.client, sys
-method, host, port, path = sys.argv[1:5]
-connection = http.client.HTTPConnection(host.strip("[]"), int(port), timeout=30)
-connection.request(method, path)
-answer = connection.getresponse()
-sys.stdout.buffer.write(b"%d\\n" % answer.status + answer.read())
-"""
 REACHES = """
 import socket, sys
 socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=1.5)
@@ -65,7 +60,7 @@ class Host:
         self.holder = holder
         nsenter = shutil.which("nsenter", path=ENVIRON["PATH"])
         assert nsenter is not None
-        self.enter = (nsenter, f"--net=/proc/{holder.pid}/ns/net")
+        self.enter = (nsenter, f"{NAMESPACE_OPTION}/proc/{holder.pid}/ns/net")
 
     async def run(self, *command: str) -> str:
         """Return the output of a command that runs on this host."""
@@ -162,13 +157,8 @@ class HostNode(Node):
     """A node on such a host. Its HTTP requests come from the same host."""
 
     async def call(self, method: str, path: str, **keywords: Any) -> Answer:
-        """Make one HTTP request without a body."""
+        """Make one HTTP request without a body. The response has no headers."""
         assert not keywords
-        return await http_call(self.prefix, method, self.host, path)
-
-
-async def http_call(prefix: Sequence[str], method: str, host: str, path: str, port: int = HTTP_PORT) -> Answer:
-    """Make one HTTP request in a process that `prefix` starts. Return the answer without its headers."""
-    printed = await run(*prefix, *PYTHON, HTTP_CALL, method, host, str(port), path)
-    status, _, body = printed.partition("\n")
-    return Answer(int(status), body.encode(), Headers())
+        place = partial(inside, self.prefix[1].removeprefix(NAMESPACE_OPTION))
+        response = await deferToThread(ask, self.host.strip("[]"), path, method, place=place, timeout_s=30.0)
+        return Answer(response.status, response.body, Headers())

@@ -4,11 +4,12 @@ Python takes 0.7 s of processor time to import them, and the end-to-end tests st
 runs the code of `twistd` as a new process does. Tests that measure, and nodes that need variables of the environment,
 start the usual way.
 
-`Forker` is the side of the tests. It sends a line for each node: the command, the environment, the folder, and a path.
-The output of the node goes to the file at that path, and the exit status to a second one beside it. Both lie in a
+`Forker` is the side of the tests. It sends a line for each node with the arguments of `_become`, of which the last is a
+path. The output of the node goes to that file, and the exit status to a second one beside it. Both lie in a
 folder of `Forker`, since the folder of a node may be on a disk that is full.
 """
 
+import gc
 import json
 import os
 import select
@@ -23,6 +24,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import ModuleType
 from typing import Any
+
+from twisted.application.service import IServiceMaker
+from twisted.plugin import getPlugins
+
+from tests.drills.network import enter
 
 LINE_SIZE_MAX = 100_000
 STATUS_SUFFIX = ".status"
@@ -39,12 +45,14 @@ class Forker:
             command = [sys.executable, "-m", "tests.support.prepared", str(theirs.fileno())]
             self._process = subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=Path(__file__).parents[2])
 
-    def fork(self, command: Sequence[str], environ: Mapping[str, str], folder: Path) -> tuple[int, Path]:
+    def fork(
+        self, command: Sequence[str], environ: Mapping[str, str], folder: Path, namespace: str | None
+    ) -> tuple[int, Path]:
         """Start a node with the command line of `twistd`. Return its process id, and the file with its output."""
         self._forked += 1
         output = Path(self._folder.name, str(self._forked))
         output.touch()
-        self._socket.send(json.dumps([list(command), dict(environ), str(folder), str(output)]).encode())
+        self._socket.send(json.dumps([list(command), dict(environ), str(folder), namespace, str(output)]).encode())
         return int(self._socket.recv(LINE_SIZE_MAX)), output
 
 
@@ -90,8 +98,10 @@ def _note_ends(outputs: dict[int, str]) -> None:
             partial.replace(path)
 
 
-def _become(command: list[str], environ: dict[str, str], folder: str, output: str) -> None:
+def _become(command: list[str], environ: dict[str, str], folder: str, namespace: str | None, output: str) -> None:
     """Take over what a new process would have been given."""
+    if namespace is not None:
+        enter(namespace)
     nothing, written = os.open(os.devnull, os.O_RDONLY), os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
     for source, target in ((nothing, 0), (written, 1), (written, 2)):
         os.dup2(source, target)
@@ -124,7 +134,9 @@ def main() -> Any:
     sys.modules[REACTOR] = ModuleType(REACTOR)
     for name in MODULES:
         import_module(name)
+    list(getPlugins(IServiceMaker))  # twistd imports every plugin to build its list of commands
     del sys.modules[REACTOR]
+    gc.freeze()  # a collection in a node would copy every page that it shares with this process
     serve(socket.socket(fileno=int(sys.argv[1])))
     return import_module("twisted.scripts.twistd").run()
 

@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 from tests.support.prepared import STATUS_SUFFIX, Forker
 from tests.support.waiting import HopelessError, eventually, reactor
 
+ENV = "/usr/bin/env"
 OUTPUT_SHOWN = 6000
 """Characters of the output of a program in messages: its end."""
 
@@ -83,8 +84,9 @@ class Process(Program, ProcessProtocol):
         self, name: str, command: Sequence[str], environ: dict[str, str], folder: Path, *, terminal: bool = False
     ) -> None:
         self.name = name
-        words = list(command)
-        self.pid = reactor.spawnProcess(self, words[0], words, env=environ, path=str(folder), usePTY=terminal).pid
+        # Given a `path`, Twisted would fork the large test process instead of using posix_spawn.
+        words = ["env", "-C", str(folder), *command]
+        self.pid = reactor.spawnProcess(self, ENV, words, env=environ, usePTY=terminal).pid
 
     def outReceived(self, data: bytes) -> None:
         self.output += data.decode("utf-8", "replace")

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from pathlib import Path
@@ -27,11 +28,19 @@ _RENAMED = re.compile(r'(?<=from )onevalue\b(?!\.gossip\.wire|\.common\.errors)|
 messages and errors, so those are today's."""
 
 
-def code_of(release: str, parent: Path) -> str:
-    """Return a new directory with the code of a release. Skip the test if git does not have the release."""
-    if not _extract(release, parent / release):
-        pytest.skip(NO_HISTORY)
-    return str(parent / release)
+def code_of(release: str) -> str:
+    """Return the directory with the code of a release. Skip the test if git does not have the release.
+
+    All tests share it, so that its bytecode is compiled once.
+    """
+    directory = Path(sys.prefix) / f"release-{release}"
+    if not directory.exists():
+        with tempfile.TemporaryDirectory(dir=directory.parent) as staging:
+            if not _extract(release, Path(staging, release)):
+                pytest.skip(NO_HISTORY)
+            with suppress(OSError):  # another worker was faster
+                Path(staging, release).rename(directory)
+    return str(directory)
 
 
 def module_of(release: str, name: str) -> Any:

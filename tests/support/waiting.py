@@ -15,6 +15,8 @@ Test = TypeVar("Test", bound=Callable[..., Coroutine[Any, Any, None]])
 ensure_deferred: Callable[[Test], Test] = pytest_twisted.ensureDeferred
 """The decorator of pytest-twisted for asynchronous tests, with a type."""
 POLL_S = 0.05
+POLL_MAX_S = 0.5
+"""A long wait polls less often, at a fifth of the time waited so far: most checks cost both sides a request."""
 
 PATIENCE = 5.0
 """How many times as long as on an idle machine a test waits: other work may take most of the processors. Who hears what
@@ -36,7 +38,7 @@ async def eventually(check: Callable[[], Awaitable[T]], within_s: float, what: s
 
     `within_s` is enough on an idle machine.
     """
-    deadline = time.monotonic() + PATIENCE * within_s
+    begun = time.monotonic()
     last: object = None
     while True:
         try:
@@ -47,9 +49,10 @@ async def eventually(check: Callable[[], Awaitable[T]], within_s: float, what: s
             raise
         except Exception as error:  # noqa: BLE001  # a node that does not answer yet fails in many ways
             last = error
-        if time.monotonic() > deadline:
+        waited_s = time.monotonic() - begun
+        if waited_s > PATIENCE * within_s:
             raise AssertionError(f"not within {PATIENCE * within_s:g} s: {what}; last: {last!r}")
-        await pause(POLL_S)
+        await pause(min(max(POLL_S, waited_s / 5), POLL_MAX_S))
 
 
 def started(work: Coroutine[Any, Any, T]) -> "Deferred[T]":
