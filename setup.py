@@ -49,7 +49,6 @@ setup(
         "hyperlink>=21",  # the URLs that treq takes
         "werkzeug>=3",  # the errors of Klein's routes
         "zope-interface>=6.2",  # Twisted's interfaces
-        "attrs>=23.1",
         "msgpack>=1.0.5",
         "cryptography>=42",
         "prometheus-client>=0.20",

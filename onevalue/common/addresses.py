@@ -10,13 +10,13 @@ import socket
 from collections.abc import Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from threading import Thread
 from typing import NamedTuple
 
 from onevalue.common.errors import ConfigError
-from onevalue.common.frozen import frozen
 from onevalue.common.members import UNREACHABLE
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port, port_number
 
@@ -274,7 +274,7 @@ def _source(host: str, port: int) -> str:
         return str(probe.getsockname()[0])
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class HttpPlace:
     """Where a node serves HTTP.
 

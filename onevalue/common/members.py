@@ -1,11 +1,10 @@
 """Members, user events, queries and their results, as plain records for all rooms."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Address
 
 HTTP_TAG = "http"
@@ -51,7 +50,7 @@ PRESENT: Final = (Status.ALIVE, Status.LEAVING)
 """Statuses of members that still answer."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Member:
     """A member as this node sees it now.
 
@@ -139,7 +138,7 @@ def count_by_status(members: Iterable[Member]) -> dict[Status, int]:
     return {status: statuses.count(status) for status in Status}  # a Counter would hash thousands of enums, slowly
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Happening:
     """News about members, for people: the live page shows them.
 
@@ -154,7 +153,7 @@ class Happening:
     name: str = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryRequest:
     """A Serf query to the members.
 
@@ -180,7 +179,7 @@ class QueryRequest:
     expected: int | None = None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryResult:
     """The answers to a query, in the order of arrival.
 
@@ -195,7 +194,7 @@ class QueryResult:
     times: Sequence[float] = field(default=(), compare=False)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KeyResult:
     """The members' answers to a request about keys. It holds fingerprints only, and no key.
 
@@ -221,7 +220,7 @@ class KeyResult:
         return self.errors == 0 and self.answers >= self.nodes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UserEvent:
     """A Serf user event that reached this node.
 

@@ -2,9 +2,8 @@
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from itertools import accumulate
-
-from onevalue.common.frozen import frozen
 
 LATENCIES_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """Bounds for times between half a millisecond and ten seconds."""
@@ -43,7 +42,7 @@ class Histogram:
         return list(accumulate(self._counts))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LagFigures:
     """How late the reactor makes its delayed calls, since the start.
 
@@ -65,7 +64,7 @@ class LagFigures:
         return {"lag_s": round(self.lag_s, 6), "lag_max_s": round(self.lag_max_s, 6), "stalls": self.stalls}
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ClientFigures:
     """What a server for clients that do not speak HTTP has counted since its start.
 

@@ -13,7 +13,7 @@ import re
 import stat
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum
 from hashlib import sha256
 from pathlib import Path
@@ -21,7 +21,6 @@ from typing import Final, Generic, TypeVar
 
 from onevalue.common.data_directory import FILE_MODE, make_folder, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
 from onevalue.common.logs import reason, shown
 from onevalue.common.text_files import text_of
@@ -39,7 +38,7 @@ looks like a right of the group. In both cases the file belongs to root.
 """
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SecretFile(Generic[T]):
     """A file of secrets that an option names.
 
@@ -296,7 +295,7 @@ def digest_of(token: bytes) -> bytes:
     return sha256(token).digest()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Tokens:
     """The tokens of a node. Only their digests are kept, so that no log or dump of this process can show a token.
 

@@ -6,11 +6,11 @@ answers come one by one, tags, coordinates, and the keys themselves.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.members import HTTP_TAG, Status
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.joining import Errors, Joiner
@@ -29,7 +29,7 @@ Heard = UserEventMessage | events.SerfEvent
 """What observers get: each user event as its message, this node's own ones too, and every other event of the core."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Joined:
     """The results of a join.
 

@@ -7,6 +7,7 @@ Nodes call each other by HTTP at the same port. An inbound stream that begins so
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred
@@ -16,7 +17,6 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.scheduler import Worker
 from onevalue.common.types import Reactor
 from onevalue.gossip.wire.encryption import Envelope
@@ -40,7 +40,7 @@ TakeCall = Callable[[IAddress], IProtocol | None]
 """Returns the protocol of a connection with calls, by the address of its other side; None to close it."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StreamContext:
     """What all streams of a node share.
 

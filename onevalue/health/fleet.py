@@ -5,11 +5,11 @@ run another program, such as a Serf agent, have no value, and do not count as ho
 """
 
 from collections.abc import Callable, Collection
+from dataclasses import dataclass
 from math import inf
 from typing import TYPE_CHECKING
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.health.hosts import Absences, Hosts, is_ours
@@ -35,7 +35,7 @@ FOLLOWING_S = 1.0
 """Seconds after a write of a host has come in which it may be ahead. One that writes all the time always is."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LastAnswer:
     """The last answer of a host.
 

@@ -5,9 +5,9 @@ than the one whose tag the query has. So thousands of nodes can be asked.
 """
 
 import json
+from dataclasses import dataclass
 from math import inf
 
-from onevalue.common.frozen import frozen
 from onevalue.document.values import Value, canonical
 from onevalue.store.reports import Report, report_from_json
 from onevalue.store.state import State, shortened
@@ -22,7 +22,7 @@ TROUBLE_SIZE_MAX = 120
 """Bytes of a reason that an answer has room for."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Holding:
     """What a node says of itself.
 

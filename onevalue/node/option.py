@@ -13,7 +13,6 @@ from typing import Any, Generic, TypeVar
 
 from onevalue.common.addresses import is_numeric, split_host_port
 from onevalue.common.errors import ConfigError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in
 from onevalue.common.secret_files import SecretFile, named
@@ -180,7 +179,7 @@ def _shown(default: object) -> str:
     return "none" if default in {None, (), b""} else str(default).removesuffix(".0")
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Within(Generic[Number]):
     """Reads a number from `low` to `high`."""
 
@@ -245,7 +244,7 @@ def file_unless_none(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], S
     return read
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SchemaFile:
     """The file that `--schema` names. Its path is absolute, because a daemon changes its working directory."""
 

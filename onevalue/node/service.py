@@ -4,6 +4,7 @@ import errno
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Any
 
 from twisted.application.service import IService, MultiService, Service
@@ -13,7 +14,6 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.frozen import frozen
 from onevalue.common.services import ListeningService
 from onevalue.gossip.service import LEAVE_TIME_MAX_S
 from onevalue.node.assembly import Parts, World
@@ -34,7 +34,7 @@ REMEDIES = {
 """What to do when the system refuses to listen, by its error number."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stop:
     """One step of stopping: a function, and for how many seconds its Deferred may keep the next step waiting."""
 

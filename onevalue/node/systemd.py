@@ -9,11 +9,11 @@ import socket
 import time
 from collections.abc import Callable, Iterator, MutableMapping
 from contextlib import contextmanager
+from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
-from onevalue.common.frozen import frozen
 from onevalue.common.logs import shown
 from onevalue.common.services import RepeatingService
 from onevalue.node.assembly import Parts
@@ -34,7 +34,7 @@ WATCHDOG_S_MIN = 0.01
 """A shorter WATCHDOG_USEC is a mistake, and counts as none."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Manager:
     """The systemd that started this process.
 

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from onevalue.common.errors import BusyError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import Statement
@@ -29,7 +28,7 @@ PAUSE_S = 0.2
 """Pause before a member that did not confirm is asked again."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Confirmed:
     """Result of a wait.
 

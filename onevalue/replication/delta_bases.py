@@ -6,10 +6,9 @@ base, or did recently, derives the context. The others fetch it from the sender.
 
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.causal import stamps_to_json
 from onevalue.store.crdt.causal_parser import paths_from_json, seconds_from_json, stamps_from_json, timer_from_json
@@ -22,7 +21,7 @@ KNOWN_MAX = 8
 """States that a node remembers as bases: some MB at most."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Basis:
     """What an event says about the context of its state.
 

@@ -1,5 +1,6 @@
 """Send the calls of a guest to its kind on other nodes. `web/routes/feature_calls.py` answers them."""
 
+from dataclasses import dataclass
 from typing import Protocol
 
 from treq.client import HTTPClient
@@ -7,7 +8,6 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.error import ConnectError
 
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.document.values import VALUE_SIZE_MAX
 from onevalue.replication import Spread
 from onevalue.replication.http_exchange import Answered, call
@@ -28,7 +28,7 @@ class CallMember(Protocol):
         """See there."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberCalls:
     """Calls to members, by their names."""
 

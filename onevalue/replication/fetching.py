@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf
 
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
 from onevalue.store.state import State, generation_of
@@ -82,7 +81,7 @@ class _Wanted:
             self.holders += [name for name in holders[:1] if name not in self.holders]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Missed:
     """A newer state that this node has heard of and has not got.
 

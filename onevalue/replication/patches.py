@@ -12,10 +12,10 @@ A receiver verifies the result against the tag in the event, so a wrong patch or
 """
 
 from collections import deque
+from dataclasses import dataclass
 from enum import Enum, auto
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
 from onevalue.replication.delta_bases import Bases, Basis
@@ -29,7 +29,7 @@ SPLICED_KEYS_MAX = 32
 """Keys or elements of a container that `patched_json` encodes. For more, encoding the document once is cheaper."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Patched:
     """A value event that carries a patch.
 

@@ -16,11 +16,10 @@ An event carries the value if that fits, else a patch (patches.py), else only th
 import math
 from collections import deque
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from onevalue.common.deadlines import earliest
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.members import OTHER_CLUSTER, Member
 from onevalue.common.types import Generation, Rng
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
@@ -53,7 +52,7 @@ margin a wait may end before its token is there, and the next wait, too short fo
 """
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Rumour:
     """A value event to send now.
 
@@ -183,7 +182,7 @@ class OutgoingRumour:
         return [replace(rumour, direct=rumour.direct[:count])]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Announced:
     """The tag of a state that is too large for an event. The member `holder` has the state."""
 
@@ -192,7 +191,7 @@ class Announced:
     holder: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Told:
     """A state that has come with an event. Its past follows from `basis`; an older version says nothing of it."""
 

@@ -18,11 +18,10 @@ A request, and an answer from a node that also has the value 42:
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
 """
 
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, object_text, parse_json
 from onevalue.replication.peers import Contact
@@ -44,7 +43,7 @@ NO_TAG = f"0-{0:016}"
 _DEPTH_MAX = VALUE_DEPTH_MAX + 6  # an override is nested so deep in a statement
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Statement:
     """What a node says about itself.
 
@@ -94,7 +93,7 @@ class Statement:
         return generation_of(self.named) if self.state is None else self.state.generation
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Exchange:
     """An exchange of statements that this node begins.
 
@@ -111,7 +110,7 @@ class Exchange:
     our_tag: str = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PushOutcome:
     """What a node did with a state that it was sent: whether its own state changed, or why the state was refused."""
 

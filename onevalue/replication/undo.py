@@ -8,10 +8,10 @@ tag means what the history shows beside that tag: all that the other side has br
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 
 from onevalue.common.errors import OneValueError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
 from onevalue.document.paths import (
     MergeConflictError,
@@ -46,7 +46,7 @@ QUESTIONS_MAX = 10
 """Questions to other members about one undo. Each may take as long as an exchange."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Reversal:
     """What an undo would write.
 

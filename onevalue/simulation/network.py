@@ -16,7 +16,6 @@ from twisted.internet.error import CannotListenError, ConnectionRefusedError  # 
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Address
 from onevalue.gossip.swim.stream_requests import StreamRequest
 from onevalue.gossip.transport import Receiver
@@ -38,7 +37,7 @@ TRIPS_TO_ASK = 3
 """One-way trips until a request has arrived: two for the connection, one for the request."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Latency:
     """One-way delays: at least `floor_s`, half of them below `median_s`, with a lognormal tail of this sigma."""
 
@@ -62,7 +61,7 @@ LATENCIES = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Link:
     """The connection between any two hosts.
 

@@ -1,6 +1,7 @@
 """What programs report of the value that they read, and what a write does to a stage."""
 
-from onevalue.common.frozen import frozen
+from dataclasses import dataclass
+
 from onevalue.document.values import Value
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.stage import is_same_stage
@@ -13,7 +14,7 @@ EVERYWHERE = "on all hosts"
 """What the write did that gave the value of a stage to all hosts."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Report:
     """What a program says about a value.
 

@@ -14,9 +14,9 @@ invalidates `from`, which ends the rollout.
 """
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.document.paths import Path
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
@@ -32,7 +32,7 @@ class UnfitRolloutError(OneValueError):
     """The value cannot be rolled out in stages."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stage:
     """One stage of a rollout.
 

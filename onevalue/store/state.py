@@ -8,8 +8,8 @@ import re
 from dataclasses import dataclass, replace
 from typing import TypedDict, TypeGuard, Unpack
 
+from onevalue.common.caching import cached_property
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import derived
 from onevalue.common.types import Generation
 from onevalue.document.values import (
     VALUE_DEPTH_MAX,
@@ -46,8 +46,8 @@ MESSAGE_SIZE_MAX = 200
 CONTEXT_NAMES = ("context", "past")
 """See `State.context_name`."""
 
-_OF_FACTS = frozenset(("order", "tag", "facts_text", "context_text", "digest"))
-"""Cached properties that do not depend on the value alone."""
+_VALUE_PROPERTIES = frozenset(("value", "stage", "value_tag"))
+"""The cached properties besides `text` that depend on the value alone."""
 
 _TAG = re.compile(r"(0|[1-9][0-9]{0,18})-[0-9a-f]{16}")
 
@@ -95,12 +95,12 @@ class State:
     message: str = ""
     context: CausalContext | None = None
 
-    @derived
+    @cached_property
     def value(self) -> Value:
         """What hosts read that are in no stage."""
         return plain(self.whole)
 
-    @derived
+    @cached_property
     def stage(self) -> Stage | None:
         """The stage that is under way; None without one."""
         return stage_of(self.whole)
@@ -123,19 +123,19 @@ class State:
         """The state as hosts read it that are in no stage."""
         return self if self.value is self.whole else replace(self, whole=self.value)
 
-    @derived
+    @cached_property
     def order(self) -> tuple[int, int, int, bytes]:
         """The key by which states are ordered: generation; then integers by size; then all else by canonical JSON."""
         if isinstance(self.whole, int) and not isinstance(self.whole, bool):
             return (self.generation, 0, self.whole, b"")
         return (self.generation, 1, 0, self.text)
 
-    @derived
+    @cached_property
     def text(self) -> bytes:
         """The canonical JSON of the whole value."""
         return canonical(self.whole)
 
-    @derived
+    @cached_property
     def facts_text(self) -> bytes:
         """The facts and the tag as members of a JSON object, without its brackets, for answers."""
         return json.dumps({**self.facts(), "tag": self.tag})[1:-1].encode()
@@ -200,22 +200,22 @@ class State:
         """Whether the original program could hold the value too."""
         return is_integer(self.whole)
 
-    @derived
+    @cached_property
     def tag(self) -> str:
         """The name of the state, for example `7-6b86b273ff34fce1`: generation, dash, `value_tag`. It is the ETag."""
         return f"{self.generation}-{self.value_tag}"
 
-    @derived
+    @cached_property
     def context_text(self) -> bytes:
         """The canonical JSON of the past; b"" without one."""
         return b"" if self.context is None else self.context.encoded()
 
-    @derived
+    @cached_property
     def digest(self) -> str:
         """The name of state and past together; "" without a past. Two states may have one tag, and two pasts."""
         return "" if self.context is None else self.context.digest(self.tag)
 
-    @derived
+    @cached_property
     def value_tag(self) -> str:
         """The tag of the value alone."""
         return tag_of(self.text)
@@ -232,20 +232,17 @@ class State:
     def __le__(self, other: "State") -> bool:
         return self.order <= other.order
 
-    def changed(self, **changes: Unpack["Facts"]) -> "State":
-        """Return the state with other facts, but the same value, whose cached properties stay."""
-        kept = {"text": self.text, **self.__dict__, **changes}
-        for name in _OF_FACTS.intersection(kept):
-            del kept[name]
-        state = object.__new__(State)  # `replace` takes twice as long, and would drop the text
-        object.__setattr__(state, "__dict__", kept)
+    def changed(self, **changes: Unpack[Facts]) -> "State":
+        """Return a copy with other metadata. It shares the serialized value and its hash."""
+        state, cached = replace(self, **changes), vars(self)
+        vars(state).update({name: cached[name] for name in _VALUE_PROPERTIES if name in cached}, text=self.text)
         return state
 
     def with_value(self, whole: Value, text: bytes | None) -> "State":
         """Return the state with another value. `text` is its canonical JSON, if the caller already has that."""
         state = replace(self, whole=whole)
         if text is not None:
-            state.__dict__["text"] = text
+            vars(state)["text"] = text
         return state
 
     def to_json(self) -> dict[str, Value]:

@@ -6,10 +6,10 @@ at the writer (writer.py) until they are durable, and are merged then as all oth
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from enum import Enum
 from typing import Self
 
-from onevalue.common.frozen import frozen
 from onevalue.common.signals import OnError, Signal, reraise
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import State, with_context
@@ -40,7 +40,7 @@ class Source(Enum):
     """It was in a data folder that was a copy, and the cluster had another value. Only the history has such states."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Change:
     """A change of `Store.current`.
 
@@ -62,7 +62,7 @@ class Change:
         return self.new != self.got
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Condition:
     """A demand on the state that a write replaces (RFC 9110, 13.1).
 

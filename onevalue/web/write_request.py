@@ -5,10 +5,10 @@ clients hear of the first fault.
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 
 from twisted.web.iweb import IRequest
 
-from onevalue.common.frozen import frozen
 from onevalue.common.limits import (
     ACK_TIMEOUT_MAX_S,
     ACK_TIMEOUT_MIN_S,
@@ -76,7 +76,7 @@ def lasting_s(request: IRequest, members: Callable[[], Iterable[Member]], *, str
     return for_s
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Quorum:
     """The nodes that must hold a write before the client gets its answer.
 

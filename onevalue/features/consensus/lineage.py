@@ -10,12 +10,11 @@ renamed or its disks move to new machines, and its data must survive that.
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import Enum, auto
 
-from onevalue.common.frozen import frozen
 
-
-@frozen
+@dataclass(frozen=True, slots=True)
 class Lineage:
     """What a voter reports about the origin of its vote.
 

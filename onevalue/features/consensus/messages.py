@@ -6,10 +6,10 @@ What comes from another node is checked here. Each function that reads raises Re
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
 from onevalue.common.voters import VOTERS_MAX
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, demand_size
@@ -44,7 +44,7 @@ TAGS_MAX = 20
 _Object: TypeAlias = dict[str, Value]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Asked:
     """A call as it arrives: who asks, in which era, and what."""
 
@@ -53,7 +53,7 @@ class Asked:
     call: Call
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Handed:
     """Operations of a node that is no voter, or not the first. `turn` is the one that the last answer gave."""
 

@@ -1,15 +1,15 @@
 """Say whether the voters of a strict cluster can decide, and if not, why, and what to do."""
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 from twisted.logger import Logger
 
-from onevalue.common.frozen import frozen
 from onevalue.features.consensus.voting import Voting
 from onevalue.store.store import Store
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Words:
     """What people are told.
 

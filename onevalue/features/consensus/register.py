@@ -9,10 +9,9 @@ its name and the id of its disk: a voter that has lost its disk has forgotten it
 """
 
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeAlias
 
-from onevalue.common.frozen import frozen
 from onevalue.store.state import State
 
 
@@ -23,7 +22,7 @@ class Voter(NamedTuple):
     disk: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Era:
     """What holds until the next era.
 
@@ -46,7 +45,7 @@ class Era:
         return len(self.voters) // 2 + 1
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Proposal:
     """What voters accept.
 
@@ -66,7 +65,7 @@ class Proposal:
         return Era(self.closes, self.state.in_next_strict_era())
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Vote:
     """What a voter has promised and accepted in its era. This must be on its disk before it answers.
 
@@ -83,12 +82,12 @@ class Vote:
     proposal: Proposal | None = None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Look:
     """Call: say what you have accepted."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Prepare:
     """Call: promise to accept nothing with a lower ballot. `names` are those of `--voters`, to begin a strict era."""
 
@@ -96,7 +95,7 @@ class Prepare:
     names: tuple[str, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Accept:
     """Call: accept this proposal, and promise the next ballot to the same proposer."""
 
@@ -105,7 +104,7 @@ class Accept:
     names: tuple[str, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Enter:
     """Call: a new era has begun."""
 
@@ -115,7 +114,7 @@ class Enter:
 Call: TypeAlias = Look | Prepare | Accept | Enter
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Answer:
     """What a voter says.
 

@@ -9,7 +9,6 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.consensus.register import Accept, Answer, Call, Era, Prepare, Proposal, Voter
@@ -48,7 +47,7 @@ class Operation:
         return State(generation, self.value, self.origin, self.time, self.author, self.message)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Outcome:
     """How an operation has ended.
 
@@ -61,7 +60,7 @@ class Outcome:
     refusal: str = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Question:
     """A call to all voters. Enough have answered when so many have said yes, or when no more can.
 
@@ -77,7 +76,7 @@ Round: TypeAlias = Generator[Question, Mapping[str, Answer], "Chosen | None"]
 """The answers are by the name of the voter. The result is None if too few voters have said yes."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Chosen:
     """What a majority has accepted. Only such a state may enter a store.
 

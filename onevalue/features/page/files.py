@@ -1,12 +1,12 @@
 """The files of the live page, which browsers load."""
 
 import hashlib
+from dataclasses import dataclass
 from pathlib import Path
 
 from klein import Klein
 from twisted.web.iweb import IRequest
 
-from onevalue.common.frozen import frozen
 from onevalue.web.requests import client_has
 from onevalue.web.responses import ProblemError
 
@@ -37,7 +37,7 @@ HEADERS = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class File:
     """A file of the page."""
 

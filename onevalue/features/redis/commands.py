@@ -4,13 +4,13 @@
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, OneValueError
-from onevalue.common.frozen import frozen
 from onevalue.common.logs import shown
 from onevalue.common.scheduler import next_turn
 from onevalue.common.secret_files import Right, digest_of
@@ -336,7 +336,7 @@ class Session(Listener):
         return "OK"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Command:
     """A command of clients.
 

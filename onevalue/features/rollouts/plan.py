@@ -6,12 +6,11 @@ outcome of the step by `send`. Silence never means yes: the next stage begins on
 
 import re
 from collections.abc import Collection, Generator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from math import ceil
 from typing import Any, TypeAlias
 
 from onevalue.common.errors import OneValueError
-from onevalue.common.frozen import frozen
 from onevalue.document.values import Value, canonical, tag_of
 from onevalue.health.node_status import Holding
 from onevalue.store.state import ERA_SIZE, generation_of
@@ -38,38 +37,38 @@ class EmptyStageError(OneValueError):
     """The first stage has no host."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Begin:
     """Step: let programs on these hosts read the new value. The outcome is the tag of the state."""
 
     on: tuple[str, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Observe:
     """Step: wait, and then run the check of the user. The outcome says what is wrong; None if nothing is."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Ask:
     """Step: ask all members. The outcome is a `Cluster`. `silent` are the hosts whose answers are waited for."""
 
     silent: tuple[str, ...] = ()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Finish:
     """Step: write the new value for all hosts."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TakeBack:
     """Step: let programs on all hosts read the old value again."""
 
     why: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stop:
     """Step: do nothing more. Somebody else has written, and that has ended the rollout."""
 
@@ -77,7 +76,7 @@ class Stop:
 Step: TypeAlias = Begin | Observe | Ask | Finish | TakeBack | Stop
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Cluster:
     """What the members have answered.
 
@@ -140,7 +139,7 @@ def without_era(tag: str) -> tuple[int, str]:
     return generation_of(tag) % ERA_SIZE, tag.partition("-")[2]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Goal:
     """What the hosts of a stage must report: the rollout's id or, without one, the tags of the state and of `next`."""
 

@@ -8,6 +8,7 @@ import platform
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
@@ -15,7 +16,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.key_text import decode_key
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME
@@ -55,7 +55,7 @@ class HangUpError(Exception):
     """Close the connection without an answer, as Serf does."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Reply:
     """The response to a command.
 

@@ -6,10 +6,10 @@ begins a run invents its id, and so may ask again if an answer was lost.
 
 import re
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import NamedTuple, Self, TypeAlias
 
 from onevalue.common.errors import OneValueError
-from onevalue.common.frozen import frozen
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical
 
 TASKS_MAX = 1000
@@ -74,7 +74,7 @@ class Run(NamedTuple):
         return cls(*entry[: len(cls._fields)]) if isinstance(entry, list) else None  # type: ignore[arg-type]  # written by `_with`
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Request:
     """What a host wants.
 

@@ -7,7 +7,7 @@ wait get their answers from the memory of a voter.
 
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 from twisted.application.service import Service
@@ -15,7 +15,6 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.problems import Trouble
 from onevalue.common.types import Generation, Rng
 from onevalue.document.values import Value, canonical
@@ -52,7 +51,7 @@ PEERS_QUERIED_MAX = 3
 _SHOW = b'{"show":'
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Marked:
     """Calls with the mark."""
 

@@ -9,11 +9,10 @@ the request does.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Annotated, Any, Final, TypeVar
 
-from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack_array, pack_modern
 from onevalue.gossip.wire.schema import Flag, Float64, Int64, UInt8, UInt16, UInt64
@@ -82,7 +81,7 @@ class _Struct(schema.Struct[_T]):
 # Headers
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RequestHeader:
     """Stands before each request. A client uses each `seq` once."""
 
@@ -90,7 +89,7 @@ class RequestHeader:
     seq: UInt64
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ResponseHeader:
     """Stands before each response and each record, with the `seq` of the request. `error` is "" for success."""
 
@@ -101,21 +100,21 @@ class ResponseHeader:
 # Requests
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Handshake:
     """The first request of a connection."""
 
     version: I32 = VERSION
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Auth:
     """The second request, where the agent has a key."""
 
     key: Annotated[Text, "AuthKey"] = field(repr=False)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Event:
     """Send a user event."""
 
@@ -124,7 +123,7 @@ class Event:
     coalesce: Flag
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ForceLeave:
     """Make a failed member count as left. With `prune` it is forgotten."""
 
@@ -132,7 +131,7 @@ class ForceLeave:
     prune: Flag
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Join:
     """Join these addresses. Without `replay`, streams leave out the user events from before."""
 
@@ -140,7 +139,7 @@ class Join:
     replay: Flag
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MembersFiltered:
     """List the members whose tags, status and name match these regular expressions as a whole; "" matches any."""
 
@@ -149,7 +148,7 @@ class MembersFiltered:
     name: Text
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Tags:
     """Delete tags of the agent, then set some."""
 
@@ -157,28 +156,28 @@ class Tags:
     delete_tags: Texts = ()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stream:
     """Follow events: a comma separated list of kinds of events, `user:NAME`, `query:NAME` or `*`."""
 
     kinds: Annotated[Text, "Type"]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Monitor:
     """Follow the agent's log from this level on."""
 
     log_level: Text
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stop:
     """End the stream or monitor that began with this `seq`."""
 
     seq: Annotated[UInt64, "Stop"]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Query:
     """Ask the members. With `timeout_ns` 0 the agent chooses a time that suits the size of the cluster."""
 
@@ -191,7 +190,7 @@ class Query:
     timeout_ns: Annotated[Int64, "Timeout"] = 0
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Respond:
     """Answer a query that came as a record of a stream on this connection."""
 
@@ -199,14 +198,14 @@ class Respond:
     payload: Octets
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Key:
     """Install, use or remove a key, in base64."""
 
     key: Text = field(repr=False)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class GetCoordinate:
     """Ask for the network coordinate of a member."""
 
@@ -241,7 +240,7 @@ REQUESTS: Final[Mapping[str, type | None]] = {
 # Responses. An error comes with the body whose fields are all zero.
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RpcMember:
     """A member. The six versions are those of memberlist's and of Serf's protocol."""
 
@@ -261,21 +260,21 @@ class RpcMember:
 MemberList = Annotated[tuple[RpcMember, ...], schema.array(schema.nested(_Struct(RpcMember)))]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Joined:
     """The number of addresses that answered."""
 
     num: I32 = 0
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Members:
     """The members that were asked for."""
 
     members: MemberList = ()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KeyReply:
     """The answers of the members to a command about keys.
 
@@ -296,7 +295,7 @@ class KeyReply:
     )
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RpcCoordinate:
     """A network coordinate in Vivaldi's space, in seconds."""
 
@@ -306,7 +305,7 @@ class RpcCoordinate:
     vec: Annotated[tuple[float, ...], schema.array(schema.FLOAT64)] = ()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CoordinateReply:
     """The coordinate of a member. `ok` is false if the coordinate is not known."""
 
@@ -314,7 +313,7 @@ class CoordinateReply:
     ok: Flag = False
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Stats:
     """Names and texts, by section. The sections are the keys of the body."""
 
@@ -335,14 +334,14 @@ REPLIES: Final[Mapping[str, type]] = {
 # Records
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LogRecord:
     """A line of the agent's log."""
 
     log: Text
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StreamRecord:
     """An event. `event` is one of MEMBER_EVENTS, USER or QUERY, and says which other fields count."""
 
@@ -355,7 +354,7 @@ class StreamRecord:
     coalesce: Flag = False
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryRecord:
     """An answer to a query, or its end: `kind` is ACK, RESPONSE or DONE."""
 

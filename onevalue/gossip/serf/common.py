@@ -4,10 +4,9 @@
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Rng
 from onevalue.gossip.serf.events import SerfEvent
 from onevalue.gossip.serf.members import Roster
@@ -110,7 +109,7 @@ class Broadcasts:
             queue.add(message, slot=slot, token=token)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Common:
     """Members, queues and timers of one node; each part has the same object.
 

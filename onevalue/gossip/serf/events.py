@@ -6,14 +6,13 @@ Some events of SWIM are passed on as they are: see `SerfEvent`.
 from collections import Counter
 from dataclasses import dataclass, field
 
-from onevalue.common.frozen import frozen
 from onevalue.common.members import UserEvent
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRefused, Refuted, SuspicionEnded
 from onevalue.gossip.wire.serf_messages import Query
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberJoin:
     """A member is alive that was unknown, failed or left. `failed_s`: seconds since it failed, None if it had not."""
 
@@ -21,42 +20,42 @@ class MemberJoin:
     failed_s: float | None = None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberLeave:
     """A member has left gracefully, or a failed member was marked as left (force-leave)."""
 
     member: SerfMember
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberFailed:
     """A member is gone without a leave intent."""
 
     member: SerfMember
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberUpdate:
     """The tags of a member have changed."""
 
     member: SerfMember
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberReap:
     """A member was forgotten."""
 
     member: SerfMember
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UserEvents:
     """New user events: one that came as gossip, or those of one push/pull, oldest first."""
 
     events: tuple[UserEvent, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class JoinDone:
     """A join has ended; `error` is None if the answer was merged, else a sentence."""
 
@@ -64,12 +63,12 @@ class JoinDone:
     error: str | None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LeaveDone:
     """The graceful leave is over; the node may stop."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ReceivedQuery:
     """A query that concerns this node; answers are accepted until `deadline`, in the seconds of `now`."""
 
@@ -87,14 +86,14 @@ class ReceivedQuery:
         return self.query.payload
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryReceived:
     """A query arrived whose filters match this node, perhaps one of its own; `Serf.respond` answers it."""
 
     received: ReceivedQuery
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryAcked:
     """A member has acked a query of this node."""
 
@@ -102,7 +101,7 @@ class QueryAcked:
     sender: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryAnswered:
     """A member has answered a query of this node."""
 
@@ -111,14 +110,14 @@ class QueryAnswered:
     payload: bytes = field(repr=False)  # may have keys
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryDone:
     """A query of this node has ended; no more acks or answers follow."""
 
     request_id: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KeyringChange:
     """The keyring changes: save these keys, the primary one first, then call `Serf.keyring_kept` with this id."""
 

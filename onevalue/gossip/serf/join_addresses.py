@@ -27,7 +27,6 @@ from itertools import islice
 from typing import Final
 
 from onevalue.common.errors import ConfigError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Address, Rng
 from onevalue.gossip.settings import SerfSettings
 
@@ -67,7 +66,7 @@ class _Target:
     addresses: tuple[Address, ...] = ()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Tried:
     """A join address that leads to other hosts, or nowhere, after an attempt.
 

@@ -10,11 +10,11 @@ No text for people contains a key. Only the answer to `_serf_list-keys` does.
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
 from onevalue.common.errors import KeyChangeError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.key_text import encode_key
 from onevalue.gossip.serf.events import KeyOutcome, KeyringChange, SerfEvent
 from onevalue.gossip.serf.query_answers import Answering, ReceivedQuery
@@ -57,7 +57,7 @@ _CHANGES: Final = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Change:
     """A change that waits to be saved."""
 

@@ -12,7 +12,6 @@ from enum import Enum
 from typing import Final, Generic, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import LamportTime
 
 LAMPORT_TIME_MAX: Final = LamportTime(2**63 - 1)
@@ -45,7 +44,7 @@ class LamportClock:
             self._time = min(time + 1, LAMPORT_TIME_MAX)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Clocks:
     """The times of the three clocks. The journal keeps them, or messages after a restart would be "too old"."""
 

@@ -10,7 +10,7 @@ reconnect.py goes on dialling it.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
 from itertools import takewhile
@@ -18,7 +18,6 @@ from operator import attrgetter
 from types import MappingProxyType
 from typing import Final
 
-from onevalue.common.frozen import frozen
 from onevalue.common.members import Member, Status
 from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.settings import SerfSettings
@@ -41,7 +40,7 @@ RECENT_INTENTS_MAX: Final = 4096
 GONE: Final = (Status.FAILED, Status.LEFT)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SerfMember(Member):
     """A member, with what only the core needs; replaced, never changed in place.
 
@@ -65,7 +64,7 @@ def missing_member(name: str, address: Address, tags: Mapping[str, str] | None =
     return SerfMember(name, host, port, Status.FAILED, False, tags or {}, LamportTime(0), 0.0)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class RecentIntent:
     """The newest intent about a name that is no member yet."""
 
@@ -74,7 +73,7 @@ class RecentIntent:
     received: float
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class IntentOutcome:
     """What an intent changed.
 

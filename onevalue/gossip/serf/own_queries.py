@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from onevalue.common.errors import BusyError, LocalProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import LamportTime
 from onevalue.gossip.serf.common import Common
 from onevalue.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
@@ -46,7 +45,7 @@ _IDS: Final = 2**31
 _NS: Final = 1_000_000_000
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Question:
     """A query to ask.
 

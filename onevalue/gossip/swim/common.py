@@ -5,10 +5,9 @@ own messages to packets. `Sequencer` and `reply_address` serve pings and indirec
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from onevalue.common.frozen import frozen
 from onevalue.common.metrics import Histogram
 from onevalue.common.types import Address, Rng, SequenceNumber
 from onevalue.gossip.settings import SwimSettings
@@ -75,7 +74,7 @@ class PacketCounts:
         return [(kind, count, self.bytes[kind]) for kind, count in self.packets.items()]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Common:
     """Settings, timers and counters of one member; each part has the same object.
 

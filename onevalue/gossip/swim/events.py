@@ -1,26 +1,27 @@
 """Events of the SWIM core, in the order in which they happened; `Swim.next_event()` returns them."""
 
-from onevalue.common.frozen import frozen
+from dataclasses import dataclass
+
 from onevalue.common.types import Address
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import UserState
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberJoined:
     """A member is alive that was unknown, dead or left (gossip-wire.md 4.5, row 10)."""
 
     member: MemberRecord
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberUpdated:
     """The meta of an alive member has changed."""
 
     member: MemberRecord
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberSuspected:
     """A member became suspect; `by` is the accuser."""
 
@@ -28,21 +29,21 @@ class MemberSuspected:
     by: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SuspicionEnded:
     """A suspect has refuted and is alive."""
 
     member: MemberRecord
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberGone:
     """A member is dead, or has left; `member.status` says which."""
 
     member: MemberRecord
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NameConflict:
     """A node at another address uses the name of a member; the member table stays as it was."""
 
@@ -51,28 +52,28 @@ class NameConflict:
     port: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Refuted:
     """This node refuted wrong news about itself with a larger incarnation; `by` is the accuser, "" if unknown."""
 
     by: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UserMessage:
     """A user message arrived: `body` is a Serf message."""
 
     body: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UserStateReceived:
     """A push/pull brought this user state; the members of the push/pull are merged already."""
 
     state: UserState
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PacketRefused:
     """A packet has another label, or no key opens it; `reason` is a sentence."""
 
@@ -80,7 +81,7 @@ class PacketRefused:
     reason: str
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PushPullDone:
     """A push/pull of this node ended; `error` is None if the answer was merged, else a sentence."""
 
@@ -88,7 +89,7 @@ class PushPullDone:
     error: str | None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class AckReceived:
     """A probe got a direct ack in time, so `rtt_s` is a real round trip (gossip-wire.md 4.3, step 2)."""
 
@@ -97,7 +98,7 @@ class AckReceived:
     payload: bytes | None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LeaveSent:
     """The leave of this node was gossiped the full number of times, or no other member is alive."""
 

@@ -8,10 +8,10 @@ IPv4.
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Final
 
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Address, Incarnation, Rng
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 
@@ -57,7 +57,7 @@ def is_addr(addr: bytes) -> bool:
     return len(addr) in {4, 16}
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class MemberRecord:
     """What is known of one member; replaced, never changed in place.
 
@@ -97,7 +97,7 @@ class MemberRecord:
         return self.status in GONE
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KnownMembers:
     """Members that a node knows before its start. All nodes of a simulated cluster share one object.
 

@@ -17,7 +17,6 @@ A nack says that a helper heard this node but not the target. Missing nacks thus
 from dataclasses import dataclass
 from typing import Final
 
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Address, SequenceNumber
 from onevalue.gossip.swim.common import Common, Sequencer, reply_address
 from onevalue.gossip.swim.events import AckReceived
@@ -223,7 +222,7 @@ class Prober:
         self._common.timers.cancel(_VERDICT)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Relay:
     """The member that asked, its sequence number, and whether it wants a nack."""
 

@@ -4,10 +4,10 @@ Every request ends exactly once: by an answer, by a failure, or at its deadline.
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 from onevalue.common.errors import MislabelledError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Address
 from onevalue.gossip.swim.common import Common
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
@@ -17,7 +17,7 @@ STREAM_REQUESTS_MAX: Final = 128
 """Requests under way at the same time; a further request fails immediately."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StreamRequest:
     """Connect to `address`, send `data` and read one message, all before `deadline` (seconds of `now`)."""
 
@@ -30,7 +30,7 @@ class StreamRequest:
 Reason = str | RemoteProtocolError
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class StreamFailed:
     """No answer came, or none that this node can read.
 

@@ -4,10 +4,10 @@ Serf asks such queries itself: to list and change keys, and to settle which of t
 """
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Annotated, TypeVar
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import Flag, Int64, Name, Struct, UInt8, UInt16
@@ -28,14 +28,14 @@ _Text = Annotated[str, _TEXT]
 _T = TypeVar("_T")
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KeyRequest:
     """The payload of a key query: the raw key, or none in a request to list keys."""
 
     key: Annotated[bytes, schema.octets(KEY_SIZE_MAX, empty=b"")] = b""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class KeyResponse:
     """A node's answer to a key query. `keys` and `primary_key`, in base64, are there only if keys were to be listed."""
 
@@ -45,7 +45,7 @@ class KeyResponse:
     primary_key: _Text = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class ConflictMember:
     """The member that a node knows by a disputed name; `status` is Serf's number (gossip-wire.md 5.5)."""
 
@@ -62,14 +62,14 @@ class ConflictMember:
     delegate_cur: UInt8
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NodeFilter:
     """Selects the nodes with these names."""
 
     names: tuple[str, ...]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class TagFilter:
     """Selects the nodes in whose tag the regular expression finds a match. A missing tag counts as empty."""
 

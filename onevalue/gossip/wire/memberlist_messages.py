@@ -4,11 +4,11 @@ Names of nodes are text; bytes that are not UTF-8 become surrogate escapes. Addr
 the form in which they came, because nodes compare them byte by byte.
 """
 
+from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import Incarnation, SequenceNumber
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.schema import Addr, Flag, Name, Struct, UInt16
@@ -75,7 +75,7 @@ def _status(value: int) -> NodeStatus:
         raise RemoteProtocolError(f"must be a state from 0 to 3, not {value}") from None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Ping:
     """Asks a node whether it is alive.
 
@@ -93,7 +93,7 @@ class Ping:
     source_node: Annotated[str, schema.omitted(schema.NAME)] = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class IndirectPing:
     """Asks a member to ping `node` at `target`:`port` for the sender; with `nack`, to answer also if no ack comes."""
 
@@ -107,7 +107,7 @@ class IndirectPing:
     source_node: Annotated[str, schema.omitted(schema.NAME)] = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Ack:
     """Answers a ping. The payload is the sender's network coordinate, or None."""
 
@@ -115,14 +115,14 @@ class Ack:
     payload: Annotated[bytes | None, schema.optional(schema.octets(PAYLOAD_SIZE_MAX, empty=b""))] = None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Nack:
     """Answers an indirect ping whose target did not."""
 
     seq_no: _SeqNo
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Suspect:
     """Says that `accuser` got no answer from `node`, whose incarnation was this."""
 
@@ -131,7 +131,7 @@ class Suspect:
     accuser: Annotated[Name, "From"]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Alive:
     """Says that `node` is alive at this address, with this meta. `vsn` has six bytes, or none."""
 
@@ -143,7 +143,7 @@ class Alive:
     vsn: Annotated[bytes, schema.VSN]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Dead:
     """Says that `accuser` declares `node` dead. A node that leaves declares itself dead."""
 
@@ -152,21 +152,21 @@ class Dead:
     accuser: Annotated[Name, "From"]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class User:
     """Carries a Serf message, as bytes."""
 
     body: bytes
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Err:
     """Says why a stream was refused, as a text for people."""
 
     error: Annotated[str, schema.text(ERROR_SIZE_MAX)]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class NodeState:
     """One member in a push/pull."""
 
@@ -179,7 +179,7 @@ class NodeState:
     vsn: Annotated[bytes, schema.VSN]
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class PushPull:
     """Carries all members that the sender remembers, the sender among them, and Serf's state."""
 

@@ -7,12 +7,11 @@ parts may be nested in each other; a checksum comes only outermost.
 
 import zlib
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Annotated
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import lzw, schema
 from onevalue.gossip.wire.memberlist_messages import (
     MESSAGE_IDS,
@@ -60,7 +59,7 @@ _ENCRYPTION_VERSIONS = (0, 1)  # first byte of an encrypted packet; ids of ping 
 _PACKET_STRUCTS = {int(key): struct for key, struct in STRUCTS.items() if key != MessageId.ERR}
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Packet:
     """What a datagram held: its messages in order, and a sentence for each part that could not be read."""
 
@@ -68,7 +67,7 @@ class Packet:
     errors: list[str] = field(default_factory=list)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Compressed:
     """The map of a compress message. `algorithm` is 0 for LZW, the only one."""
 

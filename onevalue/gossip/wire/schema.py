@@ -12,11 +12,10 @@ gives the zero value of its kind, as in Go.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Generic, TypeVar, get_args, get_type_hints
 
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.gossip.wire.msgpack_dialect import Reader, TruncatedError, pack, text_bytes
 
 NAME_LENGTH_MAX = 512
@@ -38,7 +37,7 @@ _T = TypeVar("_T")
 _U = TypeVar("_U")
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Kind(Generic[_T]):
     """A kind of value, such as "text of at most 512 bytes".
 
@@ -58,7 +57,7 @@ class Kind(Generic[_T]):
     required: bool = False
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _Field:
     """One field of a struct: its key on the wire, its name in the dataclass, and the kind of its value."""
 

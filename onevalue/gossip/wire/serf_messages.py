@@ -7,13 +7,13 @@ the payload of an ack.
 
 import math
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from enum import IntEnum
 from functools import lru_cache
 from itertools import starmap
 from typing import Annotated, Any, NamedTuple
 
 from onevalue.common.errors import ConfigError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.common.types import LamportTime
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.msgpack_dialect import Reader, pack
@@ -67,7 +67,7 @@ def serf_message_name(message_id: int) -> str:
         return f"Serf message {message_id}"
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LeaveIntent:
     """Says that `node` is about to leave, or has been forced to. With `prune`, members forget it at once."""
 
@@ -76,7 +76,7 @@ class LeaveIntent:
     prune: Flag = False
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class JoinIntent:
     """Says that `node` has joined."""
 
@@ -84,7 +84,7 @@ class JoinIntent:
     node: Name
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class UserEventMessage:
     """A user event. With `coalesce`, a receiver may deliver only the newest of several events of this name."""
 
@@ -106,7 +106,7 @@ def _named_events(events: tuple[tuple[str, bytes], ...]) -> tuple[_Event, ...]:
 _EVENTS = schema.converted(schema.array(schema.nested(Struct(_Event))), tuple, _named_events)
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class EventSlot:
     """The remembered user events that share one Lamport time, each as (name, payload)."""
 
@@ -117,7 +117,7 @@ class EventSlot:
 _SLOTS = schema.array(schema.optional(schema.nested(Struct(EventSlot))))
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class SerfState:
     """Serf's part of a push/pull. `events` has None for each hole in the sender's ring of events."""
 
@@ -141,7 +141,7 @@ def _filters(filters: tuple[bytes, ...]) -> tuple[bytes, ...]:
     return filters
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Query:
     """A question to the cluster. `flags` is a sum of 1, an ack is wanted, and 2, members do not send the query on."""
 
@@ -158,7 +158,7 @@ class Query:
     payload: _Octets
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class QueryResponse:
     """An answer to a query or, with `flags` 1, only an ack."""
 
@@ -169,7 +169,7 @@ class QueryResponse:
     payload: _Octets
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Relay:
     """Asks a member to send `inner`, an encoded Serf message, to dest_addr:dest_port."""
 
@@ -226,14 +226,14 @@ def _decode(body: bytes) -> SerfMessage:
         raise RemoteProtocolError(f"{serf_message_name(body[0])}: {error}") from None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _UdpAddress:
     addr: Annotated[Addr, "IP"]
     port: UInt16
     zone: Name
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _RelayHeader:
     dest: Annotated[_UdpAddress, schema.nested(Struct(_UdpAddress)), "DestAddr"]
     dest_name: Name
@@ -313,7 +313,7 @@ DIMENSIONS = 8
 _COORDINATE_VERSION = 1
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Coordinate:
     """A position in Vivaldi's space, in seconds; `error` has no unit."""
 

@@ -12,7 +12,6 @@ from itertools import pairwise
 from typing import Annotated, TypeAlias, TypeVar
 
 from onevalue.common.errors import LocalProtocolError, MislabelledError, RemoteProtocolError
-from onevalue.common.frozen import frozen
 from onevalue.gossip.wire import schema
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, STREAM_HEAD_SIZE, Envelope, split_label
 from onevalue.gossip.wire.memberlist_messages import (
@@ -53,7 +52,7 @@ _Steps: TypeAlias = Generator[None, None, _T]
 _BARE = Envelope()
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _PushPullHeader:
     """The first object of a push/pull: how many node states follow, and how many bytes of user state behind them."""
 
@@ -62,7 +61,7 @@ class _PushPullHeader:
     join: Flag
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class _UserHeader:
     """The first object of a user message on a stream: the number of bytes that follow."""
 

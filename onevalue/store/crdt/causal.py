@@ -9,11 +9,10 @@ the format that those nodes merge. upgrade.py converts it.
 
 import hashlib
 from collections.abc import Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from itertools import chain
 from typing import Self
 
-from onevalue.common.frozen import frozen
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, canonical
 from onevalue.store.crdt.registers import TWO_LEVELS, Patch, patch_to_json
@@ -53,7 +52,7 @@ DIGEST_LENGTH = 16
 """Hex digits of a digest."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class CausalContext:
     """See the module.
 

@@ -1,10 +1,9 @@
 """Derive the causal context of a write. The writing node does this, and so does each receiver of its event."""
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
-from onevalue.common.frozen import frozen
 from onevalue.document.paths import Path
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt import two_level_ttls
@@ -28,7 +27,7 @@ from onevalue.store.stage import STAGE_PATH, is_same_stage, stage_member_of
 from onevalue.store.state import State, context_of
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Intent:
     """What a write means beyond its new value.
 

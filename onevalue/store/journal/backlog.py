@@ -1,13 +1,14 @@
 """What the journal writes with its next transaction, though nobody waits for it."""
 
-from onevalue.common.frozen import frozen
+from dataclasses import dataclass
+
 from onevalue.store.journal.records import HistoryEntry, LamportClocks, Peer
 
 DECIDED_MAX = 256
 """Own writes of a strict cluster that may wait for the history. Of more, only the newest are written."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Backlog:
     """Only the newest of each kind is kept; None: nothing to write.
 

@@ -2,9 +2,7 @@
 
 import json
 from contextlib import suppress
-from dataclasses import asdict
-
-from onevalue.common.frozen import frozen
+from dataclasses import asdict, dataclass
 
 _WORDS = {
     "node": "by {}",
@@ -14,7 +12,7 @@ _WORDS = {
 }
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Home:
     """The marks that a node leaves in its data folder; "" for one that it does not have.
 

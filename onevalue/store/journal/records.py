@@ -2,9 +2,8 @@
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from onevalue.common.frozen import frozen
 from onevalue.document.paths import Path
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.stamps import Stamp
@@ -24,7 +23,7 @@ PEERS_MAX = 1000
 """Known peers that are kept. The rest of a longer list is left out."""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Peer:
     """A member that the node looks for after a restart.
 
@@ -41,7 +40,7 @@ class Peer:
     http: str = ""
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class LamportClocks:
     """The Lamport times from which the node goes on after a restart, each 0 .. 2**64-1."""
 
@@ -50,7 +49,7 @@ class LamportClocks:
     query: int
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Contents:
     """What a node starts with. All is empty in a new journal.
 
@@ -88,7 +87,7 @@ def state_at_start(contents: Contents) -> State | None:
     return contents.state
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class HistoryEntry:
     """A state that this node accepted.
 
@@ -105,7 +104,7 @@ class HistoryEntry:
     layers: CausalContext | None = None
 
 
-@frozen
+@dataclass(frozen=True, slots=True)
 class Transaction:
     """All that is written to the journal at once.
 

@@ -1,0 +1,23 @@
+"""Test `cached_property`."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.caching import cached_property
+
+
+class CachedPropertyTests(SynchronousTestCase):
+    """`cached_property`."""
+
+    def test_it_is_computed_once_for_each_object(self):
+        computed = []
+
+        class Thing:
+            @cached_property
+            def number(self):
+                """Its number."""
+                computed.append(self)
+                return len(computed)
+
+        one, other = Thing(), Thing()
+        assert [one.number, other.number, one.number] == [1, 2, 1]
+        assert Thing.number.__doc__ == "Its number."
