@@ -18,7 +18,7 @@ class Traffic:
         requests_refused: answered with an error before any route, because of their form, size or slowness.
         requests_expired: those of `requests_refused` that were not complete in time.
         requests_denied: answered 401, 403 or 421 before any route.
-        requests_remembered: answered from the cache (`answer_cache`), without any route.
+        requests_remembered: answered from the cache (`response_cache`), without any route.
         errors: unexpected errors.
         watchers: streams, and reads that wait, open now.
         watchers_refused: streams and waiting reads that were refused, because there were too many.

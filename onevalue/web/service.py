@@ -6,7 +6,6 @@ Every request passes `security.Guard` before any route runs.
 import os
 import socket
 from collections.abc import Callable
-from functools import cache, lru_cache
 from typing import Any
 
 from klein import Klein
@@ -33,10 +32,11 @@ from onevalue.web.routes.status import StatusRoutes
 from onevalue.web.routes.undo import UndoRoutes
 from onevalue.web.routes.value import HistoryRoutes, ValueRoutes
 from onevalue.web.security import Guard, HostCheck, OpenToSites, refuse_cross_site
+from onevalue.web.server.caching_connection import CachingChannel
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
 from onevalue.web.server.request import LimitedRequest
-from onevalue.web.server.response_cache import AnswerCache, ShownContact
+from onevalue.web.server.response_cache import ContactSample, ResponseCache
 from onevalue.web.views.stale_switches import LeftOff
 from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
@@ -50,9 +50,6 @@ ACCEPT_QUEUE_MAX = 1024
 Twisted's default is 50. When thousands of watchers reconnect at once, the system drops those that do not fit, and they
 try again only after 1 s, 2 s, 4 s and so on.
 """
-
-PATHS_REMEMBERED_MAX = 64
-"""Pairs of method and path whose route is remembered. To find a route takes a twentieth of the time of a request."""
 
 METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"))
 """What a route without a list of methods answers."""
@@ -94,7 +91,7 @@ class WebService(ListeningService):
         """Drop what clients got with tokens that are gone or have changed: answers, streams, and reads that wait."""
         before, self._tokens = self._tokens, self._access.tokens
         if before != self._tokens:
-            self._site.answer_cache.clear()
+            self._site.response_cache.clear()
             self._site.end_waiting(but=lambda request: self._access.agrees(before, request))
 
     def stopService(self) -> Deferred[None]:
@@ -121,11 +118,11 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
     or in the guest's `Description`, a section in docs/http.md, and outside /v1 a rule in `security.need_of`. Tests name
     what is missing.
     """
-    # Whatever a cached answer shows clears the cache when it changes: here the value and the last contact.
-    answer_cache = AnswerCache(context.wall_clock)
-    context.store.observe(lambda _: answer_cache.clear())
-    context.store.observe_explanations(lambda _: answer_cache.clear())
-    contact = ShownContact(context.membership, context.wall_clock, answer_cache.clear)
+    # Cached responses depend on the value and on the last contact, so a change of either clears the cache.
+    response_cache = ResponseCache(context.wall_clock)
+    context.store.observe(lambda _: response_cache.clear())
+    context.store.observe_explanations(lambda _: response_cache.clear())
+    contact = ContactSample(context.membership, context.wall_clock, response_cache.clear)
     traffic = Traffic(connections_max=connections_max, watchers_max=connections_max * WATCHERS_PERCENT_MAX // 100)
     served = Served()
     error_log = ErrorLog(reactor, traffic)
@@ -164,11 +161,12 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
     return LimitedSite(
         sites if context.cors_origins else guard,
         reactor,
+        protocol=CachingChannel,
         wall_clock=context.wall_clock,
         traffic=traffic,
         served=served,
         error_log=error_log,
-        answer_cache=answer_cache,
+        response_cache=response_cache,
         end_waiting=watchers.end_all,
         headers_for_sites=sites.headers_for,
     )
@@ -180,19 +178,18 @@ def make_call_site(reactor: IReactorTime, context: Context, site: LimitedSite) -
     app = Routes()
     CallRoutes(context).add_to(app)
     answer_errors(app, context.store, site.error_log)
-    calls = LimitedSite(
+    return LimitedSite(
         Guard(app.resource(), [HostCheck([]), refuse_cross_site], reactor, traffic),
         reactor,
+        protocol=LimitedChannel,  # no response cache
         wall_clock=context.wall_clock,
         traffic=traffic,
         served=site.served,
         error_log=site.error_log,
-        answer_cache=AnswerCache(context.wall_clock),
+        response_cache=ResponseCache(context.wall_clock),
         end_waiting=lambda: None,
         headers_for_sites=lambda _: {},
     )
-    calls.protocol = LimitedChannel  # nothing here may be answered from a cache
-    return calls
 
 
 class Routes(Klein):
@@ -201,7 +198,6 @@ class Routes(Klein):
     def __init__(self) -> None:
         super().__init__()
         self.url_map.merge_slashes = False  # //get is 404, not a redirect to /get
-        self.url_map.bind = _remembering(self.url_map.bind)  # type: ignore[method-assign]  # Klein makes the map itself
         self._rules: dict[str, str] = {}
         self._handlers: dict[str, object] = {}
 
@@ -232,18 +228,6 @@ class Routes(Klein):
             rule = self._rules[endpoint]
         request.route = rule
         return super().execute_endpoint(endpoint, request, *args, **kwargs)
-
-
-def _remembering(bind: Callable[..., Any]) -> Callable[..., Any]:
-    """Return what finds the route of a method and a path as `Map.bind` does, but only once for each."""
-
-    @lru_cache(PATHS_REMEMBERED_MAX)
-    def bound(*args: Any, **kwargs: Any) -> Any:
-        adapter = bind(*args, **kwargs)
-        adapter.match = cache(adapter.match)
-        return adapter
-
-    return bound
 
 
 def _lengthen_queue(port: IListeningPort) -> None:

@@ -28,6 +28,7 @@ OTHERS = [
     b"HEAD /get HTTP/1.1\r\nHost: n1\r\n\r\n",
     b"POST /get HTTP/1.1\r\nHost: n1\r\nContent-Length: 4\r\n\r\n\r\n\r\n",
     b"POST /get HTTP/1.1\r\nHost: n1\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n",
+    b"GET /v1/value.json?pointer= HTTP/1.1\r\nHost: n1\r\n\r\n",
     b"GET /get?a=1 HTTP/1.1\r\nHost: n1\r\n\r\n",
     b"GET /get HTTP/1.0\r\n\r\n",
     b"GET /get HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n\r\n",

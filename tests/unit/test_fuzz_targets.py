@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.gossip.wire.memberlist_messages import Err
 from onevalue.gossip.wire.packets import Packet, decode_packet
 from onevalue.gossip.wire.streams import encode_stream
-from onevalue.web.server.response_cache import AnswerCache
+from onevalue.web.server.response_cache import ResponseCache
 from tests.fuzz import fuzz_node, fuzz_packets, fuzz_streams
 from tests.fuzz.targets import NAMES, SLOW_S, SlowError, Target, load, run_timed
 from tests.support.skips import takes_long
@@ -93,7 +93,7 @@ class FailureTests(SynchronousTestCase):
 
     def test_reads(self) -> None:
         """An answer is remembered for too long."""
-        self._break(AnswerCache, "clear", lambda _: None)
+        self._break(ResponseCache, "clear", lambda _: None)
         self._check_tells("reads")
 
     def test_slow_inputs(self) -> None:

@@ -6,23 +6,20 @@ from argparse import ArgumentParser
 from pathlib import Path
 
 from prometheus_client import ProcessCollector
-from twisted.internet.tcp import Server
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import HTTPConnectionPool
-from twisted.web.http import HTTPChannel, Request
+from twisted.web.http import HTTPChannel
 
 USED: dict[str, tuple[type, str]] = {
     "web/server/connection.py": (
         HTTPChannel,
         (
-            "_buffer _busyReceiving _command _networkProducer _path _receivedHeaderCount _receivedHeaderSize _version "
-            "_respondToBadRequestAndDisconnect _waitingForTransport _dataBuffer"
+            "_buffer _busyReceiving _command _path _receivedHeaderCount _receivedHeaderSize _version "
+            "_respondToBadRequestAndDisconnect"
         ),
     ),
-    "web/server/request.py": (Request, "_disconnected"),
-    "web/server/response_cache.py": (HTTPChannel, "_buffer _dataBuffer"),
+    "web/server/caching_connection.py": (HTTPChannel, "_buffer _dataBuffer"),
     "common/http_client.py": (HTTPConnectionPool, "_factory _HTTP11ClientFactory"),
-    "common/sending.py": (Server, "_tempDataBuffer"),
     "features/metrics/exposition.py": (ProcessCollector, "_boot_time"),
     "cli/main.py": (ArgumentParser, "_negative_number_matcher"),
     "cli/completion.py": (ArgumentParser, "_actions"),

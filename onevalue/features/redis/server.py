@@ -19,7 +19,6 @@ from onevalue.common.host_counts import HostCounts
 from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import RequestTime, Rounds, cancel
 from onevalue.common.secret_files import Right, agree
-from onevalue.common.sending import send_now
 from onevalue.common.services import ClientsService
 from onevalue.common.types import Address, Reactor
 from onevalue.features.redis.commands import Session
@@ -293,11 +292,7 @@ class Connection(Protocol):
             self._go_on()
 
     def _write(self, reply: Reply) -> None:
-        data = encode(reply, resp3=self._session.resp3)
-        if self._requests.size:  # the transport puts the answers to many requests into one packet
-            self.transport.write(data)
-        else:
-            send_now(self.transport, data)
+        self.transport.write(encode(reply, resp3=self._session.resp3))
 
     def _refuse(self, error: BaseException | None) -> None:
         self._service.events["refused"] += 1

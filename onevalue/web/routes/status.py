@@ -10,7 +10,7 @@ from onevalue.store.state import State, context_of
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic
 from onevalue.web.responses import answer_json, answer_text
-from onevalue.web.server.response_cache import ShownContact
+from onevalue.web.server.response_cache import ContactSample
 from onevalue.web.views.hosts import health_told
 from onevalue.web.views.merges import lost_told
 from onevalue.web.views.overrides import temporary_told
@@ -29,7 +29,7 @@ class StatusRoutes:
     def __init__(
         self,
         context: Context,
-        contact: ShownContact,
+        contact: ContactSample,
         traffic: Traffic,
         last_change: LastChangingWrite,
         left_off: LeftOff,

@@ -35,7 +35,7 @@ from onevalue.web.requests import (
 from onevalue.web.responses import JSON, ProblemError, answer_json_bytes, state_text
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
-from onevalue.web.server.response_cache import ShownContact, mark_cacheable
+from onevalue.web.server.response_cache import ContactSample, mark_cacheable
 from onevalue.web.views.merges import changes_told
 from onevalue.web.watch import Watchers
 from onevalue.web.write_request import condition_of, forced, lasting_s
@@ -45,7 +45,7 @@ from onevalue.web.writes import Writes
 class ValueRoutes:
     """GET, PUT and PATCH /v1/value, the state, and GET /v1/value.json, the value alone or a part of it."""
 
-    def __init__(self, context: Context, contact: ShownContact, watchers: Watchers, writes: Writes) -> None:
+    def __init__(self, context: Context, contact: ContactSample, watchers: Watchers, writes: Writes) -> None:
         self._context = context
         self._writes = writes
         self._contact = contact
@@ -66,12 +66,12 @@ class ValueRoutes:
 
     def _read_now(self, request: IRequest) -> bytes:
         state = self._context.store.current
+        mark_cacheable(request)
         known = client_has(request, state.tag)
         # The tag stays while `last_contact_s` grows, so after a 304 a cache would answer with an old one.
         request.setHeader(b"Cache-Control", b"no-store")
         if known:
             return b""
-        mark_cacheable(request)
         return answer_json_bytes(request, state_text(state, self._facts()))
 
     def _facts(self) -> dict[str, object]:
@@ -142,9 +142,9 @@ class ValueRoutes:
         state, pointer = self._context.store.here, text(request.args, "pointer")
         if pointer is not None:
             state = State(state.generation, _part(state.value, pointer))
+        mark_cacheable(request, b"pointer")
         if client_has(request, state.value_tag):
             return b""
-        mark_cacheable(request)
         return answer_json_bytes(request, state.text)
 
     # Writing ----------------------------------------------------------------------------------------------------------

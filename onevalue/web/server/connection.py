@@ -1,9 +1,11 @@
-"""One HTTP/1.1 connection, within limits of size and time.
+"""One HTTP/1.1 connection (RFC 9112), with the size and time limits that Twisted's `HTTPChannel` lacks.
 
-Twisted reads the requests, but bounds neither their bodies nor their time. So each connection is in one of four phases,
-each with a deadline that further bytes do not extend: idle; receiving a request, from its first byte; handling the
-request, until its answer is written; closing. `server` checks the deadlines. A request that breaks a limit gets one
-answer with the reason, before any route runs, and the connection closes. The rules of HTTP/1.1 are those of RFC 9112.
+A connection is in one of four phases: idle, receiving a request, handling it, or closing. Each phase has a deadline
+that further input does not extend; the site checks it. A request that exceeds a limit gets an error response before any
+route runs, and the connection is closed.
+
+This module and `caching_connection.py` use private attributes of `HTTPChannel`; tests/unit/test_private_names.py lists
+them.
 """
 
 import math
@@ -11,7 +13,7 @@ import re
 from collections.abc import Iterable, Sequence
 from enum import Enum
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import unquote_to_bytes
 
 from twisted.internet.interfaces import IAddress, IHalfCloseableProtocol, ITCPTransport
@@ -21,12 +23,9 @@ from twisted.web.http_headers import Headers
 from twisted.web.server import Request
 from zope.interface import implementer
 
-from onevalue.common.sending import send_now
 from onevalue.web.responses import ProblemError, problem_body
+from onevalue.web.server.factory import LimitedSite
 from onevalue.web.server.request import ANY_PATH, BODY_SIZE_MAX, TOO_LARGE, LimitedRequest
-
-if TYPE_CHECKING:
-    from onevalue.web.server.factory import LimitedSite
 
 HEADER_LINE_SIZE_MAX = 8192
 """Bytes of the request line (more is 414), or of one header (more is 431)."""
@@ -38,27 +37,27 @@ HEADERS_MAX = 100
 """Headers of a request; more is 431."""
 
 REQUEST_TIME_MAX_S = 10.0
-"""Seconds from the first byte of a request to its last; more is 408."""
+"""Time from the first byte of a request to its last; more is 408."""
 
 RESPONSE_TIME_MAX_S = 30.0
-"""Seconds to answer a request, and for the client to read the last answer. Reads that wait, and streams, get more."""
+"""Time to respond, and for the client to read the last response. Long polls and streams get more."""
 
 IDLE_TIME_MAX_S = 90.0
-"""Seconds after which a connection without a request is closed.
+"""Idle time after which a connection is closed.
 
-Load balancers keep theirs for 60 s. If the node closed first, a write could meet the end of its connection.
+Load balancers keep idle connections for 60 s. If the node closed first, a write could race with the close.
 """
 
 HELD_SIZE_MAX = 16384
-"""Bytes of further requests that are kept while the client does not read its answer; then reading pauses.
+"""Bytes of pipelined requests that are buffered while the client does not read; then reading pauses.
 
-Twisted has the same bound while the client reads.
+Twisted has the same limit while the client does read.
 """
 
 LINGER_TIME_MAX_S = 2.0
-"""Seconds in which the rest of a refused request is read and dropped.
+"""Time for which the rest of a refused request is read and discarded.
 
-Without this the system would reset the connection, and the client might lose the answer.
+Otherwise the kernel would reset the connection, and the client could lose the response.
 """
 
 _HOST = re.compile(rb"[A-Za-z0-9._~%!$&'()*+,;=:\[\]-]*")
@@ -67,7 +66,7 @@ _LATER_VERSIONS = tuple(b" HTTP/1.%d" % minor for minor in range(2, 10))
 
 
 class Phase(Enum):
-    """What a connection does now."""
+    """The state of a connection."""
 
     IDLE = "idle"
     RECEIVING = "receiving"
@@ -77,30 +76,31 @@ class Phase(Enum):
 
 @implementer(IHalfCloseableProtocol)
 class LimitedChannel(HTTPChannel):
-    """The server's side of one connection.
+    """The server side of one connection.
 
     Attributes:
-        site: the server, which sets this.
-        deadline: when the server calls `expire`, in seconds of the reactor.
+        site: set by the site.
+        deadline: when the site calls `expire`, in reactor time.
     """
 
-    site: "LimitedSite"
-    transport: Any  # TCP, TLS or a local socket: each has abortConnection
+    site: LimitedSite
+    transport: Any  # TCP, TLS or a Unix socket: each is a producer, and has abortConnection
+    requestFactory = LimitedRequest
     maxHeaders = HEADERS_MAX
     totalHeadersSize = HEADERS_SIZE_MAX
     MAX_LENGTH = HEADER_LINE_SIZE_MAX
 
     phase = Phase.IDLE
     deadline = math.inf
-    _waits = False  # requests have come, and wait for a later turn of the reactor
-    _waits_for_news = False  # the current request is a stream, or a read that waits for a change
-    _has_sent_all = False  # the client has closed its side
-    _head = b""  # of the answer that begins now
+    _waits = False  # buffered requests are queued for a later turn of the reactor
+    _is_watching = False  # the current request is a stream or a long poll
+    _is_half_closed = False  # the client has half-closed the connection
+    _is_backlogged = False  # the transport's write buffer is full
 
-    # The life of a connection ---------------------------------------------------------------------------------------
+    # Lifecycle ------------------------------------------------------------------------------------------------------
 
     def connectionMade(self) -> None:
-        """Register the connection with the server."""
+        """Register the connection with the site."""
         super().connectionMade()
         self._address: IAddress = super().getHost()
         self._peer: IAddress = super().getPeer()
@@ -109,7 +109,7 @@ class LimitedChannel(HTTPChannel):
         self.site.channel_opened(self)
 
     def getHost(self) -> IAddress:
-        """Return the address that the client has connected to. Twisted would ask the system for each request."""
+        """Return the local address. Twisted would make a system call for each request."""
         return self._address
 
     def getPeer(self) -> IAddress:
@@ -120,8 +120,8 @@ class LimitedChannel(HTTPChannel):
         """Return whether the connection has TLS."""
         return self._is_secure
 
-    def connectionLost(self, reason: Failure) -> None:  # type: ignore[override]  # Twisted's has a default, which nobody uses
-        """Release all that the connection holds."""
+    def connectionLost(self, reason: Failure) -> None:  # type: ignore[override]  # Twisted's default is never used
+        """Release the request bodies, and unregister the connection."""
         for request in self.requests:
             if isinstance(request, LimitedRequest):
                 request.release()
@@ -130,7 +130,7 @@ class LimitedChannel(HTTPChannel):
         self.site.channel_closed(self)
 
     def dataReceived(self, data: bytes) -> None:
-        """Read bytes: one or more requests, or a part of one."""
+        """Handle any number of requests, or part of one."""
         if self.phase is Phase.CLOSING:
             return
         turn = self.site.turn
@@ -140,7 +140,7 @@ class LimitedChannel(HTTPChannel):
         super().dataReceived(data)
         turn.count_work()
         if self.paused and len(self._buffer) > HELD_SIZE_MAX:
-            self._networkProducer.pauseProducing()
+            self.transport.pauseProducing()
         if self.phase is Phase.IDLE and not self.paused and (self._buffer or self.requests):
             self._enter(Phase.RECEIVING, REQUEST_TIME_MAX_S)
 
@@ -151,11 +151,11 @@ class LimitedChannel(HTTPChannel):
             super().allContentReceived()
 
     def requestDone(self, request: Request) -> None:
-        """Get ready for the next request: the answer to this one has been written."""
+        """Prepare for the next request after a response has been written."""
         if isinstance(request, LimitedRequest):
             request.release()
             self.site.served.count(request.method, request.route, request.code)
-        self._waits_for_news = False
+        self._is_watching = False
         if self.phase is not Phase.CLOSING:
             self._enter(Phase.IDLE, IDLE_TIME_MAX_S)
         if self._busyReceiving:  # dataReceived is still running, and may hold further requests
@@ -164,26 +164,26 @@ class LimitedChannel(HTTPChannel):
                 self.wait_for_turn()
         super().requestDone(request)
         if self.paused and self.phase is not Phase.CLOSING:
-            self._networkProducer.pauseProducing()  # Twisted does not while an answer is written
+            self.transport.pauseProducing()  # Twisted does not pause while it handles a request
         if not self._busyReceiving:
             self._close_if_done()
 
     def readConnectionLost(self) -> None:
-        """Answer what the client has sent: the client sends no more, but may still read."""
-        self._has_sent_all = True
+        """Handle a half-close: the client may still read the responses to its requests."""
+        self._is_half_closed = True
         if self.phase is Phase.CLOSING:
             self.transport.loseConnection()
-        if self._waits_for_news:  # a client that waits for news closes its side only when it goes away
+        if self._is_watching:  # a watcher half-closes only when it goes away
             self.abort()
         else:
             self._close_if_done()
 
     def writeConnectionLost(self) -> None:
-        """Do nothing: `refuse` has closed this side, and goes on reading. To abort now would destroy its answer."""
+        """Do nothing: `refuse` has half-closed the connection, and an abort would discard its response."""
 
     def _close_if_done(self) -> None:
-        """Close the connection if the client sends no more and all its requests are answered."""
-        if self._has_sent_all and self.phase in {Phase.IDLE, Phase.RECEIVING} and not (self.paused and self._buffer):
+        """Close the connection if the client has half-closed it and all requests are answered."""
+        if self._is_half_closed and self.phase in {Phase.IDLE, Phase.RECEIVING} and not (self.paused and self._buffer):
             self.loseConnection()
 
     def loseConnection(self) -> None:
@@ -203,18 +203,18 @@ class LimitedChannel(HTTPChannel):
             self.abort()
 
     def abort(self) -> None:
-        """Close the connection now, even in the middle of an answer."""
+        """Close the connection now, even in the middle of a response."""
         self._enter(Phase.CLOSING, math.inf)
         self.transport.abortConnection()
 
     def answer_within(self, limit_s: float) -> None:
-        """Give the current request `limit_s` seconds from now for its answer; `math.inf` if it ends itself."""
+        """Give the current request `limit_s` seconds from now to respond; `math.inf` for a stream."""
         if self.phase is Phase.HANDLING:
-            self._waits_for_news = True
+            self._is_watching = True
             self._enter(Phase.HANDLING, limit_s)
 
     def finish_up(self) -> None:
-        """Close the connection, after the answer to the current request if there is one: the server stops."""
+        """Close the connection for shutdown, after the current request if there is one."""
         if self.phase is Phase.IDLE:
             self.loseConnection()
         elif self.phase is Phase.HANDLING:
@@ -232,40 +232,35 @@ class LimitedChannel(HTTPChannel):
         self.phase = phase
         self.deadline = self.site.reactor.seconds() + limit_s
 
-    # Requests that wait ---------------------------------------------------------------------------------------------
-
-    @property
-    def _has_more(self) -> bool:
-        """Whether bytes of a further request have come. Behind each body Twisted keeps the rest, even an empty one."""
-        return bool(self._buffer) or any(self._dataBuffer)
+    # Flow control ---------------------------------------------------------------------------------------------------
 
     def wait_for_turn(self) -> None:
-        """Keep the requests that have come for a later turn of the reactor, and read no more until then."""
+        """Defer buffered requests to a later turn of the reactor, and stop reading until then."""
         if not self._waits:
             self._waits = self.paused = True
-            self._networkProducer.pauseProducing()
+            self.transport.pauseProducing()
             self.site.turn.wait(self._take_turn)
 
     def _take_turn(self) -> None:
         self._waits = False
-        if self.phase is not Phase.CLOSING and not self._waitingForTransport:
-            self._networkProducer.resumeProducing()
-            self._read_kept()
+        if self.phase is not Phase.CLOSING and not self._is_backlogged:
+            self.transport.resumeProducing()
+            self._handle_buffered()
 
     def pauseProducing(self) -> None:
-        """Keep the requests that have come. The client does not read, so their answers would fill memory."""
+        """Stop handling requests while the client does not read: the responses would fill memory."""
         super().pauseProducing()
-        self.paused = True
+        self.paused = self._is_backlogged = True
 
     def resumeProducing(self) -> None:
-        """Go on with the requests that have come: the client reads again."""
-        self.paused = self._waits  # set first: a stream writes at once, which may pause this connection again
+        """Resume handling requests: the write buffer has drained."""
+        self.paused, self._is_backlogged = self._waits, False  # first: a stream writes at once, and may pause again
         super().resumeProducing()
         if not self.paused:
-            self._read_kept()
+            self._handle_buffered()
 
-    def _read_kept(self) -> None:
-        """Handle the requests that were kept."""
+    def _handle_buffered(self) -> None:
+        """Handle the buffered requests."""
         self.paused = False
         if self._buffer:
             self.dataReceived(b"")
@@ -273,37 +268,21 @@ class LimitedChannel(HTTPChannel):
 
     def lineReceived(self, line: bytes) -> None:
         """Read the request line, or a header."""
-        if not self._receivedHeaderSize and line.endswith(_LATER_VERSIONS):
-            line = line[:-1] + b"1"  # RFC 9110, 2.5: read it as the highest version that the server knows
+        if not self.requests and line.endswith(_LATER_VERSIONS):
+            line = line[:-1] + b"1"  # RFC 9110, 2.5: treat it as the highest supported version
         super().lineReceived(line)
 
     # Writing --------------------------------------------------------------------------------------------------------
 
     def writeHeaders(self, version: bytes, code: bytes, reason: bytes, headers: Headers) -> None:
-        """Keep the head of an answer for `write`: most answers then need one packet, and one call of the system."""
-        self._head = self._head_of(version, code, reason, headers)
-
-    def _head_of(self, version: bytes, code: bytes, reason: bytes, headers: Headers) -> bytes:
-        told = _usual_headers(int(self.site.wall_clock())) | dict(headers.getAllRawHeaders())
-        lines = [b"%b: %b\r\n" % (name, value) for name, values in told.items() for value in values]
-        return b"%b %b %b\r\n%b\r\n" % (version, code, reason, b"".join(lines))
-
-    def write(self, data: bytes) -> None:
-        """Write a part of an answer, with its head if that still waits."""
-        data, self._head = self._head + data, b""
-        if data:
-            self.send(data)
+        """Write the status line and the headers, with defaults for those that the route has not set."""
+        merged = _default_headers(int(self.site.wall_clock())) | dict(headers.getAllRawHeaders())
+        lines = [b"%b: %b\r\n" % (name, value) for name, values in merged.items() for value in values]
+        self.write(b"%b %b %b\r\n%b\r\n" % (version, code, reason, b"".join(lines)))
 
     def writeSequence(self, iovec: Iterable[bytes]) -> None:
-        """Write parts of an answer."""
+        """Pass all output through `write`, which `CachingChannel` overrides."""
         self.write(b"".join(iovec))
-
-    def send(self, data: bytes) -> None:
-        """Send a part of an answer."""
-        if self._has_more:  # the transport puts the answers to many requests into one packet
-            self.transport.write(data)
-        else:
-            send_now(self.transport, data)
 
     # Refusals -------------------------------------------------------------------------------------------------------
 
@@ -316,15 +295,15 @@ class LimitedChannel(HTTPChannel):
             return False
 
     def allHeadersReceived(self) -> None:
-        """Go on with the body, or refuse the request for its headers."""
-        problem = self._judge_headers()
+        """Validate the headers before the body is read."""
+        problem = self._check_headers()
         if problem is not None:
             self.refuse(*problem)
         else:
             super().allHeadersReceived()
 
-    def _judge_headers(self) -> tuple[int, str] | None:
-        """Return status and reason of a refusal; None if the headers are fine."""
+    def _check_headers(self) -> tuple[int, str] | None:
+        """Return the status and detail of an error response, or None if the headers are valid."""
         headers = self.requests[-1].requestHeaders
         hosts = headers.getRawHeaders(b"Host", [])
         if len(hosts) > 1 or (not hosts and self._version == b"HTTP/1.1"):
@@ -347,21 +326,21 @@ class LimitedChannel(HTTPChannel):
         return None
 
     def lineLengthExceeded(self, _line: bytes) -> None:
-        """Refuse a request with too long a line."""
+        """Refuse a request with an overlong line."""
         if self.requests:
             self.refuse(431, f"a header has at most {HEADER_LINE_SIZE_MAX} bytes")
         else:
             self.refuse(414, f"a request line has at most {HEADER_LINE_SIZE_MAX} bytes")
 
     def _respondToBadRequestAndDisconnect(self) -> None:
-        """Refuse a request that Twisted cannot read. Twisted offers no public method to override for this."""
+        """Refuse a request that Twisted cannot parse. There is no public method to override for this."""
         if self._receivedHeaderSize > HEADERS_SIZE_MAX or self._receivedHeaderCount > HEADERS_MAX:
             self.refuse(431, f"a request has at most {HEADERS_MAX} headers and {HEADERS_SIZE_MAX} bytes of them")
         else:
             self.refuse(400, "the request is malformed")
 
     def refuse(self, status: int, detail: str) -> None:
-        """Answer a request before any route with this error, and close the connection."""
+        """Send an error response without routing the request, and close the connection."""
         if self.phase is Phase.CLOSING:
             return
         self.site.traffic.requests_refused += 1
@@ -374,18 +353,19 @@ class LimitedChannel(HTTPChannel):
             b"Content-Length": b"%d" % len(body),
             **self.site.headers_for_sites(origin),
         }
-        own = Headers({name: [value] for name, value in headers.items()})
-        head = self._head_of(b"HTTP/1.1", b"%d" % status, problem.title.encode(), own)
         self._enter(Phase.CLOSING, LINGER_TIME_MAX_S)
         self.clearLineBuffer()
-        self.transport.write(head + (b"" if getattr(self, "_command", b"") == b"HEAD" else body))
+        own = Headers({name: [value] for name, value in headers.items()})
+        self.writeHeaders(b"HTTP/1.1", b"%d" % status, problem.title.encode(), own)
+        if getattr(self, "_command", b"") != b"HEAD":
+            self.write(body)
         if ITCPTransport.providedBy(self.transport) and not self.isSecure():
             self.transport.loseWriteConnection()
 
 
 @lru_cache(1)
-def _usual_headers(second: int) -> dict[bytes, Sequence[bytes]]:
-    """Return the headers of every answer in this second. What a cache may keep, its route says itself."""
+def _default_headers(second: int) -> dict[bytes, Sequence[bytes]]:
+    """Return the default response headers for this second. Routes that allow caching override Cache-Control."""
     return {b"Server": [b"onevalue"], b"Date": [datetimeToString(second)], b"Cache-Control": [b"no-store"]}
 
 

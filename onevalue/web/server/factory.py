@@ -1,116 +1,132 @@
-"""The HTTP server: it bounds the number of connections, checks their deadlines, and closes them when the node stops.
+"""The server factory: it limits the number of connections, enforces their deadlines, and closes them on shutdown.
 
-One delayed call a second checks the deadlines of all connections, instead of a timer for each. There is no access log:
-it would grow without bound.
+One delayed call a second checks all deadlines, instead of a timer per connection. There is no access log, because it
+would grow without bound.
 """
 
 from collections.abc import Callable, Mapping
+from typing import Protocol, cast
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IDelayedCall, IReactorTime
+from twisted.web.http import HTTPChannel
 from twisted.web.resource import IResource
-from twisted.web.server import Request, Site
+from twisted.web.server import Site
 
 from onevalue.common.host_counts import HostCounts
 from onevalue.common.scheduler import RequestTime, Turns
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
-from onevalue.web.server.connection import LimitedChannel
-from onevalue.web.server.request import LimitedRequest
-from onevalue.web.server.response_cache import AnswerCache, CachingChannel
+from onevalue.web.server.response_cache import ResponseCache
 
 CONNECTIONS_MAX = 10_000
-"""Open connections if the system lets this process open enough files; more are closed at once."""
+"""Open client connections, if the file limit allows as many. Further ones are closed immediately."""
 
 CALLERS_MAX = 256
-"""Connections that other nodes may have open for their calls; more are closed at once."""
+"""Open connections for calls from other nodes. Further ones are closed immediately."""
 
 CALLERS_SHARE = 8
-"""Where few files may be open, the calls of other nodes have one of so many connections."""
+"""Under a low file limit, one in this many connections is reserved for calls from other nodes."""
 
 FILES_RESERVED = 224
-"""Files for all but these connections: gossip, calls to other nodes, journal, log."""
+"""File descriptors for everything else: gossip, outgoing calls, journal and log."""
 
 SWEEP_INTERVAL_S = 1.0
-"""Seconds between two checks of the deadlines."""
+"""Interval at which deadlines are checked."""
+
+
+class Channel(Protocol):
+    """What the site and requests use of a connection. `connection.LimitedChannel` documents the members."""
+
+    site: "LimitedSite"
+    deadline: float
+
+    def getPeer(self) -> IAddress: ...  # noqa: D102
+    def refuse(self, status: int, detail: str) -> None: ...  # noqa: D102
+    def answer_within(self, limit_s: float) -> None: ...  # noqa: D102
+    def expire(self) -> None: ...  # noqa: D102
+    def finish_up(self) -> None: ...  # noqa: D102
+    def abort(self) -> None: ...  # noqa: D102
 
 
 class LimitedSite(Site):
-    """Answers HTTP on any number of ports, within the limits of this package.
+    """Serves HTTP/1.1 on any number of ports, and holds the state that its connections share.
 
     Args:
-        resource: answers the requests.
+        resource: renders the requests.
         reactor: clock and delayed calls.
-        wall_clock: seconds since 1970, for the Date of answers.
+        protocol: the class of the connections.
+        wall_clock: seconds since the epoch, for the Date header.
         traffic: counters of connections and requests.
-        served: counters of answers.
-        error_log: takes errors that the resource did not answer itself.
-        answer_cache: answers that may be given again.
-        end_waiting: see `Watchers.end_all`; called when the server stops.
-        headers_for_sites: returns the headers that let a page of this `Origin` read an answer.
+        served: counters of responses.
+        error_log: reports errors that the resource did not handle.
+        response_cache: used by `CachingChannel`.
+        end_waiting: ends streams and long polls on shutdown (`Watchers.end_all`).
+        headers_for_sites: returns the CORS headers for an `Origin`.
 
     Attributes:
-        stopping: if True, the server accepts no connection, and closes each one after its current request.
+        stopping: if true, new connections are refused, and each one is closed after its current request.
         turn: shares the reactor's time among the connections.
-        large_requests: leaves half of the time for small requests and all else.
-        bodies_size: bytes of the bodies of all unanswered requests, at most `limited_request.BODIES_SIZE_MAX`.
+        large_requests: limits large requests to half of the reactor's time.
+        bodies_size: total bytes of the bodies of unanswered requests, at most `request.BODIES_SIZE_MAX`.
     """
 
-    noisy = False  # True would log the name of this class at start and stop
-    protocol: type[LimitedChannel] = CachingChannel  # type: ignore[assignment]  # Twisted's own adds HTTP/2
+    noisy = False
+    protocol: Callable[[], Channel]  # type: ignore[assignment]  # Twisted's own is a wrapper that adds HTTP/2
     reactor: IReactorTime
     resource: IResource
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # all that connections share
         self,
         resource: IResource,
         reactor: IReactorTime,
         *,
+        protocol: Callable[[], Channel],
         wall_clock: Callable[[], float],
         traffic: Traffic,
         served: Served,
         error_log: ErrorLog,
-        answer_cache: AnswerCache,
+        response_cache: ResponseCache,
         end_waiting: Callable[..., None],
         headers_for_sites: Callable[[bytes | None], Mapping[bytes, bytes]],
     ) -> None:
-        super().__init__(resource, requestFactory=LimitedRequest, timeout=None, reactor=reactor)
+        super().__init__(resource, timeout=None, reactor=reactor)
+        self.protocol = protocol
         self.wall_clock = wall_clock
         self.traffic = traffic
         self.served = served
         self.error_log = error_log
-        self.answer_cache = answer_cache
+        self.response_cache = response_cache
         self.stopping = False
         self.turn = RequestTime(reactor)
         self.large_requests = Turns(reactor)
         self.bodies_size = 0
         self.end_waiting = end_waiting
         self.headers_for_sites = headers_for_sites
-        self._channels: dict[LimitedChannel, str | None] = {}  # with what `_hosts` counts
+        self._channels: dict[Channel, str | None] = {}  # each with its key in `_hosts`
         self._hosts = HostCounts()
         self._sweep_call: IDelayedCall | None = None
         self._stops: list[Deferred[None]] = []
 
-    # Connections ----------------------------------------------------------------------------------------------------
-
-    def buildProtocol(self, addr: IAddress | None) -> LimitedChannel | None:  # type: ignore[override]  # see `protocol`
-        """Return the channel of a new connection. Return None, so that Twisted closes it, if there are too many."""
+    def buildProtocol(self, addr: IAddress | None) -> HTTPChannel | None:  # type: ignore[override]  # see `protocol`
+        """Return a channel, or None to make Twisted close a connection that exceeds the limits."""
         limit = self.traffic.connections_max
         if len(self._channels) >= limit or not self._hosts.admit(addr, limit) or self.stopping:
             self.traffic.connections_refused += 1
             return None
-        channel: LimitedChannel = super().buildProtocol(addr)
-        return channel
+        channel = self.protocol()
+        channel.site = self  # but not `factory`, to which requests would write an access log
+        return cast("HTTPChannel", channel)
 
-    def channel_opened(self, channel: LimitedChannel) -> None:
-        """Count the connection, and check its deadline from now on."""
+    def channel_opened(self, channel: Channel) -> None:
+        """Count the connection, and start checking its deadline."""
         self._channels[channel] = self._hosts.add(channel.getPeer())
         self.traffic.connections = len(self._channels)
         if self._sweep_call is None:
             self._sweep_call = self.reactor.callLater(SWEEP_INTERVAL_S, self._sweep)
 
-    def channel_closed(self, channel: LimitedChannel) -> None:
-        """Forget the connection. The last one that closes completes `stop`."""
+    def channel_closed(self, channel: Channel) -> None:
+        """Forget the connection. The last one completes `stop`."""
         self._hosts.remove(self._channels.pop(channel, None))
         self.traffic.connections = len(self._channels)
         if not self._channels:
@@ -129,15 +145,13 @@ class LimitedSite(Site):
             if now >= channel.deadline:
                 channel.expire()
 
-    # Stopping -------------------------------------------------------------------------------------------------------
-
     def stop(self, grace_s: float) -> Deferred[None]:
-        """Close all connections: idle ones now, the others after their request, at the latest after `grace_s` seconds.
+        """Close idle connections, streams and long polls now, and the others after their request or after `grace_s`.
 
-        Streams, and reads that wait, end now. The Deferred fires when no connection is left.
+        The Deferred fires when no connection is left.
         """
         self.stopping = True
-        self.answer_cache.clear()  # while stopping, answers say Connection: close, and are not cached
+        self.response_cache.clear()  # from now on, responses carry Connection: close and are not cached
         done: Deferred[None] = Deferred()
         if not self._channels:
             done.callback(None)
@@ -154,28 +168,23 @@ class LimitedSite(Site):
         for channel in list(self._channels):
             channel.abort()
 
-    # Parts of Twisted's Site that are switched off ------------------------------------------------------------------
-
     def startFactory(self) -> None:
-        """Open no access log."""
+        """Do not open an access log."""
 
     def stopFactory(self) -> None:
-        """Close no access log."""
-
-    def log(self, request: Request) -> None:  # type: ignore[override]  # Twisted names the base class
-        """Write no access log."""
+        """There is no access log to close."""
 
     def acceptableProtocols(self) -> list[bytes]:
-        """Offer only HTTP/1.1 over TLS: the limits are made for it."""
+        """Offer only HTTP/1.1 over TLS: the limits do not cover HTTP/2."""
         return [b"http/1.1"]
 
 
 def connections_admitted(files_max: int) -> int:
-    """Return how many connections of programs to allow in a process that can open `files_max` files; at least 1."""
+    """Return the limit on client connections in a process that can open `files_max` files; at least 1."""
     left = files_max - FILES_RESERVED
     return max(1, min(CONNECTIONS_MAX, left - min(CALLERS_MAX, left // CALLERS_SHARE)))
 
 
 def callers_admitted(connections_max: int) -> int:
-    """Return how many connections of other nodes to allow beside these of programs; at least 1."""
+    """Return the limit on connections from other nodes that goes with a limit on client connections; at least 1."""
     return max(1, min(CALLERS_MAX, connections_max // (CALLERS_SHARE - 1)))

@@ -1,7 +1,6 @@
-"""One HTTP request, as Klein's routes get it, and the headers of each answer."""
+"""The request object that Klein's routes receive, and the limits on request bodies."""
 
 from io import BytesIO
-from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes
 
 from twisted.python.failure import Failure
@@ -11,34 +10,31 @@ from twisted.web.server import Request
 from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX
 from onevalue.web.counters import UNROUTED
 from onevalue.web.responses import answer_problem
-
-if TYPE_CHECKING:
-    from onevalue.web.server.connection import LimitedChannel
+from onevalue.web.server.factory import Channel
 
 BODY_SIZE_MAX = TEXT_SIZE_MAX
-"""Bytes of a request's body; more is 413. Routes have smaller bounds for what they read."""
+"""Bytes of a request body; more is 413. Individual routes have lower limits."""
 
 TOO_LARGE = f"a body has at most {BODY_SIZE_MAX} bytes, and a value {VALUE_SIZE_MAX} bytes of canonical JSON"
-"""What the client of a longer body hears."""
 
 LARGE_BODY_SIZE = 16 * 1024
-"""Bytes of a body from which on a request waits for its turn (`server.large_requests`): to parse it may take 50 ms."""
+"""A request with a body of this size is queued in `site.large_requests`, because parsing it may take 50 ms."""
 
 BODIES_SIZE_MAX = 64 * 1024 * 1024
-"""Bytes of the bodies of all unanswered requests, on all connections; the next large request gets 503."""
+"""Total bytes of the bodies of unanswered requests, on all connections; more is 503."""
 
 ANY_PATH = b"*"
-"""The target of OPTIONS for the server as a whole (RFC 9112, 3.2.4)."""
+"""The target of a server-wide OPTIONS request (RFC 9112, 3.2.4)."""
 
 
 class LimitedRequest(Request):
-    """A request for Klein, without the parts of Twisted's that are not needed: forms, child resources, tracebacks."""
+    """A request with a bounded in-memory body, and without form parsing, resource traversal or traceback pages."""
 
-    channel: "LimitedChannel"
+    channel: Channel  # type: ignore[assignment]  # the part of LimitedChannel that requests and routes use
     args: dict[bytes, list[bytes]]
     content: BytesIO
-    held_size = 0  # bytes of the body that count in `site.bodies_size`
-    cacheable = False  # see `answer_cache.mark_cacheable`
+    held_size = 0  # bytes of the body that count towards `site.bodies_size`
+    cacheable = False  # see `response_cache.mark_cacheable`
     route = UNROUTED  # set by `service.Routes`
 
     def gotLength(self, _length: int | None) -> None:
@@ -46,7 +42,7 @@ class LimitedRequest(Request):
         self.content = BytesIO()
 
     def handleContentChunk(self, data: bytes) -> None:
-        """Add a part of the body, or refuse the request if the body is too long."""
+        """Append to the body, or refuse the request if that exceeds a limit."""
         site = self.channel.site
         if self.content.tell() + len(data) > BODY_SIZE_MAX:
             self.channel.refuse(413, TOO_LARGE)
@@ -58,55 +54,50 @@ class LimitedRequest(Request):
             site.bodies_size += len(data)
 
     def release(self) -> None:
-        """Count the body no more: the request has been answered, or its client is gone."""
+        """Stop counting the body: the request was answered, or the client disconnected."""
         self.channel.site.bodies_size -= self.held_size
         self.held_size = 0
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
-        """Parse the request line of the complete request, then handle the request. Never read the body as a form."""
+        """Parse the query string and process the request."""
         self.content.seek(0)
         self.method, self.uri, self.clientproto = command, path, version
         self.path, _, query = path.partition(b"?")
         self.args = parse_qs(query, True) if query else {}
         if self.held_size >= LARGE_BODY_SIZE:
-            self.channel.site.large_requests.begin(self._process_late)
+            self.channel.site.large_requests.begin(self._process_queued)
         else:
             self.process()
 
-    def _process_late(self) -> bool:
-        """Process the request, unless the client is gone. Return False, as the last step of a task in `Turns`."""
-        if self.held_size:  # `release` was called when the client had gone
+    def _process_queued(self) -> bool:
+        """Process the request unless the client has disconnected. Return False: the task has no further step."""
+        if self.held_size:
             self.process()
         return False
 
     def process(self) -> None:
-        """Have the site's resource answer."""
+        """Render the site's resource."""
         site = self.channel.site
         self.site = site
-        if self.path == ANY_PATH:  # RFC 9110, 9.3.7: a client asks whether the server answers at all
+        if self.path == ANY_PATH:  # a ping (RFC 9110, 9.3.7)
             self.responseHeaders.setRawHeaders(b"Content-Length", [b"0"])
             self.finish()
             return
         self.prepath = []
-        self.postpath = [unquote_to_bytes(segment) for segment in self.path[1:].split(b"/")]
+        path = self.path[1:]
+        self.postpath = [*map(unquote_to_bytes, path.split(b"/"))] if b"%" in path else path.split(b"/")
         try:
             self.render(site.resource)
         except Exception:  # noqa: BLE001  # any error is logged, and the client gets a 500
             self.processingFailed(Failure())
 
-    def write(self, data: bytes) -> None:
-        """Write a part of the answer, unless the client is gone."""
-        if not self._disconnected:
-            super().write(data)
-            self.channel.write(b"")  # the head, if there was nothing behind it
-
     def processingFailed(self, reason: Failure) -> Failure:
-        """Answer 500 after an error that the error handler of the routes did not catch."""
+        """Respond with 500 to an error that escaped the routes' error handler."""
         body = answer_problem(self, self.channel.site.error_log.report(reason))
         self.write(body)
         self.finish()
         return reason
 
     def getRequestHostname(self) -> bytes:
-        """Return a fixed name. No route depends on the Host header, and werkzeug raises an error for strange ones."""
+        """Return a fixed name. No route depends on the Host header, and werkzeug rejects unusual ones."""
         return b"localhost"

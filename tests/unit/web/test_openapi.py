@@ -105,7 +105,7 @@ class DocumentTests(SynchronousTestCase):
 
     def test_bounds_are_imported(self) -> None:
         """Find no number in these modules that another module defines."""
-        paths = [*WEB.glob("openapi*.py"), *WEB.parent.glob("*/description.py")]
+        paths = [*WEB.glob("openapi/*.py"), *WEB.parent.glob("features/*/description.py")]
         sources = [path.read_text(encoding="utf-8") for path in paths]
         assert sources
         numbers = [line for source in sources for line in re.findall(r"^[A-Z_]+ = [0-9].*", source, re.MULTILINE)]

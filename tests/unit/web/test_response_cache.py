@@ -1,6 +1,6 @@
 """The answer cache: what it holds and for how long, and that no client can tell cached answers from others."""
 
-from typing import Any
+from typing import Any, ClassVar
 from unittest import mock
 
 from hypothesis import given, settings
@@ -13,17 +13,26 @@ from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Request
 from zope.interface import directlyProvides
 
+from onevalue.common.secret_files import parse_tokens
 from onevalue.common.types import Generation
+from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
+from onevalue.web.security import Access
 from onevalue.web.server.connection import IDLE_TIME_MAX_S, REQUEST_TIME_MAX_S
-from onevalue.web.server.response_cache import ENTRIES_MAX, ENTRY_SIZE_MAX, AnswerCache, ShownContact, mark_cacheable
+from onevalue.web.server.response_cache import (
+    CACHE_SIZE_MAX,
+    ENTRY_OVERHEAD_SIZE,
+    ContactSample,
+    ResponseCache,
+    mark_cacheable,
+)
 from tests.fuzz import fuzz_reads
 from tests.fuzz.fuzz_reads import BARE, GET, OTHERS, PUT, SET, VALUE
 from tests.support.fakes import FakeMembership, make_member
 from tests.support.journals import SlowJournal
 from tests.support.skips import takes_long
-from tests.support.web_node import PausingWire, WebNode, Wire, logged_errors
+from tests.support.web_node import PausingWire, Response, WebNode, Wire, logged_errors, start_service
 from tests.support.web_twins import Twins
 
 HOST = "192.168.1.1"
@@ -31,13 +40,13 @@ HOST = "192.168.1.1"
 
 
 class TableTests(SynchronousTestCase):
-    """AnswerCache."""
+    """ResponseCache."""
 
     def setUp(self) -> None:
         """Make an empty cache and its wall clock."""
         self.clock = Clock()
         self.clock.advance(1_700_000_000.25)
-        self.table = AnswerCache(self.clock.seconds)
+        self.table = ResponseCache(self.clock.seconds)
         assert self.table.lookup(HOST, b"") is None, "it knows in which second it is"
 
     def test_an_answer_is_given_for_its_bytes_at_its_address_alone(self) -> None:
@@ -63,22 +72,28 @@ class TableTests(SynchronousTestCase):
         self.table.clear()
         assert (self.table.lookup(HOST, GET), len(self.table)) == (None, 0)
 
-    def test_it_holds_so_many_answers_and_forgets_the_oldest(self) -> None:
-        """Replace the oldest answer, so that a flood of one kind of request does not keep others out."""
-        for number in range(ENTRIES_MAX + 3):
+    def test_the_oldest_entries_are_evicted_to_stay_within_the_total_size(self) -> None:
+        quarter = b"." * (CACHE_SIZE_MAX // 4 - ENTRY_OVERHEAD_SIZE - 1)
+        for key in b"abcd":
+            self.table.add(HOST, bytes([key]), quarter)
+        assert (len(self.table), self.table.size) == (4, CACHE_SIZE_MAX)
+        self.table.add(HOST, b"e", quarter * 2)
+        assert [key for key in "abcde" if self.table.lookup(HOST, key.encode())] == ["c", "d", "e"]
+        self.table.clear()
+        assert self.table.size == 0
+
+    def test_tiny_entries_are_bounded_too(self) -> None:
+        for number in range(CACHE_SIZE_MAX // ENTRY_OVERHEAD_SIZE):
             self.table.add(HOST, b"%d" % number, b"")
-        assert len(self.table) == ENTRIES_MAX
-        assert [self.table.lookup(HOST, b"%d" % number) for number in (2, 3, ENTRIES_MAX + 2)] == [None, b"", b""]
+        assert self.table.lookup(HOST, b"0") is None
 
-    def test_large_ones_are_not_held(self) -> None:
-        """Do not keep an answer that is too large together with its request."""
-        self.table.add(HOST, GET, b"." * (ENTRY_SIZE_MAX - len(GET)))
-        self.table.add(HOST, VALUE, b"." * (ENTRY_SIZE_MAX - len(VALUE) + 1))
-        assert (len(self.table), self.table.lookup(HOST, VALUE)) == (1, None)
+    def test_a_response_larger_than_the_cache_is_not_kept(self) -> None:
+        self.table.add(HOST, GET, b"." * CACHE_SIZE_MAX)
+        assert (len(self.table), self.table.size) == (0, 0)
 
 
-class ShownContactTests(SynchronousTestCase):
-    """ShownContact."""
+class ContactSampleTests(SynchronousTestCase):
+    """ContactSample."""
 
     def setUp(self) -> None:
         """Make a contact that has been shown once."""
@@ -87,7 +102,7 @@ class ShownContactTests(SynchronousTestCase):
         self.membership = FakeMembership()
         self.renewals: list[float] = []
         renewed = lambda: self.renewals.append(self.clock.seconds())  # noqa: E731  # said in one line
-        self.contact = ShownContact(self.membership, self.clock.seconds, renewed)
+        self.contact = ContactSample(self.membership, self.clock.seconds, renewed)
         assert self.contact.last_contact_s() is None
 
     def test_a_sample_is_shown_until_the_second_ends(self) -> None:
@@ -150,7 +165,7 @@ class RememberingTests(SynchronousTestCase):
     def setUp(self) -> None:
         """Make a node and a connection."""
         self.node = WebNode()
-        self.table = self.node.site.answer_cache
+        self.table = self.node.site.response_cache
         self.wire = self.node.dial()
 
     def ask(self, *reads: bytes) -> bytes:
@@ -175,13 +190,13 @@ class RememberingTests(SynchronousTestCase):
         assert self.node.get("/v1/status").json["http"]["requests_remembered"] == 6
 
     def test_only_what_a_handler_vouches_for_is_remembered(self) -> None:
-        """Do not cache writes, parameters, conditions that hold, errors, or the last answer of a connection."""
+        """Do not cache writes, unknown parameters, errors, or the last response of a connection."""
         remembered = [
             BARE,
             b"HEAD /get HTTP/1.1\r\nHost: n1\r\n\r\n",
             b"GET /get HTTP/1.1\r\nHost: n1\r\nAccept: a,\r\n b\r\n\r\n",
         ]
-        remembered.append(b'GET /v1/value HTTP/1.1\r\nHost: n1\r\nIf-None-Match: "x"\r\n\r\n')
+        remembered += [request for request in OTHERS if b"If-None-Match" in request or b"?pointer= " in request]
         for request in OTHERS:
             self.node.dial(request)
             assert len(self.table) == (request in remembered), request
@@ -194,12 +209,6 @@ class RememberingTests(SynchronousTestCase):
             assert lookup.mock_calls == []
             assert self.ask(GET + PUT).count(b"200 OK") == 2
             assert [call.args[1] for call in lookup.mock_calls] == [GET + PUT, GET]
-
-    def test_large_requests_are_not_remembered(self) -> None:
-        """Answer large requests, but do not cache them."""
-        request = GET[:-2] + b"Cookie: " + b"c" * ENTRY_SIZE_MAX + b"\r\n\r\n"
-        assert self.ask(request, request).count(b"200 OK") == 2
-        assert (self.count, len(self.table)) == (0, 0)
 
     def test_a_late_answer_is_not_remembered(self) -> None:
         """Do not cache an answer that was not given at once: what it shows may have changed since."""
@@ -357,6 +366,82 @@ class RememberingTests(SynchronousTestCase):
         wire.channel.makeConnection(wire)
         self.node.send(wire, GET)
         assert wire.take_bytes().endswith(b"42")
+
+
+class DocumentTests(SynchronousTestCase):
+    """Cached reads of a large document and of its keys."""
+
+    DOCUMENT: ClassVar = {"limit": 1, "padding": "x" * 55_000}
+    LIMIT = "/v1/value.json?pointer=/limit"
+
+    def setUp(self) -> None:
+        self.node = WebNode(state=State(Generation(1), self.DOCUMENT))
+
+    def cached(self, path: str, **headers: str) -> Response:
+        """Send a request twice, and check that the second response is the same and comes from the cache."""
+        response, hits = self.node.get(path, **headers), self.node.site.traffic.requests_remembered
+        assert self.node.get(path, **headers) == response
+        assert self.node.site.traffic.requests_remembered == hits + 1
+        return response
+
+    def merge(self, value: Any) -> None:
+        """Receive a newer value from another node."""
+        assert self.node.store.merge(State(Generation(self.node.store.current.generation + 1), value), Source.EVENT)
+
+    def test_a_large_document_is_cached(self) -> None:
+        assert self.cached("/v1/value.json").json == self.DOCUMENT
+        assert self.cached("/v1/value").json["value"] == self.DOCUMENT
+
+    def test_each_pointer_has_its_own_entry_until_the_next_write(self) -> None:
+        assert self.cached(self.LIMIT).json == 1
+        assert self.cached("/v1/value.json?pointer=/padding").json == self.DOCUMENT["padding"]
+        self.merge({"limit": 2})
+        assert self.cached(self.LIMIT).json == 2
+        assert self.node.get("/v1/value.json?pointer=/padding").status == 404
+
+    def test_errors_and_other_parameters_are_not_cached(self) -> None:
+        for path in ("value.json?pointer=/none", "value.json?pointer=x", "value.json?pointer=&t=1", "value?wait=0"):
+            self.node.get(f"/v1/{path}")
+        assert len(self.node.site.response_cache) == 0
+
+    def test_requests_with_unique_headers_stay_within_the_total_size(self) -> None:
+        for number in range(100):
+            assert self.node.get("/v1/value.json", X_Request_Id=str(number)).status == 200
+        assert 55_000 * len(self.node.site.response_cache) < CACHE_SIZE_MAX < 55_000 * 100
+
+    def test_a_conditional_request_gets_304_until_its_key_changes(self) -> None:
+        tags = {path: self.cached(path).headers["etag"] for path in (self.LIMIT, "/v1/value.json", "/v1/value")}
+
+        def statuses() -> list[int]:
+            return [self.cached(path, If_None_Match=tag).status for path, tag in tags.items()]
+
+        assert statuses() == [304, 304, 304]
+        assert self.cached(self.LIMIT).json == 1, "a client without the tag still gets the body"
+        assert self.node.get(self.LIMIT, If_Match='"other"').status == 412
+        self.merge({"limit": 1})
+        assert statuses() == [304, 200, 200]
+        self.merge({"limit": 2})
+        assert statuses() == [200, 200, 200]
+
+    def test_a_cached_read_follows_the_stages_of_a_rollout(self) -> None:
+        for hosts, limit in ((("n2",), 1), (("n2", "n1"), 2)):
+            assert self.cached(self.LIMIT).json == 1
+            self.merge(staged({"limit": 1}, Stage(hosts, {"limit": 2})))
+            assert self.cached(self.LIMIT).json == limit
+        self.merge({"limit": 1})  # the rollout is aborted
+        assert self.cached(self.LIMIT).json == 1
+
+    def test_a_cached_read_needs_a_valid_token(self) -> None:
+        ann, bob = "a" * 16, "b" * 16
+        access = Access(parse_tokens(f"read {ann}\nread {bob}"))
+        self.node = WebNode(state=State(Generation(1), self.DOCUMENT), access=access)
+        service = start_service(self.node)
+        assert self.cached(self.LIMIT, Authorization=f"Bearer {ann}").json == 1
+        assert self.node.get(self.LIMIT).status == 401
+        assert self.node.get(self.LIMIT, Authorization=f"Bearer {'c' * 16}").status == 401
+        access.tokens = parse_tokens(f"read {bob}")
+        service.tokens_changed()
+        assert self.node.get(self.LIMIT, Authorization=f"Bearer {ann}").status == 401
 
 
 class TwinTests(SynchronousTestCase):

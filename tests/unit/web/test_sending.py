@@ -1,4 +1,4 @@
-"""Cached answers over real sockets: they are sent at once, but never before earlier answers.
+"""Cached and uncached responses over real sockets: order, backpressure and half-closed connections.
 
 The sockets are on loopback. The reactor is the test's own, and turns only when the test says.
 """
@@ -63,18 +63,6 @@ class Turns(Clock):
                 transport.connectionLost(Failure(why))
 
 
-class PartialSocket:
-    """A socket that takes only a few bytes."""
-
-    def __init__(self, inner: socket.socket, part: int) -> None:
-        self._inner = inner
-        self._part = part
-
-    def send(self, data: bytes) -> int:
-        """Send some of the bytes, and return their number."""
-        return self._inner.send(data[: self._part])
-
-
 class SendingTests(SynchronousTestCase):
     """Clients that read as slowly as the test wants."""
 
@@ -122,20 +110,6 @@ class SendingTests(SynchronousTestCase):
         """Return the number of answers from the cache since the start."""
         return self.node.site.traffic.requests_remembered
 
-    def test_an_answer_is_with_the_client_before_the_next_turn(self) -> None:
-        """Send the answer at once, and leave nothing to write."""
-        for request in (GET, VALUE, GET):
-            self.client.sendall(request)
-            self.turns.turn()
-            assert self.client.recv(4096) == self.answers[request]
-        assert (self.count, self.turns.writers) == (3, [])
-
-    def test_so_is_the_answer_to_a_request_with_a_body(self) -> None:
-        """Writes and the calls of other nodes have one."""
-        self.channel.dataReceived(b"PUT /none HTTP/1.1\r\nHost: n1\r\nContent-Length: 1\r\n\r\n7")
-        assert self.turns.writers == []
-        assert self.client.recv(4096) == self.answers[NONE]
-
     def test_nothing_overtakes_what_waits(self) -> None:
         """Send an ordinary answer that waits before a cached one."""
         self.channel.dataReceived(NONE)
@@ -156,26 +130,6 @@ class SendingTests(SynchronousTestCase):
         expected = b"".join(self.answers[request] for request in requests)
         assert self.receive(len(expected)) == expected
         assert self.count > REQUESTS / 10
-
-    def test_part_of_an_answer_that_the_system_takes_is_followed_by_the_rest(self) -> None:
-        """Send the rest of an answer after any part of it."""
-        for part in (0, 1, 100, len(self.answers[GET]) - 1):
-            taking = PartialSocket(self.transport.socket, part)
-            self.patch(self.transport, "getHandle", lambda taking=taking: taking)
-            self.channel.dataReceived(GET)
-            self.channel.dataReceived(VALUE)
-            expected = self.answers[GET] + self.answers[VALUE]
-            assert self.receive(len(expected)) == expected
-
-    def test_what_the_system_does_not_take_waits_in_order(self) -> None:
-        """Keep the order when cached answers fill the buffers of the system."""
-        sent = b""
-        while not self.turns.writers:
-            self.channel.dataReceived(GET)
-            sent += self.answers[GET]
-        self.channel.dataReceived(VALUE)
-        sent += self.answers[VALUE]
-        assert self.receive(len(sent)) == sent
 
     def test_a_client_that_only_sends_no_more_gets_its_answers(self) -> None:
         """Answer all requests of a client that has closed its side, then close the connection."""
@@ -201,17 +155,3 @@ class SendingTests(SynchronousTestCase):
         self.turns.turn()
         self.turns.turn()
         assert self.node.site.traffic.connections == 0
-
-    def test_a_client_that_is_gone_is_noticed_by_the_transport(self) -> None:
-        """Ignore the error of the send, and end the connection in the next turn."""
-        self.client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
-        self.client.close()  # with a reset
-        self.channel.dataReceived(GET)
-        self.turns.turn()
-        assert self.node.site.traffic.connections == 0
-
-    def test_a_transport_that_is_lost_sends_nothing(self) -> None:
-        """Drop the requests that were read before."""
-        self.close()
-        self.channel.dataReceived(GET)
-        assert self.client.recv(4096) == b""

@@ -1,0 +1,138 @@
+"""Serve repeated reads from the response cache, without parsing or routing them.
+
+Lookups happen only at a request boundary, on plain TCP, after all earlier requests have been answered. Whole requests
+are compared byte by byte, so there is no second parser that could disagree with Twisted's.
+"""
+
+from twisted.internet.address import IPv4Address, IPv6Address
+from twisted.web.server import Request
+
+from onevalue.common.scheduler import CACHED_TIME_S, HALF_TURN_S
+from onevalue.web.server.connection import IDLE_TIME_MAX_S, LimitedChannel, Phase
+from onevalue.web.server.request import LimitedRequest
+
+_READS = (b"G", b"H")
+"""The first byte of GET and HEAD. Other methods are never cached, so they skip the lookup."""
+
+_BLANK_LINE = b"\r\n\r\n"
+_IDLE = Phase.IDLE  # a global is faster to look up than a member of an enum
+
+
+class CachingChannel(LimitedChannel):
+    """A connection that splits its input at blank lines and looks up each piece.
+
+    Misses and requests with a body go to `LimitedChannel`. A response is added to the cache if its request arrived in
+    one piece and was answered synchronously.
+    """
+
+    _host: str | None = None  # the local address; None if this connection does not use the cache
+    _at_boundary = False  # all requests are answered, and the parser has seen no byte of the next one
+    _missed: bytes | None = None  # the current request, if it arrived in one piece
+    _written: list[bytes]  # the response to `_missed` so far
+
+    def connectionMade(self) -> None:
+        """Enable the cache on plain TCP."""
+        super().connectionMade()
+        address = self.getHost()
+        if isinstance(address, IPv4Address | IPv6Address) and not self.isSecure():
+            self._host = address.host
+            self._at_boundary = True
+
+    def dataReceived(self, data: bytes) -> None:
+        """Handle any number of requests, or part of one. Empty `data` resumes buffered requests."""
+        if self._host is None:
+            self._parse(data)
+        elif self._at_boundary and self.phase is _IDLE and (not data or data.startswith(_READS)):
+            self._begin(self._host, data)
+        elif self.phase is Phase.RECEIVING:
+            self._continue(data)
+        else:
+            self._parse(data)
+
+    def _begin(self, host: str, data: bytes) -> None:
+        """Handle input that starts at a request boundary. The fast path is one whole request that is cached."""
+        turn = self.site.turn
+        if turn.spent_s >= HALF_TURN_S:
+            turn.mark_next()
+            if turn.over:
+                self.wait_for_turn()
+        if self._buffer or self.paused:
+            data, self._buffer = self._buffer + data, b""
+        response = None if self.paused else self.site.response_cache.lookup(host, data)
+        if response is None:
+            self._split(host, data)
+        else:
+            self._write_cached(response)
+
+    def _continue(self, data: bytes) -> None:
+        """Handle more of an incomplete request. If it has no body, another request may follow its blank line."""
+        end = data.find(_BLANK_LINE) + len(_BLANK_LINE)
+        rest = data[end:]
+        if end < len(_BLANK_LINE) or not rest:
+            self._parse(data)
+            return
+        self._parse(data[:end])
+        if self._at_boundary:
+            self.dataReceived(rest)
+        else:
+            self._parse(rest)
+
+    def _split(self, host: str, data: bytes) -> None:
+        """Handle pipelined reads while each is answered synchronously, the client reads, and the turn has time left."""
+        turn, start, end = self.site.turn, 0, data.find(_BLANK_LINE)
+        while (
+            (end >= 0 and data.startswith(_READS, start))
+            and (self._at_boundary and self.phase is _IDLE)
+            and not (self.paused or turn.over)
+        ):
+            piece = data[start : end + len(_BLANK_LINE)]
+            start += len(piece)
+            end = data.find(_BLANK_LINE, start)
+            response = self.site.response_cache.lookup(host, piece)
+            if response is None:
+                self._missed, self._written = piece, []
+                self._parse(piece)
+                self._missed = None
+            else:
+                self._write_cached(response)
+        rest = data[start:]
+        if rest and self._at_boundary and turn.over:
+            self.wait_for_turn()
+        if self._at_boundary and self.paused:
+            self._buffer = rest
+        elif rest:
+            self._parse(rest)
+
+    def _parse(self, data: bytes) -> None:
+        self._at_boundary = False
+        super().dataReceived(data)
+
+    def _write_cached(self, response: bytes) -> None:
+        site = self.site
+        site.traffic.requests_remembered += 1
+        site.turn.spent_s += CACHED_TIME_S
+        self.deadline = site.reactor.seconds() + IDLE_TIME_MAX_S
+        self.transport.write(response)
+
+    def write(self, data: bytes) -> None:
+        """Write part of a response, and record it for the cache."""
+        if self._missed is not None:
+            self._written.append(data)
+        self.transport.write(data)
+
+    def requestDone(self, request: Request) -> None:
+        """Add the response to the cache if it is cacheable."""
+        self._at_boundary = self._host is not None and not self._buffer and not any(self._dataBuffer)
+        if self._host is not None and self._missed is not None and self._at_boundary and self._is_cacheable(request):
+            self.site.response_cache.add(self._host, self._missed, b"".join(self._written))
+        self._missed = None
+        super().requestDone(request)  # last, because it starts the next pipelined request
+
+    def _is_cacheable(self, request: Request) -> bool:
+        return (
+            isinstance(request, LimitedRequest)
+            and request.cacheable
+            and request.code in {200, 304}
+            and bool(self.persistent)
+            and not request.requestHeaders.hasHeader(b"Expect")  # 100 Continue bypasses `write`
+        )
