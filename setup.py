@@ -41,7 +41,7 @@ setup(
     package_data={"onevalue": ["py.typed"], "onevalue.features.page": ["browser/*"]},
     entry_points={"console_scripts": ["onevalue=onevalue.cli.main:main"]},
     install_requires=[
-        "twisted[tls]>=24.11",
+        "twisted[tls]>=24.11,<27",  # web/server/ uses private names: run the tests before you raise the bound
         "pyopenssl>=24",
         "service-identity>=23.1",  # whether a certificate is for an address
         "klein>=24.8",

@@ -11,23 +11,25 @@ All errors are subclasses of ClientError, and `onevalue.client` has them too. Se
 
 import secrets
 from collections.abc import Coroutine, Mapping, Sequence
+from io import BytesIO
 from typing import Any, TypeVar
 
+from treq.client import HTTPClient
 from twisted.internet.defer import CancelledError, Deferred, DeferredList, TimeoutError, fail  # noqa: A004  # Twisted's own
 from twisted.internet.error import ConnectError, ConnectingCancelledError, DNSLookupError
-from twisted.internet.interfaces import IConsumer
+from twisted.internet.task import Cooperator
 from twisted.python.failure import Failure
 from twisted.web.client import (
     Agent,
     BrowserLikePolicyForHTTPS,
+    FileBodyProducer,
     RequestGenerationFailed,
     RequestTransmissionFailed,
     ResponseFailed,
     ResponseNeverReceived,
 )
 from twisted.web.http_headers import Headers
-from twisted.web.iweb import IBodyProducer, IPolicyForHTTPS, IResponse
-from zope.interface import implementer
+from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
 from onevalue.client.answers import ANSWER_SIZE_MAX, Answer, Place, Reading, reading, refusal
@@ -38,7 +40,7 @@ from onevalue.common.errors import (
     RemoteProtocolError,
     UnreachableError,
 )
-from onevalue.common.http_client import quiet_pool, read_body
+from onevalue.common.http_client import QuietPool, Url, read_body
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.common.types import Rng
 from onevalue.document.values import Value
@@ -87,7 +89,8 @@ class Client:
         self._timeout_s = timeout_s
         self._rng = rng or secrets.SystemRandom()
         policy = tls or BrowserLikePolicyForHTTPS()
-        self._agent = Agent(reactor, policy, CONNECT_SHARE * timeout_s, pool=quiet_pool(reactor))
+        self._agent = Agent(reactor, policy, CONNECT_SHARE * timeout_s, pool=QuietPool(reactor, persistent=False))
+        self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._under_way: list[Deferred[Any]] = []
         self._watched: list[Watched] = []
         self._place = Place()
@@ -247,11 +250,16 @@ class Client:
 
     def _send(self, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
         """Send a request. The Deferred fires with the answer's head, or with ConnectError if nothing was sent."""
-        every = {"User-Agent": "onevalue", **self._proof, **request.headers}
-        producer = None if request.body is None else _Bytes(request.body)
-        raw = Headers({name: [value] for name, value in every.items()})
-        sent: Deferred[IResponse] = self._agent.request(
-            request.method.encode(), (url + request.path).encode(), raw, producer
+        headers = {"User-Agent": "onevalue", **self._proof, **request.headers}
+        body = None if request.body is None else FileBodyProducer(BytesIO(request.body), self._cooperator)
+        sent: Deferred[Any] = HTTPClient(self._agent).request(  # a new client each time, so that no cookies pile up
+            request.method,
+            Url.from_text(url + request.path),
+            headers=Headers({name: [value] for name, value in headers.items()}),
+            data=body,
+            allow_redirects=False,
+            unbuffered=True,
+            reactor=self._reactor,
         )
         return sent.addTimeout(time_s, self._reactor, _late)
 
@@ -278,28 +286,3 @@ def _reason(error: Exception) -> str:
         return "no answer in time"
     reasons = getattr(error, "reasons", None)  # of twisted.web.client
     return "; ".join(each.getErrorMessage() for each in reasons) if reasons else str(error)
-
-
-@implementer(IBodyProducer)
-class _Bytes:
-    """The body of a request. Twisted's own FileBodyProducer would use the global reactor."""
-
-    def __init__(self, body: bytes) -> None:
-        self.length = len(body)
-        self._body = body
-
-    def startProducing(self, consumer: IConsumer) -> Deferred[None]:
-        """See IBodyProducer."""
-        consumer.write(self._body)
-        done: Deferred[None] = Deferred()
-        done.callback(None)
-        return done
-
-    def pauseProducing(self) -> None:
-        """See IBodyProducer."""
-
-    def resumeProducing(self) -> None:
-        """See IBodyProducer."""
-
-    def stopProducing(self) -> None:
-        """See IBodyProducer."""

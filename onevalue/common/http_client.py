@@ -1,33 +1,50 @@
-"""Helpers for the HTTP clients of this package: connections that are closed after use, and bodies within a bound."""
+"""Helpers for the HTTP clients of the node and of Twisted programs: a quiet connection pool, and bounded bodies."""
 
-from typing import Any
+from collections.abc import Hashable
+from typing import Any, Self
 
+from hyperlink import EncodedURL
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IStreamClientEndpoint
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.python.failure import Failure
-from twisted.web.client import HTTPConnectionPool, ResponseDone, _HTTP11ClientFactory
+from twisted.web.client import HTTPConnectionPool, ResponseDone
 from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
+from zope.interface import implementer
 
 from onevalue.common.errors import RemoteProtocolError
 
-KEPT_S = 5
-"""Seconds for which an idle connection is kept. Nodes close it much later."""
 
+class QuietPool(HTTPConnectionPool):
+    """A pool that does not log "Starting factory" and "Stopping factory" for every connection.
 
-def quiet_pool(reactor: Any, *, keeps: bool = False) -> HTTPConnectionPool:
-    """Return a pool that logs nothing. It keeps connections only if the caller may lose a request now and then.
-
-    The server may be closing a kept connection just now.
+    Make it persistent only if a request may fail now and then: the server may be closing an idle connection.
     """
-    pool = HTTPConnectionPool(reactor, persistent=keeps)
-    pool.cachedConnectionTimeout = KEPT_S
-    pool._factory = _QuietFactory  # noqa: SLF001  # Twisted has no other way to quiet its client
-    return pool
+
+    cachedConnectionTimeout = 5  # seconds; nodes close idle connections much later
+
+    def getConnection(self, key: Hashable, endpoint: IStreamClientEndpoint) -> Deferred[Any]:
+        """See HTTPConnectionPool."""
+        return super().getConnection(key, _QuietEndpoint(endpoint))
 
 
-class _QuietFactory(_HTTP11ClientFactory):
-    noisy = False
+@implementer(IStreamClientEndpoint)
+class _QuietEndpoint:
+    def __init__(self, endpoint: IStreamClientEndpoint) -> None:
+        self._endpoint = endpoint
+
+    def connect(self, protocolFactory: Any) -> Deferred[Any]:
+        protocolFactory.noisy = False
+        return self._endpoint.connect(protocolFactory)
+
+
+class Url(EncodedURL):
+    """A URL that treq sends unchanged."""
+
+    def to_uri(self) -> Self:
+        """Return this URL. hyperlink's own method raises for IPv6 addresses (its issues 68 and 188)."""
+        return self
 
 
 def read_body(response: IResponse, size_max: int) -> Deferred[bytes]:
@@ -38,7 +55,7 @@ def read_body(response: IResponse, size_max: int) -> Deferred[bytes]:
 
 
 class _Body(Protocol):
-    """Collect a body. The collector of treq cannot be cancelled, and has no bound."""
+    """Collect a body. treq's collector cannot be cancelled and has no size limit."""
 
     def __init__(self, size_max: int) -> None:
         self._size_max = size_max

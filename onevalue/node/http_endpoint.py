@@ -9,13 +9,13 @@ import re
 import socket
 from contextlib import suppress
 from ipaddress import ip_address
-from pathlib import Path
 from typing import Any
 
 from OpenSSL import SSL, crypto
 from twisted.internet.endpoints import AdoptedStreamServerEndpoint, SSL4ServerEndpoint, serverFromString
 from twisted.internet.interfaces import IStreamServerEndpoint
-from twisted.internet.ssl import Certificate
+from twisted.internet.ssl import Certificate, CertificateOptions, DiffieHellmanParameters, PrivateCertificate
+from twisted.python.filepath import FilePath
 
 from onevalue.common.addresses import EVERYWHERE, LOOPBACK, HttpPlace, http_at, split_host_port
 from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
@@ -70,23 +70,31 @@ def everywhere(text: str) -> str:
 
 
 def endpoint_of(reactor: Any, description: str) -> IStreamServerEndpoint:
-    """Return what `serverFromString` does. With TLS it sends all certificates of its file.
+    """Return the endpoint of a strports description. With TLS it sends the whole chain in the certificate file.
 
-    Twisted sends only the first one. The others lead from there to an authority that clients know.
+    `serverFromString` sends only the first certificate, unless `extraCertChain=` names a file with the others.
     """
     endpoint: IStreamServerEndpoint = serverFromString(reactor, description)
-    if isinstance(endpoint, SSL4ServerEndpoint):
-        options = endpoint._sslContextFactory  # noqa: SLF001  # Twisted shows it nowhere else
-        if not options.extraCertChain:
-            arguments = _arguments(description)
-            file = Path(arguments.get("certKey") or arguments["privateKey"])
-            _, *others = _CERTIFICATE.findall(file.read_bytes())
-            options.extraCertChain = [Certificate.loadPEM(each).original for each in others]
-    return endpoint
+    arguments = _arguments(description)
+    if not isinstance(endpoint, SSL4ServerEndpoint) or "extraCertChain" in arguments:
+        return endpoint
+    key_file = arguments.get("privateKey", "server.pem")  # the defaults are Twisted's
+    key, chain = FilePath(key_file).getContent(), FilePath(arguments.get("certKey", key_file)).getContent()
+    own = PrivateCertificate.loadPEM(chain + b"\n" + key)
+    method, parameters = arguments.get("sslmethod"), arguments.get("dhParameters")
+    options = CertificateOptions(
+        privateKey=own.privateKey.original,
+        certificate=own.original,
+        extraCertChain=[Certificate.loadPEM(each).original for each in _CERTIFICATE.findall(chain)[1:]],
+        method=None if method is None else getattr(SSL, method),
+        dhParameters=None if parameters is None else DiffieHellmanParameters.fromFile(FilePath(parameters)),
+    )
+    port, backlog = int(arguments["port"]), int(arguments.get("backlog", 50))
+    return SSL4ServerEndpoint(reactor, port, options, backlog, arguments.get("interface", ""))
 
 
-_POSITIONS = ("port", "privateKey", "certKey")
-"""Arguments of `ssl` that a description may give without their names, in this order. `tcp` has only the first one."""
+_POSITIONS = ("port", "privateKey", "certKey", "sslmethod", "interface", "backlog", "extraCertChain", "dhParameters")
+"""The positional arguments of an `ssl` description. Only the first applies to `tcp`."""
 
 
 def _arguments(description: str) -> dict[str, str]:

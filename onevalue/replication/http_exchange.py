@@ -6,10 +6,9 @@ uses them too. `call` makes all calls between nodes, also those of strict cluste
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple, NoReturn, Self
+from typing import Any, NamedTuple, NoReturn
 from urllib.parse import quote
 
-from hyperlink import EncodedURL
 from OpenSSL import SSL
 from treq.client import HTTPClient
 from twisted.internet.defer import Deferred, succeed
@@ -28,7 +27,7 @@ from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
 
 from onevalue.common.errors import RemoteProtocolError, UndecipherableError
-from onevalue.common.http_client import quiet_pool, read_body
+from onevalue.common.http_client import QuietPool, Url, read_body
 from onevalue.common.logs import shown
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, Envelope
 from onevalue.replication import Spread
@@ -63,10 +62,10 @@ def quiet_client(
         reactor: sockets and clock.
         connect_time_max_s: longest time to connect.
         authorities: certificates of the authorities to trust with https; None for those that the platform trusts.
-        keeps: keep connections open for a while; see `quiet_pool`.
+        keeps: keep connections open for a while; see `QuietPool`.
     """
     endpoints = NumericEndpoints(reactor, connect_time_max_s, authorities)
-    return HTTPClient(Agent.usingEndpointFactory(reactor, endpoints, quiet_pool(reactor, keeps=keeps)))
+    return HTTPClient(Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=keeps)))
 
 
 @implementer(IAgentEndpointFactory)
@@ -88,14 +87,6 @@ class NumericEndpoints:
         if uri.scheme != b"https":
             return plain
         return wrapClientTLS(self._authorities.connection_to(host), plain)
-
-
-class Url(EncodedURL):
-    """A URL that is sent as it is."""
-
-    def to_uri(self) -> Self:
-        """Return this URL unchanged. hyperlink's own method raises for IPv6 addresses (its issues 68 and 188)."""
-        return self
 
 
 class Answered(NamedTuple):

@@ -124,6 +124,3 @@ class _Thread:
 
     def close(self) -> Deferred[None]:
         return succeed(None)
-
-    def abandon(self) -> None:
-        pass

@@ -100,7 +100,9 @@ class Net(MemoryReactorClock):
         self.advance(0)
         _, _, factory, _, _ = self.tcpClients[self.taken]
         self.taken += 1
-        return Peer(cast("Protocol", factory.buildProtocol(None)))
+        peer = Peer(cast("Protocol", factory.buildProtocol(None)))
+        self.advance(0)  # the body follows the headers in the next turn
+        return peer
 
     def refuse(self, error: Exception | None = None) -> None:
         """Refuse the next connection."""

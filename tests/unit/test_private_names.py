@@ -1,14 +1,22 @@
-"""The private names of other packages that onevalue uses are still there. A new version may rename them."""
+"""Private names of other packages: those in use still exist, and only web/server/ uses Twisted's."""
 
+import ast
 import re
 import sys
 from argparse import ArgumentParser
+from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
 
 from prometheus_client import ProcessCollector
 from twisted.trial.unittest import SynchronousTestCase
-from twisted.web.client import HTTPConnectionPool
 from twisted.web.http import HTTPChannel
+
+import onevalue
+
+ROOT = Path(onevalue.__file__).parent
+FRAMEWORKS = ("twisted", "klein", "treq", "werkzeug")
+NAMED_TUPLE_API = {"_asdict", "_fields", "_make", "_replace"}
 
 USED: dict[str, tuple[type, str]] = {
     "web/server/connection.py": (
@@ -19,12 +27,46 @@ USED: dict[str, tuple[type, str]] = {
         ),
     ),
     "web/server/caching_connection.py": (HTTPChannel, "_buffer _dataBuffer"),
-    "common/http_client.py": (HTTPConnectionPool, "_factory _HTTP11ClientFactory"),
     "features/metrics/exposition.py": (ProcessCollector, "_boot_time"),
     "cli/main.py": (ArgumentParser, "_negative_number_matcher"),
     "cli/completion.py": (ArgumentParser, "_actions"),
 }
 """For each module of onevalue the class of the other package, and its private names."""
+
+
+def is_private(name: str) -> bool:
+    """Return whether a name has a leading underscore and is not a special method."""
+    return name.startswith("_") and not name.endswith("__")
+
+
+def defined_names(tree: ast.AST) -> Iterator[str]:
+    """Yield the functions, variables and attributes of `self` that a module defines."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.FunctionDef(name) | ast.AsyncFunctionDef(name) | ast.Name(name, ast.Store()):
+                yield name
+            case ast.Attribute(ast.Name("self"), name, ast.Store()):
+                yield name
+
+
+def foreign_names(tree: ast.AST, own: set[str]) -> Iterator[str]:
+    """Yield the private names that a module imports from a framework, or accesses although no module defines them."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.ImportFrom(str(module), names) if module.startswith(FRAMEWORKS):
+                yield from filter(is_private, [*module.split("."), *(each.name for each in names)])
+            case ast.Attribute(attr=name) | ast.Call(ast.Name("getattr" | "setattr"), [_, ast.Constant(str(name)), *_]):
+                if is_private(name) and name not in own:
+                    yield name
+
+
+def overridden_names(path: Path) -> Iterator[str]:
+    """Yield the private methods of a framework's classes that the classes of a module override."""
+    module = import_module(".".join(path.relative_to(ROOT.parent).with_suffix("").parts))
+    for each in vars(module).values():
+        if isinstance(each, type) and each.__module__ == module.__name__:
+            for base in (base for base in each.__mro__ if base.__module__.startswith(FRAMEWORKS)):
+                yield from (name for name in vars(each) if is_private(name) and callable(vars(base).get(name)))
 
 
 class PrivateNamesTests(SynchronousTestCase):
@@ -38,3 +80,13 @@ class PrivateNamesTests(SynchronousTestCase):
             missing = [name for name in names.split() if not re.search(rf"\b{name}\b", source)]
             where = f"{owner.__module__}.{owner.__qualname__}"
             assert missing == [], f"this version of {where} lacks names that onevalue/{module} uses"
+
+    def test_only_the_web_server_uses_those_of_twisted(self) -> None:
+        """Outside web/server/, allow only the listed names, none of which may belong to a framework."""
+        trees = {path: ast.parse(path.read_bytes()) for path in ROOT.rglob("*.py") if not path.stem.startswith("__")}
+        outside = {path: tree for path, tree in trees.items() if not path.is_relative_to(ROOT / "web/server")}
+        own = NAMED_TUPLE_API.union(*map(defined_names, trees.values()))
+        for path, tree in outside.items():
+            owner, listed = USED.get(path.relative_to(ROOT).as_posix(), (object, ""))
+            assert not owner.__module__.startswith(FRAMEWORKS), path
+            assert {*foreign_names(tree, own), *overridden_names(path)} <= set(listed.split()), path

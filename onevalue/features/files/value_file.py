@@ -19,13 +19,12 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
-from twisted.python.threadpool import ThreadPool
 
 from onevalue.common.logs import reason
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
 from onevalue.node.copy_paths import end_of_link
-from onevalue.store.journal.storage import DaemonThread
+from onevalue.store.journal.storage import daemon_thread_pool
 from onevalue.store.state import State
 from onevalue.store.store import Store
 
@@ -105,8 +104,7 @@ class ValueFile(Service):
         self._begun = store.current  # the newest state when the last writing began
         self._readers: dict[Deferred[None], State] = {}  # who waits for which state
         self._late = False  # the writing under way takes so long that nobody waits for it any more
-        self._threads = ThreadPool(0, 1, self.name)
-        self._threads.threadFactory = DaemonThread
+        self._threads = daemon_thread_pool(self.name)
 
     def write(self, state: State) -> None:
         """Write this state, in a thread.

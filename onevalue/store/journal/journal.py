@@ -462,7 +462,6 @@ class Journal:
         """Close without the disk, which has not answered in time. Thread and lock last until the process ends."""
         trouble = f"{self._name}: the journal was closed before the disk answered; what was written may be there or not"
         self._log.error("{trouble}", trouble=trouble)
-        self._storage.abandon()
         self._refuse_waiting(trouble)
         self._end_commit(JournalError(trouble, in_doubt=True))
         self._backlog = Backlog()

@@ -66,7 +66,6 @@ APPLICATION_ID = int.from_bytes(b"1val")
 CONNECTION_OPTIONS: Mapping[str, Any] = {
     "uri": True,
     "isolation_level": None,  # `write` begins transactions itself
-    "check_same_thread": False,  # adbapi closes a connection in another thread than it opened it in
     "timeout": BUSY_TIMEOUT_S,
 }
 
@@ -141,7 +140,7 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
     Without anything to write the transaction still touches the file, so that its commit shows whether the disk works.
 
     Args:
-        connection: from `connect`, or one that `configure` has set up.
+        connection: from `connect` or `connect_to_memory`.
         transaction: what to write.
         history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
 
@@ -217,13 +216,6 @@ def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntr
     return sorted(entries, key=lambda entry: (entry.source is not Source.COPY, entry.state.generation), reverse=True)
 
 
-def connect(path: Path) -> sqlite3.Connection:
-    """Open an existing journal to read and write."""
-    connection: sqlite3.Connection = sqlite3.connect(connection_uri(path), **CONNECTION_OPTIONS)
-    configure(connection)
-    return connection
-
-
 def connect_to_memory() -> sqlite3.Connection:
     """Return a new journal in memory."""
     connection: sqlite3.Connection = sqlite3.connect(":memory:", **CONNECTION_OPTIONS)
@@ -236,12 +228,13 @@ def connection_uri(path: Path) -> str:
     return f"{path.as_uri()}?mode=rw"
 
 
-def configure(connection: sqlite3.Connection) -> None:
-    """Set up a connection so that each commit is on the disk, and no other program can write in between.
+def connect(path: Path) -> sqlite3.Connection:
+    """Open an existing journal so that every commit is durable and no other program can write in between.
 
     Raises:
-        sqlite3.Error: the file cannot be written. The connection is closed.
+        sqlite3.Error: the file cannot be written.
     """
+    connection: sqlite3.Connection = sqlite3.connect(connection_uri(path), **CONNECTION_OPTIONS)
     try:
         # With an exclusive lock SQLite keeps the index of the log in memory, and needs no shared-memory file on a disk
         # that may be full. The pragma also fails if SQLite could open the file only to read; such a connection would
@@ -256,6 +249,7 @@ def configure(connection: sqlite3.Connection) -> None:
     except sqlite3.Error:
         connection.close()
         raise
+    return connection
 
 
 def is_busy(error: BaseException | None) -> bool:

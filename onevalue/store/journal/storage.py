@@ -1,18 +1,20 @@
-"""What a journal writes to: a file, by a thread, so that a slow disk does not hold up the reactor; or memory.
+"""The journal's database: a file, written by a thread so that a slow disk does not block the reactor, or memory.
 
-Before each transaction the thread checks that the file is still where it was opened. SQLite goes on writing to a file
-that somebody has removed, and what is in such a file is gone when the process ends.
+Before each transaction the thread checks that the file is still in place. SQLite would keep writing to a deleted file,
+and the data would be lost when the process exits.
 """
 
 import sqlite3
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import Any, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
-from twisted.enterprise.adbapi import ConnectionPool
 from twisted.internet.defer import Deferred, execute, succeed
 from twisted.internet.threads import deferToThreadPool
+from twisted.python.threadpool import ThreadPool
 
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
@@ -24,7 +26,7 @@ RESTART = "Restart the node: it then learns the value from its cluster"
 """What to do after a GoneError."""
 
 _REMOVED = (0, 0)
-"""Identity of a file that was removed just after it was opened. No real file has this one."""
+"""The identity of a missing file. No real file has it."""
 
 
 class Storage(Protocol):
@@ -45,21 +47,18 @@ class Storage(Protocol):
     def close(self) -> "Deferred[None]":
         """Close the file after all requests."""
 
-    def abandon(self) -> None:
-        """Let the process end without waiting for the disk."""
 
-
-class DaemonThread(Thread):
-    """A thread that does not keep the process from ending, even while its disk hangs."""
-
-    def __init__(self, *args: Any, **kwargs: Any) -> None:
-        super().__init__(*args, **kwargs, daemon=True)
+def daemon_thread_pool(name: str) -> ThreadPool:
+    """Return a pool of one thread that does not keep the process alive, even while its disk hangs."""
+    pool = ThreadPool(0, 1, name)
+    pool.threadFactory = partial(Thread, daemon=True)  # type: ignore[assignment]  # any callable will do
+    return pool
 
 
 class FileStorage:
-    """The storage of a real node: one thread with one SQLite connection. See `Storage` for the methods.
+    """One thread with one SQLite connection; a second would get "database is locked". See `Storage`.
 
-    The thread starts with the reactor, because twistd may fork before.
+    The thread starts with the reactor, because twistd may fork before that.
 
     Args:
         path: a file that `sqlite_file.open_file` has accepted.
@@ -68,63 +67,54 @@ class FileStorage:
     """
 
     def __init__(self, path: Path, reactor: Reactor, history_max: int) -> None:
-        self._reactor = reactor
         self.history_max = history_max
+        self._path = path
+        self._reactor = reactor
         self._place = Place(path)
-        pool = ConnectionPool(
-            "sqlite3",
-            sqlite_file.connection_uri(path),
-            **sqlite_file.CONNECTION_OPTIONS,
-            cp_min=1,
-            cp_max=1,  # a second thread would get "database is locked"
-            cp_openfun=self._opened,
-            cp_reactor=reactor,
-        )
-        pool.threadpool.threadFactory = DaemonThread
-        self._pool: Any = pool  # adbapi is not annotated
+        self._connection: sqlite3.Connection | None = None  # only the thread uses it
+        self._pool = daemon_thread_pool("journal")
+        reactor.callWhenRunning(self._start)
 
     def write(self, transaction: Transaction) -> Deferred[None]:
         """See Storage."""
-        written: Deferred[None] = self._pool.runWithConnection(self._write, transaction)
-        return written
+        return self.read(partial(self._write, transaction))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
         """See Storage."""
-        read: Deferred[T] = self._pool.runWithConnection(reading)
-        return read
+        return deferToThreadPool(self._reactor, self._pool, self._run, reading)
 
     def close(self) -> Deferred[None]:
         """See Storage."""
-        # Disconnect in the thread: SQLite moves its log into the file then, which takes the disk's time.
-        disconnected: Deferred[None] = (
-            deferToThreadPool(self._reactor, self._pool.threadpool, self._disconnect)
-            if self._pool.running
-            else succeed(None)
-        )
-        return disconnected.addBoth(self._stop)
+        # In the thread, because SQLite checkpoints its write-ahead log when the connection closes.
+        closed = deferToThreadPool(self._reactor, self._pool, self._disconnect) if self._pool.started else succeed(None)
+        return closed.addBoth(self._stop)
 
-    def abandon(self) -> None:
-        """See Storage."""
-        if self._pool.shutdownID is not None:
-            self._reactor.removeSystemEventTrigger(self._pool.shutdownID)
-            self._pool.shutdownID = None
+    def _start(self) -> None:
+        if not self._pool.joined:  # else the journal was closed before the reactor ran
+            self._pool.start()
 
-    def _opened(self, connection: sqlite3.Connection) -> None:
-        self._place.remember()
-        sqlite_file.configure(connection)
+    def _run(self, call: Callable[[sqlite3.Connection], T]) -> T:
+        if self._connection is None:
+            self._place.remember()
+            self._connection = sqlite_file.connect(self._path)
+        try:
+            return call(self._connection)
+        except Exception:
+            with suppress(sqlite3.Error):  # the next transaction tries again
+                self._connection.rollback()
+            raise
 
-    def _write(self, connection: sqlite3.Connection, transaction: Transaction) -> None:
+    def _write(self, transaction: Transaction, connection: sqlite3.Connection) -> None:
         self._place.check()
         sqlite_file.write(connection, transaction, self.history_max)
         sqlite_file.commit(connection)
 
     def _disconnect(self) -> None:
-        for connection in list(self._pool.connections.values()):
-            connection.close()
-        self._pool.connections.clear()
+        if self._connection is not None:
+            self._connection.close()
 
-    def _stop(self, result: Any) -> Any:
-        self._pool.close()
+    def _stop(self, result: T) -> T:
+        self._pool.stop()
         return result
 
 
@@ -151,9 +141,6 @@ class MemoryStorage:
         """See Storage."""
         return execute(self._connection.close)
 
-    def abandon(self) -> None:
-        """See Storage."""
-
     def _write(self, transaction: Transaction) -> None:
         sqlite_file.write(self._connection, transaction, self.history_max)
         sqlite_file.commit(self._connection)
@@ -176,7 +163,7 @@ class Place:
         self._known: dict[Path, tuple[int, int]] = {}
 
     def remember(self) -> None:
-        """Remember the file that the connection has just opened.
+        """Remember the file that the connection is about to open.
 
         Raises:
             sqlite3.OperationalError: the system does not let us look at the file.

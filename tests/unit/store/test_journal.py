@@ -8,7 +8,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Generator
 from pathlib import Path
-from typing import Any, TypeAlias, cast
+from typing import Any, TypeAlias
 
 import pytest
 from twisted.internet.defer import CancelledError, Deferred, gatherResults, inlineCallbacks
@@ -83,7 +83,7 @@ class Opened(TestCase):
 
     def in_thread(self, call: Callable[[Any], object]) -> "Deferred[Any]":
         """Call `call` with the connection, after all earlier requests."""
-        return cast("Deferred[Any]", cast("Any", self.journal._storage)._pool.runWithConnection(call))
+        return self.journal._storage.read(call)
 
     def quiet(self) -> "Deferred[Any]":
         """Fire when all earlier requests are done."""
