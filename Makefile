@@ -10,7 +10,7 @@ SEEDS ?= 200
 # Each process would compile all modules again, and tests start hundreds.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run demo drills test test-all unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
+.PHONY: run demo drills test test-all test-extended unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
 
 # The value stays in this clone: what somebody tries here must not become the first value of his fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
@@ -24,13 +24,17 @@ drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" o
 	$(BIN)/python -m tests.drills $(ARGS)
 
 test: $(VENV)/installed-test ## unit and smoke tests, in about two minutes; ARGS=--cov adds coverage
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow" $(ARGS)
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)
 
 # These tests mostly wait, so more of them run at once. Those that need a missing program, such as a browser, skip.
 test-all: WORKERS = 5
-test-all: $(VENV)/installed-test ## all remaining tests: simulations, failures, browsers, and last those that measure
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone" $(ARGS)
-	$(BIN)/python -m pytest -m alone tests/e2e $(ARGS)
+test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, browsers, and last those that measure
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
+	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
+
+test-extended: $(VENV)/installed-test ## what CI omits: more seeds, larger clusters and longer runs of the same tests
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
+	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
 
 unit: TESTS = tests.unit
 unit: $(VENV)/installed-test ## the unit tests by trial

@@ -1,6 +1,5 @@
 """Tokens, TLS and the names of a host, among real processes."""
 
-import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -13,8 +12,7 @@ from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionP
 from onevalue import Nodes
 from tests.e2e.test_encryption import key_file, new_key
 from tests.support.certificates import Authority, Pair
-from tests.support.harness import HTTP_PORT, TWISTD, Answer, House, Node, free_address
-from tests.support.processes import Process
+from tests.support.harness import HTTP_PORT, Answer, House, Node, free_address, run_twistd
 from tests.support.raw import connect, exchange
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, reactor
 
@@ -264,13 +262,6 @@ async def test_a_certificate_that_does_not_verify_is_refused(house: House, fault
     assert "Traceback" not in good.output
 
 
-async def run(folder: Path, *arguments: str) -> tuple[int, str]:
-    """Exit status and output of `twistd onevalue` with these arguments."""
-    command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", "--no-journal", *arguments]
-    process = Process("twistd", command, {"PATH": os.environ["PATH"], "HOME": str(folder)}, folder)
-    return await process.ended(20), process.output
-
-
 @ensure_deferred
 async def test_what_cannot_be_used_is_one_clear_line(house: House) -> None:
     """Certificates, keys, authorities, tokens: the last line names option and file; no traceback, and no token."""
@@ -289,7 +280,7 @@ async def test_what_cannot_be_used_is_one_clear_line(house: House) -> None:
         ("--token-file", str(broken), "line 1"),
     ]
     for option, value, words in cases:
-        status, output = await run(house.folder, f"{option}={value}")
+        status, output = await run_twistd(house.folder, "--no-journal", f"{option}={value}")
         assert status == 1, output
         assert option in output.splitlines()[-1], output
         assert words in output.splitlines()[-1], output

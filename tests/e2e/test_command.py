@@ -5,22 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import TWISTD, House, Node, free_address
+from tests.support.harness import TWISTD, House, Node, free_address, run_twistd
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
-
-
-async def run(folder: Path, *arguments: str, environ: dict[str, str] | None = None) -> tuple[int, str]:
-    """Exit status and output of `twistd onevalue` with these arguments."""
-    command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", *arguments]
-    process = Process("twistd", command, {"PATH": os.environ["PATH"], "HOME": str(folder), **(environ or {})}, folder)
-    return await process.ended(20), process.output
 
 
 @ensure_deferred
 async def test_help_explains_each_option(tmp_path: Path) -> None:
     """--help names all options, and what each means."""
-    status, output = await run(tmp_path, "--help")
+    status, output = await run_twistd(tmp_path, "--help")
     assert status == 0
     options = "http bind advertise join name tag initial data-dir no-journal members-to-notify broadcast-interval"
     for option in [*options.split(), "debug-interval", "join-timeout", "token-file", "ca-file", "host-names", "rpc"]:
@@ -47,7 +40,7 @@ async def test_help_explains_each_option(tmp_path: Path) -> None:
 @ensure_deferred
 async def test_a_wrong_value_is_a_usage_error(tmp_path: Path, option: str, value: str) -> None:
     """The error names the option, there is no traceback, and the status is 1."""
-    status, output = await run(tmp_path, f"{option}={value}", "--no-journal")
+    status, output = await run_twistd(tmp_path, f"{option}={value}", "--no-journal")
     assert status == 1, output
     assert option in output.splitlines()[-1], output
     assert "Traceback" not in output
@@ -70,7 +63,7 @@ async def test_options_come_from_the_environment(house: House) -> None:
 async def test_a_taken_port_is_one_clear_line(house: House, tmp_path: Path) -> None:
     """The second node on the same address says which port is taken, and ends with status 1."""
     node = await house.node("first").start()
-    status, output = await run(tmp_path, "--advertise", node.host, "--name", "second", "--no-journal")
+    status, output = await run_twistd(tmp_path, "--advertise", node.host, "--name", "second", "--no-journal")
     assert status == 1, output
     (line,) = [line for line in output.splitlines() if "cannot listen" in line]
     assert node.host in line
@@ -95,7 +88,7 @@ async def test_a_second_process_on_one_data_dir_is_refused(house: House) -> None
     """It says whose folder it is, and ends with status 1; the first goes on."""
     node = await house.node("first").start()
     folder = house.folder / "first"
-    status, output = await run(house.folder, "--advertise", free_address(), "--data-dir", str(folder))
+    status, output = await run_twistd(house.folder, "--advertise", free_address(), "--data-dir", str(folder))
     assert status == 1, output
     assert str(folder) in output
     assert "Traceback" not in output
@@ -110,7 +103,7 @@ async def test_a_damaged_journal_stops_the_start(house: House) -> None:
     await node.kill()
     path = house.folder / "n" / "journal.sqlite"
     path.write_bytes(b"garbage" * 1000)
-    status, output = await run(
+    status, output = await run_twistd(
         house.folder, "--advertise", node.host, "--name", "n", "--data-dir", str(house.folder / "n")
     )
     assert status == 1, output

@@ -15,7 +15,6 @@ from tests.support.waiting import ensure_deferred
 pytestmark = pytest.mark.alone
 
 CONNECTIONS = 300
-FLOOD_S = 20
 HEALTH = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 HEALTH_MEDIAN_MAX_S = 0.5
 HEALTH_WORST_MAX_S = 2.0
@@ -23,16 +22,17 @@ GROWTH_MAX_MB = 100.0
 """300 connections hold up to 64 KiB each that the node has read and not answered."""
 
 
+@pytest.mark.parametrize("flood_s", [7, pytest.param(20, marks=pytest.mark.extended)])
 @ensure_deferred
-async def test_pipelined_requests_of_a_stranger_do_not_hold_up_a_node(house: House) -> None:
+async def test_pipelined_requests_of_a_stranger_do_not_hold_up_a_node(house: House, flood_s: int) -> None:
     """300 connections: the node stays healthy, and no other member suspects it."""
     node, other = await house.cluster(2)
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)
-    command = [sys.executable, "-m", "tests.support.flood", node.host, str(CONNECTIONS), str(FLOOD_S)]
+    command = [sys.executable, "-m", "tests.support.flood", node.host, str(CONNECTIONS), str(flood_s)]
     flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, house.folder)
     times = []
-    end = time.monotonic() + FLOOD_S - 1
+    end = time.monotonic() + flood_s - 1
     while time.monotonic() < end:
         begun = time.monotonic()
         assert b"200 OK" in await exchange(node.host, HTTP_PORT, HEALTH, 30)

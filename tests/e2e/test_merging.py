@@ -67,7 +67,7 @@ class Fleet:
 
 
 @ensure_deferred
-@pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.extended)])
 async def test_a_hotfix_stands_after_a_cut(house: House, network: Network, count: int) -> None:
     """Ann writes on one side, once. Bob writes twice on the host that is cut off. Twice in a row."""
     fleet = Fleet(house, network)

@@ -161,7 +161,7 @@ async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(house: H
     assert f"joined at {agent.host}" in node.output
 
 
-@pytest.mark.parametrize("family", ["IPv4", "IPv6"])
+@pytest.mark.parametrize("family", [pytest.param("IPv4", marks=pytest.mark.extended), "IPv6"])
 @ensure_deferred
 async def test_a_value_crosses_through_agents_alone(house: House, network: Network, family: str) -> None:
     """Two nodes between which the network drops everything hold one value and stay alive, because agents pass on."""

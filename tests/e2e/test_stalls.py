@@ -329,6 +329,18 @@ async def test_false_claims_and_bombs_on_streams(house: House) -> None:
 
 
 @ensure_deferred
+async def test_forged_members_and_a_long_state(house: House) -> None:
+    """A short version of the next test."""
+    async with Watch(house) as watch:
+        await watch.during("16000 members", watch.send(encode_compressed(push_pull(forged(16_000)))))
+        await watch.during("GET /v1/members", watch.node.call("GET", "/v1/members", timeout_s=20))
+        await watch.during("a long state", watch.send(push_pull((), large_states()["both"])))
+        assert (await watch.counters())["push_pulls"] >= 2
+        await watch.was_never_held_up()
+
+
+@pytest.mark.extended
+@ensure_deferred
 async def test_forged_members_and_long_states(house: House) -> None:
     """As many as are admitted, plain and compressed, in a row and at once; then all kinds of states."""
     async with Watch(house) as watch:

@@ -16,15 +16,22 @@ from tests.simulation.scenario import FAULTS, draw
 from tests.simulation.upgrade import converted, is_old
 from tests.support.releases import NO_HISTORY, TWO_LEVEL, is_importable
 
-SMOKE_SEEDS = (2, 4, 14, 16)
-"""Short runs that cover rollouts, encryption, large values and writes of single keys."""
+SMOKE_SEEDS = (2, 4, 14)
+"""Short runs that cover rollouts, encryption and large values."""
 
-SEEDS = (*(seed for seed in range(20) if seed not in {6, 7, 9, 10, 19}), 141)
-"""The five omitted seeds take twice as long as all others together. Seed 141 adds a WAN."""
+SEEDS = (*SMOKE_SEEDS, 8, 13, 16, 18, 141)
+"""Seed 16 writes single keys, and seed 141 has a WAN."""
+
+EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
+"""Larger clusters, and more writes."""
 
 
 @pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=[pytest.mark.smoke] * (seed in SMOKE_SEEDS)) for seed in SEEDS]
+    "seed",
+    [
+        *(pytest.param(seed, marks=[pytest.mark.smoke] * (seed in SMOKE_SEEDS)) for seed in SEEDS),
+        *(pytest.param(seed, marks=pytest.mark.extended) for seed in EXTENDED_SEEDS),
+    ],
 )
 def test_nothing_is_complained_about(seed: int) -> None:
     """Keep every promise at every step, and agree in time."""
@@ -66,7 +73,7 @@ def test_one_seed_gives_one_run_in_every_process() -> None:
     """Write the same log, with the same virtual times, though texts have other hashes."""
     seen = []
     for hash_seed in ("1", "2"):
-        command = [sys.executable, "-m", "tests.simulation", "--seed", "5"]
+        command = [sys.executable, "-m", "tests.simulation", "--seed", "2"]
         done = subprocess.run(
             command, env={**os.environ, "PYTHONHASHSEED": hash_seed}, capture_output=True, text=True, check=True
         )
@@ -81,7 +88,7 @@ def test_one_seed_gives_one_run_in_every_process() -> None:
 def test_a_campaign_tells_what_failed_and_how_to_see_it_again(capsys: pytest.CaptureFixture[str]) -> None:
     """Write figures to standard output, and progress to standard error."""
     out = io.StringIO()
-    assert campaign(range(2, 4), 2, out) == []
+    assert campaign((2, 8), 2, out) == []
     assert out.getvalue().startswith("2 seeds from 2: 0 failed; ")
     assert "2 of 2 seeds, 0 failed, " in capsys.readouterr().err
     assert main(["--seeds", "1", "--first", "2", "--jobs", "1"]) == 0

@@ -37,15 +37,23 @@ KNOWN = {
 PLAYED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py plays, without any bug."""
 SCENARIOS = [each for each in dict.fromkeys(starmap(planted.scenario_of, KNOWN.items())) if each not in PLAYED]
+COSTLY_SEEDS = {10, 9004, 9127}
 
 
-@pytest.mark.parametrize(("bug", "seed"), KNOWN.items())
+def case(*values: object, seed: int) -> object:
+    """Return the parameters of a test, which CI omits if the seed is costly."""
+    return pytest.param(*values, marks=[pytest.mark.extended] * (seed in COSTLY_SEEDS))
+
+
+@pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
 def test_a_planted_bug_is_complained_about(bug: str, seed: int) -> None:
     """Find the bug within one run."""
     assert planted.play(bug, seed).complaint is not None
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: str(scenario.seed))
+@pytest.mark.parametrize(
+    "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
+)
 def test_without_the_bug_there_is_no_complaint(scenario: Scenario) -> None:
     """Show that the complaint is about the bug."""
     assert Run(scenario).play().complaint is None

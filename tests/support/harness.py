@@ -194,6 +194,14 @@ class Node:
         await eventually(check, within_s, f"{self.name} sees {wanted}")
 
 
+async def run_twistd(folder: Path, *arguments: str) -> tuple[int, str]:
+    """Return the exit status and output of `twistd onevalue` with these arguments."""
+    command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", *arguments]
+    environ = {"PATH": os.environ["PATH"], "HOME": str(folder)}
+    process = ForkedNode("twistd", *forker().fork(command, environ, folder, None))
+    return await process.ended(START_WITHIN_S), process.output
+
+
 async def serf(host: str, command: str, *arguments: str, prefix: Sequence[str] = ()) -> tuple[str, int]:
     """Return output and exit status of `serf COMMAND` at the RPC of a host."""
     assert SERF is not None

@@ -23,6 +23,7 @@ SKIPPED = "skipped: "
 
 PATIENCE_S = 120.0
 POLL_S = 0.1
+POLL_MAX_S = 1.0
 PRINTED_MAX = 1 << 20
 """Bytes of a background block's output that are searched."""
 
@@ -199,11 +200,12 @@ def _missing_program(language: str) -> str | None:
 
 
 def _wait(done: Callable[[], bool], trouble: Callable[[], str]) -> None:
-    end = time.monotonic() + PATIENCE_S
+    begun = time.monotonic()
     while not done():
-        if time.monotonic() > end:
+        waited_s = time.monotonic() - begun
+        if waited_s > PATIENCE_S:
             raise PageError(f"after {PATIENCE_S:g} s {trouble()}")
-        time.sleep(POLL_S)
+        time.sleep(min(max(POLL_S, waited_s / 3), POLL_MAX_S))  # a check may start a program
 
 
 def main() -> int:

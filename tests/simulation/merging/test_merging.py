@@ -14,8 +14,6 @@ from tests.simulation.merging.nodes import Node
 from tests.simulation.merging.planted import BUGS, find
 from tests.simulation.merging.schedules import Cluster, play
 
-pytestmark = pytest.mark.smoke
-
 SEEDS = 150
 
 

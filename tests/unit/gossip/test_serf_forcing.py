@@ -1,5 +1,6 @@
 """Force-leave, with and without prune, in virtual time."""
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
@@ -112,14 +113,23 @@ class ForceLeaveTests(SynchronousTestCase):
 
         A push/pull brings the leave intent. If the member did not hear the intent, it would stay leaving at some nodes.
         """
+        self.check_return(["n4"], 60.0, prune=False)
+        self.check_return(["n3", "n4"], 280.0, prune=True)
+        self.check_return(["n4"], SerfSettings().recent_intent_timeout_s + 60.0, prune=True)
+
+    @pytest.mark.extended
+    def test_an_unreachable_member_is_alive_when_it_is_back_in_every_combination(self) -> None:
         for side in (["n4"], ["n3", "n4"]):
             for prune in (False, True):
                 for away_s in (60.0, 280.0, SerfSettings().recent_intent_timeout_s + 60.0):
-                    net = self.cluster()
-                    net.cut([name for name in net.names if name not in side], side)
-                    net.run(away_s)
-                    self.force(net, prune=prune)
-                    net.heal()
-                    assert net.run_until(lambda: net.all_see(ALIVE, net.names), BACK_WITHIN_S), (side, prune, away_s)  # noqa: B023  # called at once
-                    net.run(60.0)
-                    assert net.all_see(ALIVE, net.names), (side, prune, away_s)
+                    self.check_return(side, away_s, prune=prune)
+
+    def check_return(self, side: list[str], away_s: float, *, prune: bool) -> None:
+        net = self.cluster()
+        net.cut([name for name in net.names if name not in side], side)
+        net.run(away_s)
+        self.force(net, prune=prune)
+        net.heal()
+        assert net.run_until(lambda: net.all_see(ALIVE, net.names), BACK_WITHIN_S), (side, prune, away_s)
+        net.run(60.0)
+        assert net.all_see(ALIVE, net.names), (side, prune, away_s)

@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli import main as cli
@@ -165,8 +166,17 @@ class DocumentTests(SynchronousTestCase):
 
     @takes_long
     def test_one_key_of_55_kb_spreads_like_a_tiny_value(self) -> None:
-        """On 200 WAN nodes it takes at most 1.5 times as long. Fetching the document takes 7 times as long."""
-        found = json.loads(run("--nodes", "200", "--latency", "wan", "--document", "55000", "--json")[1])
+        """On 20 WAN nodes it takes at most 1.5 times as long."""
+        self.check_spread(20)
+
+    @takes_long
+    @pytest.mark.extended
+    def test_one_key_of_55_kb_spreads_like_a_tiny_value_on_200_nodes(self) -> None:
+        """Fetching the document would take 7 times as long."""
+        self.check_spread(200)
+
+    def check_spread(self, nodes: int) -> None:
+        found = json.loads(run("--nodes", str(nodes), "--latency", "wan", "--document", "55000", "--json")[1])
         assert 54_500 < found["document_bytes"] <= 55_000
         assert 0 < found["key_s"] <= 1.5 * found["tiny_s"]
 

@@ -4,6 +4,7 @@ import gc
 from collections.abc import Sequence
 from dataclasses import replace
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import (
@@ -26,7 +27,7 @@ from tests.support.cluster_game import Game
 from tests.support.skips import takes_long
 from tests.support.strategies import LONG_LAW
 
-LIVES = settings(LONG_LAW, derandomize=True, max_examples=55, stateful_step_count=20)
+LIVES = settings(LONG_LAW, derandomize=True, stateful_step_count=20)
 """The same lives each time: a campaign of the simulator looks at more of them."""
 
 HOSTS_MAX = 5
@@ -285,8 +286,15 @@ class ClusterMachineTests(SynchronousTestCase):
     """A simulated cluster keeps its promises."""
 
     def test_any_life_of_a_cluster(self) -> None:
-        """Run random lives, and find no Deferred that failed unheard."""
-        run_state_machine_as_test(Life, settings=LIVES)
+        """Run random lives, and find no unhandled error in a Deferred."""
+        self.check_lives(12)
+
+    @pytest.mark.extended
+    def test_more_lives_of_a_cluster(self) -> None:
+        self.check_lives(55)
+
+    def check_lives(self, count: int) -> None:
+        run_state_machine_as_test(Life, settings=settings(LIVES, max_examples=count))
         gc.collect()  # what a Deferred failed with unheard is logged then
         self.flushLoggedErrors(TimeoutError)
 
