@@ -88,7 +88,7 @@ def test_one_seed_gives_one_run_in_every_process() -> None:
 def test_a_campaign_tells_what_failed_and_how_to_see_it_again(capsys: pytest.CaptureFixture[str]) -> None:
     """Write figures to standard output, and progress to standard error."""
     out = io.StringIO()
-    assert campaign((2, 8), 2, out) == []
-    assert out.getvalue().startswith("2 seeds from 2: 0 failed; ")
+    assert campaign((8, 18), 2, out) == []
+    assert out.getvalue().startswith("2 seeds from 8: 0 failed; ")
     assert "2 of 2 seeds, 0 failed, " in capsys.readouterr().err
-    assert main(["--seeds", "1", "--first", "2", "--jobs", "1"]) == 0
+    assert main(["--seeds", "1", "--first", "8", "--jobs", "1"]) == 0

@@ -15,7 +15,6 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from tests.support.every_option import variables
 from tests.support.page_blocks import Block, PageError, blocks_of, setup
 
 SKIPPED = "skipped: "
@@ -97,6 +96,8 @@ class Reader:
             self.stop()
             self.follow(setup(block.what))
         if block.how == "without:":
+            from tests.support.every_option import variables  # noqa: PLC0415  # slow to import, and rarely needed
+
             for name in block.what.split():
                 os.environ.pop(variables()[name], None)
         missing = _missing_program(block.language)
