@@ -113,6 +113,7 @@ class Write:
         time: of its stamp.
         base: the whole value before it.
         value: the whole value after it.
+        permanent: the value after it, without its overrides.
         before: the numbers of the writes that its node had seen.
         changes: the registers that it set in the permanent layer. A two-level context has no other.
         leaves: what it set in the layer of overrides.
@@ -129,6 +130,7 @@ class Write:
     time: float
     base: Any
     value: Any
+    permanent: Any
     before: frozenset[int]
     changes: Texts
     leaves: Texts = field(default_factory=dict)

@@ -92,7 +92,8 @@ def _check_loss(state: State, write: Write, path: Path, text: str, known: Sequen
         raise BrokenError(f"the override of {path} by {write} ended early in {state.tag}")
     is_resolved = any(each.knew(write) and overlaps(flag, [*each.changes, *each.leaves]) for each in known)
     # It is no conflict while the permanent value is the same. That may have been overwritten since.
-    was_same = any(fields_of(each.value).get(path, ABSENT) == text for each in known if overlaps(path, each.changes))
+    writers = [each for each in known if overlaps(path, each.changes)]
+    was_same = any(fields_of(each.permanent).get(path, ABSENT) == text for each in writers)
     if not (
         is_listed(state, write, path)
         or is_resolved

@@ -75,7 +75,8 @@ class Referee:
         if rollout_in(base.whole) != rollout_in(made.whole):
             layers["changes"][ROLLOUT,] = str(rollout_in(made.whole))
         kind = {"is_two_level": is_two_level, "is_temporary": intent.for_s > 0, "is_way_back": bool(intent.expires)}
-        write = Write(len(self._writes), *dot, made.author, time, base.whole, made.whole, truth, **layers, **kind)
+        values = base.whole, made.whole, permanent_of(made)
+        write = Write(len(self._writes), *dot, made.author, time, *values, truth, **layers, **kind)
         if not is_two_level and self.exact:
             self._judge_time(write, made.time)
         if not (node.old or node.ignores_deep):
