@@ -18,9 +18,9 @@ from twisted.logger import (
 from twisted.python.usage import UsageError
 
 from onevalue.cli.verb import Exit
+from onevalue.daemon import makeService
 from onevalue.node.options import Options
 from onevalue.node.process import stop
-from onevalue.tap import makeService
 
 
 class RunOptions(Options):

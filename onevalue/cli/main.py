@@ -28,7 +28,6 @@ from onevalue.common.errors import (
     UnconfirmedError,
     UnreachableError,
 )
-from onevalue.common.garbage import uncollected
 
 RUN = "run"
 """The verb that starts a node. It has the options of `twistd onevalue`, so Twisted reads them, not argparse."""
@@ -151,8 +150,7 @@ def _carry_out(chosen: str, words: Sequence[str]) -> int:
         return _say(f"there is no command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
     module, name, _ = VERBS[chosen]
     try:
-        with uncollected():
-            found = getattr(import_module(module), name)
+        found = getattr(import_module(module), name)
         status = int(found(words)) if chosen == RUN else _ask(chosen, found, words)
         sys.stdout.flush()
     except BrokenPipeError:  # the reader of a pipe has gone, as with `| head`

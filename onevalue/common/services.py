@@ -17,6 +17,7 @@ from twisted.internet.protocol import ServerFactory
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.metrics import ClientFigures
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Address, Reactor, host_port
@@ -127,7 +128,7 @@ class ClientsService(ListeningService, ServerFactory):
     def __init__(self, reactor: Reactor, address: Address, connections_max: int, events: Sequence[str]) -> None:
         host, port = address
         kind = TCP6ServerEndpoint if ":" in host else TCP4ServerEndpoint
-        super().__init__(kind(reactor, port, interface=host))
+        super().__init__(kind(EarlyPorts(reactor), port, interface=host))
         self._factory = self
         self.reactor = reactor
         self.connections_max = connections_max

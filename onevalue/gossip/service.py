@@ -80,6 +80,9 @@ class GossipService(Observed, Service):
 
     log = Logger()
 
+    name = "gossip"
+    stop_time_s = LEAVE_TIME_MAX_S
+
     def __init__(
         self,
         *,

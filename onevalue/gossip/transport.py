@@ -17,6 +17,7 @@ from twisted.internet.protocol import DatagramProtocol
 from twisted.internet.udp import Port
 from twisted.python.failure import Failure
 
+from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.scheduler import Worker
 from onevalue.common.types import Address, Reactor
@@ -98,7 +99,9 @@ class Sockets:
         bind: numeric host, and port.
         envelope: label and keys.
         stream_time_max_s: seconds that a stream opened by another node may take.
-        take_call: gets each connection with calls of other nodes; None: a call is a malformed stream.
+
+    Attributes:
+        take_call: builds the protocol for HTTP calls from other nodes. Without it, a call is a malformed stream.
     """
 
     def __init__(
@@ -108,13 +111,12 @@ class Sockets:
         bind: Address,
         envelope: Envelope,
         stream_time_max_s: float,
-        take_call: TakeCall | None = None,
     ) -> None:
         self._reactor = reactor
         self._bind = bind
         self._envelope = envelope
         self._stream_time_max_s = stream_time_max_s
-        self._take_call = take_call
+        self.take_call: TakeCall | None = None
         self._ports: list[Any] = []  # IListeningPort of UDP and TCP, which annotate stopListening differently
         self._udp: Udp | None = None
         self._connections: Connections | None = None
@@ -133,13 +135,14 @@ class Sockets:
             envelope=self._envelope,
             time_max_s=self._stream_time_max_s,
             receiver=receiver,
-            take_call=self._take_call,
+            take_call=self.take_call,
         )
-        self._ports.append(self._reactor.listenUDP(port, udp, interface=host, maxPacketSize=RECEIVE_BUFFER))
+        listener = EarlyPorts(self._reactor)
+        self._ports.append(listener.listenUDP(port, udp, interface=host, maxPacketSize=RECEIVE_BUFFER))
         with suppress(OSError):  # some systems refuse what is above their limit
             self._ports[0].getHandle().setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, UDP_BUFFER)
         try:
-            self._ports.append(self._reactor.listenTCP(port, connections.factory, ACCEPT_QUEUE_MAX, host))
+            self._ports.append(listener.listenTCP(port, connections.factory, ACCEPT_QUEUE_MAX, host))
         except Exception:
             self._ports.pop().stopListening()
             raise

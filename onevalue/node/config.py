@@ -147,7 +147,7 @@ class NodeConfig:
         VOTERS_MAX,
         verbatim="The list must be the same on all hosts. How to have other voters: docs/strict.md",
         beside_agent=False,
-        guest="consensus",
+        feature="consensus",
     )
     forget_voters: bool = option(
         "--forget-voters: make a strict cluster open again, from what this node knows ([strict.md](strict.md)). All"
@@ -155,7 +155,7 @@ class NodeConfig:
         yes_or_no,
         False,
         beside_agent=False,
-        guest="consensus",
+        feature="consensus",
     )
     task_voters: tuple[str, ...] = option_list(
         "--task-voters NAME: the nodes that decide who runs a task by `onevalue once`, a comma list of three or five,"
@@ -165,7 +165,7 @@ class NodeConfig:
         words="those of `--voters`",
         verbatim="The list must be the same on all hosts. How to have other voters: docs/once.md",
         beside_agent=False,
-        guest="tasks",
+        feature="tasks",
     )
     tags: tuple[tuple[str, str], ...] = option_list(
         "--tag KEY=VALUE: a tag that all members see; may be repeated",
@@ -216,14 +216,14 @@ class NodeConfig:
         "--ofrep: answer programs that ask for feature flags by OFREP ([feature-flags.md](feature-flags.md))",
         yes_or_no,
         False,
-        guest="flags",
+        feature="flags",
     )
     redis: Address | None = option(
         "--redis [HOST:]PORT: where clients of Redis read and write the value ([redis.md](redis.md)), on loopback"
         " unless HOST is given. Their AUTH takes the tokens of `--token-file`",
         partial(_local_address, REDIS_PORT_DEFAULT),
         None,
-        guest="redis",
+        feature="redis",
     )
 
     # The value
@@ -249,14 +249,14 @@ class NodeConfig:
         "--value-file FILE: a file that always holds the value ([value-file.md](value-file.md))",
         check_path,
         None,
-        guest="files",
+        feature="files",
     )
     value_dir: Path | None = option(
         "--value-dir FOLDER: a folder that always holds the members of the value as files, laid out as a mounted"
         " ConfigMap ([value-file.md](value-file.md#a-folder-as-of-a-configmap))",
         check_folder,
         None,
-        guest="files",
+        feature="files",
     )
     data_dir: Path | None = option(
         "--data-dir FOLDER: the folder in which the node keeps the value",
@@ -328,7 +328,7 @@ class NodeConfig:
         _rpc_address,
         None,
         beside_agent=False,
-        guest="serf_rpc",
+        feature="serf_rpc",
     )
     rpc_auth_file: AuthFile | None = option(
         "--rpc-auth-file FILE: its first line is the key that those tools must know. SIGHUP reads the file again",

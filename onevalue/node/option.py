@@ -52,7 +52,7 @@ class Option:
         verbatim: how to change the text on all hosts, if it says who a node is. A running cluster may count on quotes
             and blanks in it, so they stay.
         is_json: the text is JSON, so its quotes count.
-        guest: the folder that brings what the option asks for, if the node can do without (web/feature.py).
+        feature: the directory in features/ that implements the option, if any (feature.py).
     """
 
     usage: str
@@ -65,7 +65,7 @@ class Option:
     beside_agent: bool = True
     verbatim: str = ""
     is_json: bool = False
-    guest: str = ""
+    feature: str = ""
 
     @property
     def name(self) -> str:

@@ -1,10 +1,9 @@
-"""The node: one MultiService that starts its parts together, and stops them one after the other."""
+"""The root service of a node. tap.py adds its children."""
 
 import errno
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from typing import Any
 
 from twisted.application.service import IService, MultiService, Service
@@ -14,11 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.services import ListeningService
-from onevalue.gossip.service import LEAVE_TIME_MAX_S
-from onevalue.node.assembly import Parts, World
-from onevalue.node.systemd import Notices
-from onevalue.store.journal.journal import CLOSE_TIMEOUT_S
+from onevalue.node.assembly import Parts
 
 STOP_TIME_MAX_S = 1.0
 """Time that a part may take to stop beyond its own budget. Then the next part stops all the same."""
@@ -34,14 +29,6 @@ REMEDIES = {
 """What to do when the system refuses to listen, by its error number."""
 
 
-@dataclass(frozen=True, slots=True)
-class Stop:
-    """One step of stopping: a function, and for how many seconds its Deferred may keep the next step waiting."""
-
-    what: Callable[[], Any]
-    time_max_s: float = STOP_TIME_MAX_S
-
-
 class StartError(SystemExit, Exception):
     """The node cannot start. The process ends with status 1, without a traceback.
 
@@ -54,21 +41,25 @@ class StartError(SystemExit, Exception):
 
 
 class Node(MultiService):
-    """Start the parts in one order, and stop them in another.
+    """A MultiService that stops its children one at a time, each within a deadline.
 
-    Args:
-        clock: for the deadlines of stopping.
-        children: the parts, in the order of their start.
-        stops: the steps of stopping, in their order.
+    Attributes:
+        stop_order: the children to stop first, and functions to call between them. The other children stop after
+            these, in the order in which they were added. A child's `stop_time_s` extends its deadline.
+        parts: the store, the writer and the other components.
     """
 
     log = Logger()
+    parts: Parts
 
-    def __init__(self, clock: IReactorTime, children: Sequence[IService], stops: Sequence[Stop]) -> None:
+    def __init__(self, clock: IReactorTime) -> None:
         super().__init__()
         self._clock = clock
-        self._stops = tuple(stops)
         self._waiters: list[Deferred[None]] = []
+        self.stop_order: list[IService | Callable[[], object]] = []
+
+    def add(self, *children: IService) -> None:
+        """Add children. They start in this order."""
         for child in children:
             child.setServiceParent(self)
 
@@ -95,17 +86,18 @@ class Node(MultiService):
         waiter: Deferred[None] = Deferred()
         self._waiters.append(waiter)
         if len(self._waiters) == 1:
-            self._stop_next(list(self._stops))
+            self._stop_next([*self.stop_order, *(child for child in self if child not in self.stop_order)])
         return waiter
 
-    def _stop_next(self, left: list[Stop]) -> None:
+    def _stop_next(self, left: list[Any]) -> None:
         if not left:
             waiters, self._waiters = self._waiters, []
             for waiter in waiters:
                 waiter.callback(None)
             return
-        stop = left.pop(0)
-        stopping: Deferred[Any] = maybeDeferred(stop.what).addTimeout(stop.time_max_s, self._clock)
+        step = left.pop(0)
+        stopping: Deferred[Any] = maybeDeferred(getattr(step, "stopService", step))
+        stopping.addTimeout(getattr(step, "stop_time_s", 0.0) + STOP_TIME_MAX_S, self._clock)
         stopping.addErrback(self._failed).addCallback(lambda _: self._stop_next(left))
 
     def _failed(self, failure: Failure) -> None:
@@ -123,57 +115,6 @@ class Node(MultiService):
             why = _why_not(error)
             self.log.critical("onevalue: {why}", why=why)
             raise StartError(why) from None
-
-
-def make_node(
-    parts: Parts,
-    world: World,
-    *,
-    web: ListeningService | None = None,
-    debug: Service | None = None,
-    reloading: Service | None = None,
-    onlookers: Sequence[Service] = (),
-    notices: Notices | None = None,
-) -> Node:
-    """Make one service of all parts. It starts and stops them in the order in which no write is lost.
-
-    Args:
-        parts: of the node.
-        world: what the node needs from outside.
-        web: the HTTP server.
-        debug: writes the members and the state to the log.
-        reloading: has files read again at SIGHUP.
-        onlookers: services about the process itself. They stop after all other parts.
-        notices: tells systemd how the node is. It stops last.
-    """
-    copies = [service for feature in parts.features for service in feature.copies]
-    # In the order of the options. So voters stop before the servers: who waits for a decision gets an answer.
-    services = [service for feature in parts.features for service in feature.services]
-    first = [*copies, parts.broadcaster, *services, parts.keeper, debug, web]
-    then = [parts.membership, reloading, *onlookers, notices]
-    children = [child for child in (*first, *then) if child is not None]
-    stops = [
-        *([] if notices is None else [Stop(notices.stopping)]),
-        Stop(parts.writer.close),  # before this node leaves: nobody would hear of a later write
-        *_stop_of(reloading, debug, parts.keeper),  # before the others leave, or the journal would forget them
-        # Leave the cluster first: then no member takes this node for failed.
-        Stop(parts.membership.stopService, LEAVE_TIME_MAX_S + STOP_TIME_MAX_S),
-        Stop(parts.keeper.keep_clocks),  # the leave has a Lamport time of its own
-        *_stop_of(parts.broadcaster),
-        *_stop_of(*services, web),  # only now: one of their clients may have asked this node to leave, and waits
-        Stop(parts.writer.when_idle),  # a disk that hangs may keep the writer busy for good
-        *_stop_of(*copies),  # nothing changes the value any more, so the files get the last one
-        # After the writer: its last write must reach the disk.
-        Stop(world.journal.close, CLOSE_TIMEOUT_S + STOP_TIME_MAX_S),
-        *_stop_of(*onlookers, notices),  # until here systemd must not take a slow stop for a stall
-    ]
-    return Node(world.reactor, children, stops)
-
-
-def _stop_of(*services: Service | None) -> Iterator[Stop]:
-    for service in services:
-        if service is not None:
-            yield Stop(service.stopService, getattr(service, "stop_time_s", 0.0) + STOP_TIME_MAX_S)
 
 
 def _why_not(error: CannotListenError | OSError) -> str:

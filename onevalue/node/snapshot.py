@@ -25,10 +25,10 @@ CLOCKS_INTERVAL_S = 0.5
 """Time between two looks at the clocks, as in Serf's snapshot (gossip-wire.md 5.14)."""
 
 
-class Keeper(RepeatingService):
+class Snapshotter(RepeatingService):
     """Follow store and membership, and write changes to the journal."""
 
-    name = "keeper"
+    name = "snapshotter"
 
     def __init__(self, *, reactor: IReactorTime, store: Store, membership: IMembership, journal: Journal) -> None:
         super().__init__(reactor, CLOCKS_INTERVAL_S)
@@ -53,9 +53,9 @@ class Keeper(RepeatingService):
         its journal at the next start.
         """
         super().stopService()
-        self.keep_clocks()
+        self.save_clocks()
 
-    def keep_clocks(self) -> None:
+    def save_clocks(self) -> None:
         """Write the clocks to the journal.
 
         Call this after the node has left: its next join must have a later Lamport time than its leave.

@@ -51,6 +51,7 @@ class Broadcaster(Service):
         somebody_to_ask: True if the node must learn the value before it takes writes.
     """
 
+    name = "broadcaster"
     log = Logger()
 
     def __init__(

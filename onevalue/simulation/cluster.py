@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
+from typing import cast
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import ConnectError
@@ -14,7 +15,7 @@ from twisted.internet.error import ConnectError
 from onevalue.common.addresses import http_at
 from onevalue.common.errors import NotReadyError, RemoteProtocolError, UndecipherableError
 from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY
-from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Incarnation
+from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Incarnation, Reactor
 from onevalue.gossip.serf.core import VSN
 from onevalue.gossip.serf.members import Roster, SerfMember
 from onevalue.gossip.settings import LAN, SerfSettings, SpreadSettings, SwimSettings
@@ -22,9 +23,12 @@ from onevalue.gossip.swim.members import KnownMembers, MemberRecord, to_bytes
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 from onevalue.gossip.wire.serf_messages import encode_tags
-from onevalue.node.assembly import Embedded, Parts, World, assemble, embed
+from onevalue.node.assembly import Embedded, Parts, assemble, embed
 from onevalue.node.config import NodeConfig
-from onevalue.node.service import Node, make_node
+from onevalue.node.lag import LagProbe
+from onevalue.node.service import Node
+from onevalue.node.store_service import StoreService
+from onevalue.node.world import World
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
 from onevalue.replication.http_exchange import answer_statement, understand_answer
@@ -37,7 +41,8 @@ from onevalue.simulation.network import Endpoint, HttpAnswer, Link, Network
 from onevalue.store.journal.identity import Home
 from onevalue.store.journal.journal import Journal, memory_journal
 from onevalue.store.state import State
-from onevalue.web.feature import calls_of
+from onevalue.tap import service_tree
+from onevalue.web.extension import calls_of
 
 Known = tuple[KnownMembers, Mapping[str, SerfMember]]
 """Members that a node knows from the start, as SWIM and as Serf keep them."""
@@ -195,12 +200,14 @@ class Cluster:
             new_id=lambda: entropy(8).hex(),
             home=Home(host.name),
             signer=signer,
+            transport=endpoint,
+            lag=LagProbe(cast("Reactor", clock)),
         )
         config = self._config(host, join)
-        embedded = embed(config, world, endpoint)
-        parts = assemble(config, world, embedded.service, embedded.targets)
+        embedded, store = embed(config, world), StoreService(config, world)
+        parts = assemble(config, world, store, embedded.service)
         endpoint.http = partial(_notify, parts, signer, journal, clock)
-        return SimNode(host.name, clock, endpoint, parts, embedded, make_node(parts, world), self.clock.now)
+        return SimNode(host.name, clock, endpoint, parts, embedded, service_tree(store, parts, [], []), self.clock.now)
 
     def crash(self, host: Host, *, power: bool = False) -> None:
         """End the node of a host without a word.

@@ -1,6 +1,7 @@
 """The verb `onevalue simulate`: its options, its progress, and its outcome as a table, JSON or a picture."""
 
 import argparse
+import gc
 import json
 import math
 import os
@@ -14,7 +15,6 @@ from typing import TextIO
 from twisted.logger import globalLogBeginner
 
 from onevalue.cli.verb import Verb
-from onevalue.common.garbage import uncollected
 from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.node.config import PROFILES
 from onevalue.simulation.cluster import Settings
@@ -141,8 +141,11 @@ def _running(err: TextIO, of_total: str = "") -> Iterator[Callable[[float], None
             err.write(f"\rsimulated {virtual_s:.0f}{of_total} s in {now - began:.0f} s ")
             err.flush()
 
-    with uncollected():  # nothing is garbage until the end, and looking through millions of objects takes long
+    gc.disable()  # nothing is garbage until the end, and scanning millions of objects is slow
+    try:
         yield progress
+    finally:
+        gc.enable()
     if told > began:
         err.write("\r" + " " * 60 + "\r")
         err.flush()

@@ -197,7 +197,7 @@ class _Run:
         if self._plan.plain:  # agents have no anti-entropy
             node.parts.broadcaster.disownServiceParent()
         if not self._plan.settings.with_journal:
-            node.parts.keeper.disownServiceParent()
+            node.parts.snapshotter.disownServiceParent()
         node.parts.store.observe(lambda _: self._changed(node))
         node.embedded.service.observe_engine(lambda event: self._heard(node, event))
 

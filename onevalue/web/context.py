@@ -2,9 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
-from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue import __version__
@@ -22,7 +20,6 @@ from onevalue.store.countdown import Countdown
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
-from onevalue.web.feature import Feature
 from onevalue.web.security import Access
 
 
@@ -55,7 +52,6 @@ class Context:
         access: checks tokens.
         host_names: names of this host that browsers may use.
         expects_others: True if this node was started to join others. Then "no other member" means that it is cut off.
-        features: what the options bring that the node can do without.
         cors_origins: web sites whose pages may read here (`--cors-origin`).
     """
 
@@ -83,7 +79,6 @@ class Context:
     access: Access = field(default_factory=Access)
     host_names: Sequence[str] = ()
     expects_others: bool = False
-    features: Sequence[Feature] = ()
     cors_origins: Sequence[str] = ()
 
     @property
@@ -95,7 +90,3 @@ class Context:
     def cluster_size(self) -> int | None:
         """How many hosts there should be, for `ack=majority`; None if nobody has said so (`--cluster-size`)."""
         return self.fleet.cluster_size
-
-    def written(self) -> "Deferred[list[Any]]":
-        """Fire when all copies of the value on this host show the newest state, or soon if they cannot."""
-        return gatherResults([feature.written() for feature in self.features], consumeErrors=True)

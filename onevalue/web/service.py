@@ -5,7 +5,7 @@ Every request passes `security.Guard` before any route runs.
 
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from klein import Klein
@@ -19,7 +19,7 @@ from onevalue.common.services import ListeningService
 from onevalue.common.types import host_port
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
-from onevalue.web.feature import HttpParts
+from onevalue.web.extension import Extension, HttpParts, calls_of
 from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.responses import ErrorLog, answer_errors
 from onevalue.web.routes.cluster import ClusterRoutes
@@ -62,6 +62,7 @@ class WebService(ListeningService):
         reactor: clock and delayed calls.
         endpoint: where to listen.
         context: the parts of the node that the routes use.
+        extensions: what features add.
         connections_max: connections that may be open at the same time.
 
     Attributes:
@@ -79,11 +80,12 @@ class WebService(ListeningService):
         reactor: IReactorTime,
         endpoint: IStreamServerEndpoint,
         context: Context,
+        extensions: Sequence[Extension] = (),
         connections_max: int = CONNECTIONS_MAX,
     ) -> None:
         super().__init__(endpoint)
-        self._factory = self._site = make_site(reactor, context, connections_max)
-        self.calls = make_call_site(reactor, context, self._site)
+        self._factory = self._site = make_site(reactor, context, extensions, connections_max)
+        self.calls = make_call_site(reactor, context, extensions, self._site)
         self._access = context.access
         self._tokens = context.access.tokens
 
@@ -111,12 +113,13 @@ class WebService(ListeningService):
         self._log.info("HTTP at {address}", address=_readable(port.getHost()))  # scripts wait for this line
 
 
-def make_site(reactor: IReactorTime, context: Context, connections_max: int = CONNECTIONS_MAX) -> LimitedSite:
+def make_site(
+    reactor: IReactorTime, context: Context, extensions: Sequence[Extension], connections_max: int = CONNECTIONS_MAX
+) -> LimitedSite:
     """Return the whole server except for its port.
 
-    A new route stands in a fitting file `*_routes.py`, or in the folder of a guest. It has an operation in openapi.py,
-    or in the guest's `Description`, a section in docs/http.md, and outside /v1 a rule in `security.need_of`. Tests name
-    what is missing.
+    A new route goes into routes/ or into a feature. It also needs an OpenAPI operation, a section in docs/http.md and,
+    outside /v1, a rule in `security.need_of`. Tests report what is missing.
     """
     # Cached responses depend on the value and on the last contact, so a change of either clears the cache.
     response_cache = ResponseCache(context.wall_clock)
@@ -126,31 +129,42 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
     traffic = Traffic(connections_max=connections_max, watchers_max=connections_max * WATCHERS_PERCENT_MAX // 100)
     served = Served()
     error_log = ErrorLog(reactor, traffic)
-    watchers = Watchers(reactor, context.store, traffic, context.written)
+    watchers = Watchers(
+        reactor,
+        context.store,
+        traffic,
+        lambda: gatherResults([each.written() for each in extensions], consumeErrors=True),
+    )
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)
     left_off = LeftOff(context.clock, context.wall_clock, context.store, context.journal)
-    for_guests = HttpParts(
-        watchers=watchers, writes=writes, traffic=traffic, served=served, last_change=last_change, left_off=left_off
+    http = HttpParts(
+        watchers=watchers,
+        writes=writes,
+        traffic=traffic,
+        served=served,
+        last_change=last_change,
+        left_off=left_off,
+        extensions=extensions,
     )
     app = Routes()
     for routes in (
         OriginalRoutes(context),
-        GuestRoutes(context),
-        ValueRoutes(context, contact, watchers, writes),
-        HistoryRoutes(context),
-        UndoRoutes(context, writes),
-        ConflictRoutes(context),
+        GuestRoutes(context.signer, context.clock, calls_of(extensions)),
+        ValueRoutes(context, contact, watchers, writes, extensions),
+        HistoryRoutes(context.journal),
+        UndoRoutes(context.undo, context.store, context.writer, context.countdown, writes),
+        ConflictRoutes(context.store, context.writer, context.access),
         watchers,
-        ClusterRoutes(context),
+        ClusterRoutes(context.clock, context.membership),
         FleetRoutes(context),
-        StatusRoutes(context, contact, traffic, last_change, left_off),
-        OpenApiRoutes(context),
+        StatusRoutes(context, extensions, contact, traffic, last_change, left_off),
+        OpenApiRoutes(context.version, context.value_size_max, extensions),
     ):
         routes.add_to(app)
-    for feature in context.features:
-        for of_guest in feature.routes(context, for_guests):
-            of_guest.add_to(app)
+    for feature in extensions:
+        for group in feature.routes(context, http):
+            group.add_to(app)
         if feature.warnings is not None:
             writes.judges.append(feature.warnings)
     answer_errors(app, context.store, error_log)
@@ -172,11 +186,14 @@ def make_site(reactor: IReactorTime, context: Context, connections_max: int = CO
     )
 
 
-def make_call_site(reactor: IReactorTime, context: Context, site: LimitedSite) -> LimitedSite:
+def make_call_site(
+    reactor: IReactorTime, context: Context, extensions: Sequence[Extension], site: LimitedSite
+) -> LimitedSite:
     """Return the server for calls of other nodes at the port of gossip. It counts answers as `site` does."""
     traffic = Traffic(connections_max=callers_admitted(site.traffic.connections_max))
     app = Routes()
-    CallRoutes(context).add_to(app)
+    features = GuestRoutes(context.signer, context.clock, calls_of(extensions))
+    CallRoutes(context.signer, context.spread, context.clock, OriginalRoutes(context), features).add_to(app)
     answer_errors(app, context.store, site.error_log)
     return LimitedSite(
         Guard(app.resource(), [HostCheck([]), refuse_cross_site], reactor, traffic),

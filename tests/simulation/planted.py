@@ -28,7 +28,7 @@ from onevalue.gossip.swim import states as swim_states
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.health.node_status import Holding
-from onevalue.node.snapshot import Keeper
+from onevalue.node.snapshot import Snapshotter
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.replication.bootstrap import Learning
 from onevalue.replication.core import Spread
@@ -154,7 +154,7 @@ BUGS: dict[str, Sequence[_Patch]] = {
     "lives by the wall clock": [(NodeClock, "seconds", lambda self: self._clock.now + self.wall_offset_s)],
     "a leave and a join intent of one time": [
         (serf_members, "leave_rule", _stale_at_equal_times),
-        (Keeper, "keep_clocks", _nothing),
+        (Snapshotter, "save_clocks", _nothing),
         (Healing, "_remind", _nothing),
     ],
     **OF_ROLLOUTS,

@@ -117,7 +117,7 @@ REACTOR = "twisted.internet.reactor"
 
 MODULES = (
     "twisted.plugins.onevalue_plugin",
-    "onevalue.tap",
+    "onevalue.daemon",
     "twisted.scripts.twistd",
     # what a node imports for its options
     "onevalue.features.files.feature",

@@ -28,8 +28,8 @@ from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
 from onevalue.health.inquiry import Inquiry
 from onevalue.health.report import HealthReport
-from onevalue.node.assembly import guests_of
 from onevalue.node.config import NodeConfig
+from onevalue.node.feature import feature_modules
 from onevalue.node.options import Options
 from onevalue.replication import Spread
 from onevalue.replication.signing import Signer
@@ -242,9 +242,10 @@ class WebNode:
             spread=self.spread,
             fleet=self.fleet,
         )
-        if "features" not in more:
+        self.features = more.pop("features", None)
+        if self.features is None:
             config = _config(tuple(more.pop("options", ())))
-            more["features"] = [guest.feature(config, world, parts) for guest in guests_of(config)]
+            self.features = [module.feature(config, world, parts) for module in feature_modules(config)]
         self.context = Context(
             store=self.store,
             writer=writer,
@@ -279,11 +280,11 @@ class WebNode:
             **more,
         )
         if serves:
-            self.site = make_site(self.clock, self.context, connections_max)
+            self.site = make_site(self.clock, self.context, self.features, connections_max)
 
     def start_guests(self) -> "WebNode":
         """Start the services of guests, and return the node."""
-        for feature in self.context.features:
+        for feature in self.features:
             for service in feature.services:
                 service.startService()
         return self
@@ -348,7 +349,7 @@ def start_service(node: WebNode) -> WebService:
     """Start the HTTP service of a node on a reactor in memory. From then on the service has the node's connections."""
     reactor = MemoryReactorClock()
     node.clock = reactor
-    service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080, interface="127.0.0.1"), node.context)
+    service = WebService(reactor, TCP4ServerEndpoint(reactor, 8080, interface="127.0.0.1"), node.context, node.features)
     service.privilegedStartService()
     service.startService()
     [(_, site, *_)] = reactor.tcpServers

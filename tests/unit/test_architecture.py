@@ -12,16 +12,17 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
-from onevalue.node.assembly import EVERY_NODE
 from onevalue.node.config import OPTIONS
+from onevalue.node.feature import EVERY_NODE
 
 ROOT = Path(onevalue.__file__).parent
 
-FEATURES = sorted({*EVERY_NODE, *(option.guest for option in OPTIONS.values())} - {""})
+FEATURES = sorted({*EVERY_NODE, *(option.feature for option in OPTIONS.values())} - {""})
 
 LAYERS = (
     ("run", "__main__"),
-    ("tap", "simulation"),
+    ("daemon", "simulation"),
+    ("tap",),
     ("features",),
     ("node", "cli"),
     ("web", "client"),
@@ -144,15 +145,12 @@ class ImportTests(SynchronousTestCase):
             found = [each for each in own(imports(tree)) if each.partition(".")[0] not in allowed]
             assert found == [], f"{name} imports {found}"
 
-    def test_no_modules_import_each_other_in_a_circle(self) -> None:
-        """Not even through others."""
+    def test_there_are_no_import_cycles(self) -> None:
+        """Imports inside functions and under TYPE_CHECKING count too."""
         trees = modules()
         needs = {
-            name: {
-                each if each in trees else each.rpartition(".")[0]
-                for each in own([one for node in when_imported(tree) for one in _imported_by(node)])
-            }
-            & trees.keys() - {name}
+            name: {each if each in trees else each.rpartition(".")[0] for each in own(imports(tree))}
+            & trees.keys() - {name, ""}
             for name, tree in trees.items()
         }
         assert sorted(TopologicalSorter(needs).static_order()) == sorted(trees)  # a CycleError names the modules
@@ -185,7 +183,6 @@ COMMANDS = (
     "__main__",
     "client",
     "cli",
-    "common.garbage",
     *(f"features.rollouts.{name}" for name in ("command", "hosts", "rolling", "writes", "writes_by_id")),
 )
 """What runs without a node."""
@@ -218,17 +215,17 @@ class ReactorTests(SynchronousTestCase):
     """The reactor is passed in."""
 
     def test_no_module_imports_the_reactor_at_its_top(self) -> None:
-        """`tap` and `onevalue run` do so inside a function: the import chooses the reactor for good."""
+        """The entry points import it inside a function: the import chooses the reactor for good."""
         for name, tree in modules().items():
             everywhere = [each for each in imports(tree) if each.startswith("twisted.internet.reactor")]
-            assert everywhere == [] or name in {"tap", "run"}, name
+            assert everywhere == [] or name in {"node.host", "daemon", "run"}, name
             top = [each for node in when_imported(tree) for each in _imported_by(node)]
             assert [each for each in top if each.startswith("twisted.internet.reactor")] == [], name
 
     def test_no_module_uses_global_chance(self) -> None:
-        """A run could not be repeated; `tap` makes the one source of chance, and the simulator has its seeds."""
+        """A run could not be repeated; `node/host.py` makes the one random source, and the simulator has its seeds."""
         for name, tree in modules().items():
-            if name.partition(".")[0] not in {"tap", "simulation"}:
+            if not is_within(name, ("node.host", "simulation")):
                 assert [each for each in imports(tree) if each.partition(".")[0] == "random"] == [], name
 
 

@@ -1,22 +1,5 @@
-"""The plugin that gives `twistd onevalue`."""
-
-from typing import Any
+"""The `twistd onevalue` plugin. The service tree is in onevalue/tap.py; onevalue/daemon.py adds signals and systemd."""
 
 from twisted.application.service import ServiceMaker
 
-from onevalue.common.garbage import uncollected
-
-
-class _Node(ServiceMaker):
-    @property
-    def options(self) -> Any:
-        with uncollected():  # this loads all modules of a node
-            return super().options
-
-
-onevalue = _Node(
-    "OneValue",
-    "onevalue.tap",
-    "A node of a distributed one-value database.",
-    "onevalue",
-)
+onevalue = ServiceMaker("OneValue", "onevalue.daemon", "A node of a distributed one-value database.", "onevalue")

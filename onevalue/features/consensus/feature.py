@@ -7,12 +7,13 @@ from onevalue.features.consensus.admission import LINEAGE_CALL, Admission
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.consensus.forgetting import forget_voters
 from onevalue.features.consensus.readiness import WRITES
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.copied import CopiedFolder
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.journal.journal import Journal
-from onevalue.web.feature import Feature
 
 OLD_SHOWN_MAX = 3
 """Members that a sentence about old ones names."""

@@ -7,9 +7,10 @@ from twisted.internet.defer import gatherResults
 from onevalue.common.problems import Trouble
 from onevalue.features.files.value_dir import ValueDir
 from onevalue.features.files.value_file import ValueFile
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
-from onevalue.web.feature import Feature
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 
 HEALTHY = "1: the last write of the value into this place succeeded."
 

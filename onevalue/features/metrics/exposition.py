@@ -20,7 +20,7 @@ from onevalue.store.state import State, context_of
 from onevalue.store.store import Source
 from onevalue.web.context import Context
 from onevalue.web.counters import Served, Traffic
-from onevalue.web.feature import Feature, HttpParts
+from onevalue.web.extension import Extension, HttpParts
 
 MALFORMED = ("malformed", "serf_malformed", "mislabelled", "undecipherable", "events_malformed")
 """Counters of unreadable messages; each is a kind of `onevalue_malformed_total`."""
@@ -81,7 +81,7 @@ class Exposition(Collector):
         yield from _journal(context)
         yield from _reactor(context.lag())
         yield from _http(self._http.traffic, self._http.served)
-        yield from _features(context.features)
+        yield from _features(self._http.extensions)
 
 
 class OwnProcess(ProcessCollector):
@@ -257,7 +257,7 @@ def _http(traffic: Traffic, served: Served) -> Iterator[Metric]:
     yield _gauge("onevalue_http_watchers_max", "Limit of streams and waiting reads.", traffic.watchers_max)
 
 
-def _features(features: Iterable[Feature]) -> Iterator[Metric]:
+def _features(features: Iterable[Extension]) -> Iterator[Metric]:
     gauges = dict(ZERO_WHEN_OFF)
     for feature in features:
         gauges |= feature.gauges()

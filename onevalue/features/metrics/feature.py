@@ -1,11 +1,13 @@
 """What every node tells Prometheus."""
 
 from onevalue.features.metrics.routes import MetricsRoutes
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
-from onevalue.web.feature import Description, Feature
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 from onevalue.web.openapi.components import text_answer
 from onevalue.web.openapi.document import operation
+from onevalue.web.openapi.schemas import Description
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:

@@ -13,7 +13,7 @@ from twisted.web.iweb import IRequest
 
 from onevalue.features.metrics.arrivals import Arrivals
 from onevalue.web.context import Context
-from onevalue.web.feature import HttpParts
+from onevalue.web.extension import HttpParts
 
 if TYPE_CHECKING:
     from onevalue.features.metrics.exposition import Exposition

@@ -1,9 +1,8 @@
 """What the OpenAPI description says of the live page."""
 
 from onevalue.features.page.facts import NOTHING_WRONG
-from onevalue.web.feature import Description
 from onevalue.web.openapi.components import answer, text_answer
-from onevalue.web.openapi.document import Operation, operation
+from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import (
     COUNT,
     FLAG,
@@ -11,6 +10,8 @@ from onevalue.web.openapi.schemas import (
     SECONDS,
     SECONDS_OR_NULL,
     TEXT,
+    Description,
+    Operation,
     Part,
     credit,
     hosts,

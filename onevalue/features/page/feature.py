@@ -3,9 +3,10 @@
 from onevalue.features.page.description import description
 from onevalue.features.page.files import PageRoutes
 from onevalue.features.page.lookout import Lookout
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
-from onevalue.web.feature import Feature
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:

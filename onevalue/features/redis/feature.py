@@ -8,9 +8,10 @@ from onevalue.common.scheduler import Turns
 from onevalue.common.types import Address, host_port
 from onevalue.features.redis.database import Database
 from onevalue.features.redis.server import RedisService
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
-from onevalue.web.feature import Feature
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 from onevalue.web.security import Access
 
 

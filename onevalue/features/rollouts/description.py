@@ -2,10 +2,21 @@
 
 from onevalue.features.rollouts.routes import ETAG, ID
 from onevalue.store.heartbeats import STATES
-from onevalue.web.feature import Description
 from onevalue.web.openapi.components import CREDIT, answer
 from onevalue.web.openapi.document import operation
-from onevalue.web.openapi.schemas import FLAG, GENERATION, NAME, OBJECT, TEXT, fields, listed, record, ref, words
+from onevalue.web.openapi.schemas import (
+    FLAG,
+    GENERATION,
+    NAME,
+    OBJECT,
+    TEXT,
+    Description,
+    fields,
+    listed,
+    record,
+    ref,
+    words,
+)
 
 
 def description() -> Description:

@@ -6,10 +6,11 @@ from onevalue.features.rollouts.description import description
 from onevalue.features.rollouts.heartbeats import Heartbeats
 from onevalue.features.rollouts.routes import RolloutRoutes
 from onevalue.features.rollouts.service import RolloutReturn
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 from onevalue.store.store import Store
-from onevalue.web.feature import Feature
 
 HOSTS = "Hosts that have the new value of a rollout; 0 without one."
 

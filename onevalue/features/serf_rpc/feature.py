@@ -8,10 +8,11 @@ from onevalue.common.addresses import is_loopback
 from onevalue.common.types import Address, host_port
 from onevalue.features.serf_rpc.commands import sections
 from onevalue.features.serf_rpc.server import RpcService
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
 from onevalue.node.process import stop
-from onevalue.web.feature import Feature
+from onevalue.node.world import World
 
 if TYPE_CHECKING:
     from onevalue.gossip.service import GossipService

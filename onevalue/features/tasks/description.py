@@ -2,10 +2,9 @@
 
 from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.features.tasks.register import DEEDS, NAME, RUN, STATUS_MAX
-from onevalue.web.feature import Description
 from onevalue.web.openapi.components import answer
 from onevalue.web.openapi.document import operation
-from onevalue.web.openapi.schemas import COUNT, TEXT, Part, fields, listed, number, record, ref, words
+from onevalue.web.openapi.schemas import COUNT, TEXT, Description, Part, fields, listed, number, record, ref, words
 
 
 def description() -> Description:

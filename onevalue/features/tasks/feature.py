@@ -5,11 +5,12 @@ from functools import partial
 from onevalue.features.tasks.description import description
 from onevalue.features.tasks.routes import TaskRoutes
 from onevalue.features.tasks.service import Tasks
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.journal.journal import memory_journal, open_journal
-from onevalue.web.feature import Feature
 
 PATH = "/strict/tasks"
 """Where nodes take the calls of each other."""

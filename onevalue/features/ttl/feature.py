@@ -4,10 +4,11 @@ from dataclasses import replace
 
 from onevalue.features.ttl.clock_skew import ClockSkew
 from onevalue.features.ttl.service import CountdownSaver, Expirer
-from onevalue.node.assembly import Parts, World
+from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
 from onevalue.replication.sync_messages import Statement
-from onevalue.web.feature import Feature
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:  # noqa: ARG001  # it has no option

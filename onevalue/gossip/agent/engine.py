@@ -71,6 +71,8 @@ class AgentEngine(AgentRequests, Observed, Service):
         clocks: Lamport times to begin with, of members, events and queries.
     """
 
+    name = "gossip"
+    stop_time_s = STOP_TIME_MAX_S
     log = Logger()
 
     def __init__(

@@ -10,19 +10,19 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from functools import cached_property
-from typing import TypeAlias
 
 from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
-from onevalue.web.context import Context
-from onevalue.web.feature import Description
+from onevalue.web.extension import Extension
 from onevalue.web.openapi.components import ANYWHERE, CREDIT, PARAMETERS, answer, errors, text_answer
 from onevalue.web.openapi.schemas import (
     FLAG,
     OBJECT,
     TEXT,
+    Description,
+    Operation,
     Part,
     record,
     ref,
@@ -42,8 +42,10 @@ elsewhere a line of text."""
 class OpenApiRoutes:
     """GET /v1/openapi.json."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, version: str, value_size_max: int, extensions: Sequence[Extension]) -> None:
+        self._version = version
+        self._value_size_max = value_size_max
+        self._extensions = extensions
 
     def add_to(self, app: Klein) -> None:
         """Register the route on `app`."""
@@ -57,13 +59,9 @@ class OpenApiRoutes:
     @cached_property
     def _description(self) -> tuple[bytes, str]:
         """The body and its tag, made for the first client that asks."""
-        guests = [feature.description() for feature in self._context.features]
-        body = json.dumps(document(self._context.version, self._context.value_size_max, guests)).encode()
+        guests = [extension.description() for extension in self._extensions]
+        body = json.dumps(document(self._version, self._value_size_max, guests)).encode()
         return body, hashlib.sha256(body).hexdigest()[:16]
-
-
-Operation: TypeAlias = tuple[str, str, Part]
-"""Method, path and description."""
 
 
 def document(version: str, value_size_max: int, guests: Sequence[Description]) -> Part:

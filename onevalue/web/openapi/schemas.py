@@ -1,6 +1,7 @@
 """The schemas of all JSON in requests and answers, for the OpenAPI description (JSON Schema, draft 2020-12)."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from onevalue.common.limits import QUERY_TIME_MAX_S
@@ -12,10 +13,21 @@ from onevalue.health.hosts import CONDITIONS
 from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.store.state import AUTHOR_SIZE_MAX, GENERATION_MAX, MESSAGE_SIZE_MAX, ORIGIN_LENGTH_MAX
 from onevalue.store.store import Source
-from onevalue.web.feature import Description
 
 Part: TypeAlias = dict[str, Any]
 """A piece of the description, as JSON."""
+
+Operation: TypeAlias = tuple[str, str, Part]
+"""Method, path and description."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Description:
+    """What a feature adds to /v1/openapi.json: routes, named schemas, and optional fields of /v1/status."""
+
+    operations: Sequence[Operation] = ()
+    schemas: Part = field(default_factory=dict)
+    status: Part = field(default_factory=dict)
 
 
 def ref(name: str, kind: str = "schemas") -> Part:

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import asdict
 
 from klein import Klein
+from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.web.iweb import IRequest
 
@@ -16,8 +17,8 @@ from onevalue.common.errors import BusyError, LocalProtocolError
 from onevalue.common.key_text import decode_key
 from onevalue.common.limits import QUERY_TIME_MAX_S
 from onevalue.common.members import EVENT_NAME, KeyResult, Member, QueryRequest, Status
+from onevalue.common.membership import IMembership
 from onevalue.replication.peers import http_url
-from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, answer_json, answer_json_bytes
 
@@ -37,8 +38,9 @@ class ClusterRoutes:
     show fingerprints, never keys.
     """
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, clock: IReactorTime, membership: IMembership) -> None:
+        self._clock = clock
+        self._membership = membership
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
@@ -52,7 +54,7 @@ class ClusterRoutes:
 
     async def members(self, request: IRequest) -> bytes:
         """Answer with all members, and the estimated round trip to each from this node or from `rtt_from`."""
-        membership = self._context.membership
+        membership = self._membership
         members = membership.members()
         origin = text(request.args, "rtt_from") or membership.local_name
         if all(member.name != origin for member in members):
@@ -62,7 +64,7 @@ class ClusterRoutes:
 
     async def targets(self, request: IRequest) -> bytes:
         """Answer with the nodes for Prometheus' http_sd_configs; also failed ones, or no alert would name them."""
-        membership = self._context.membership
+        membership = self._membership
         members = {member.name: member for member in [*membership.lost(), *membership.members()]}.values()
         ours = [member for member in members if http_url(member) and member.status is not Status.LEFT]
         return answer_json_bytes(request, (await self._listed(ours, _target)).encode())
@@ -72,7 +74,7 @@ class ClusterRoutes:
         texts: list[str] = []
         for start in range(0, len(members), MEMBERS_PER_TURN):
             if start:
-                await deferLater(self._context.clock, 0, lambda: None)
+                await deferLater(self._clock, 0, lambda: None)
             texts += [json.dumps(document_of(member)) for member in members[start : start + MEMBERS_PER_TURN]]
         return f"[{', '.join(texts)}]"
 
@@ -92,7 +94,7 @@ class ClusterRoutes:
             timeout_s=timeout_s,
         )
         with _refusals_answered():
-            result = await self._context.membership.query(asked)
+            result = await self._membership.query(asked)
         answers = [{"from": sender, **_payload(payload)} for sender, payload in result.answers]
         return answer_json(request, {"acks": list(result.acks), "answers": answers})
 
@@ -104,14 +106,14 @@ class ClusterRoutes:
             raise ProblemError(400, f"events named {EVENT_NAME} carry the value: write it with PUT /v1/value")
         coalesce = body.optional("coalesce", (bool,), default=False)
         with _refusals_answered():
-            await self._context.membership.send_event(name, body.payload(), coalesce)
+            await self._membership.send_event(name, body.payload(), coalesce)
         return answer_json(request, {"sent": name})
 
     async def force_leave(self, request: IRequest) -> bytes:
         """Mark a failed member as left. With `prune`, forget the member."""
         body = Body(request, ("name", "prune"))
         name, prune = body.text("name"), body.optional("prune", (bool,), default=False)
-        membership = self._context.membership
+        membership = self._membership
         found = {member.name: member for member in [*membership.lost(), *membership.members()]}.get(name)
         if found is None:
             raise ProblemError(404, f"no member is called {name!r}")
@@ -127,7 +129,7 @@ class ClusterRoutes:
         """Answer with the fingerprints of all keys, and how many members have each."""
         _demand_this_host(request)
         with _refusals_answered():
-            result = await self._context.membership.change_keys("list", b"", 0)
+            result = await self._membership.change_keys("list", b"", 0)
         return _answer_keys(request, result)
 
     async def change_keys(self, request: IRequest, action: str) -> bytes:
@@ -144,12 +146,12 @@ class ClusterRoutes:
         if action == "remove" and not force:
             self._demand_no_failed_members()
         with _refusals_answered():
-            result = await self._context.membership.change_keys(action, key, relay_factor)
+            result = await self._membership.change_keys(action, key, relay_factor)
         return _answer_keys(request, result)
 
     def _demand_no_failed_members(self) -> None:
         """Raise ProblemError (409) if a member has failed: that member may have no other key to come back with."""
-        membership = self._context.membership
+        membership = self._membership
         missing = [m.name for m in [*membership.members(), *membership.lost()] if m.status is Status.FAILED]
         if missing:
             names = ", ".join(missing[:MISSING_SHOWN_MAX])

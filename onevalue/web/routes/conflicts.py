@@ -6,9 +6,11 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import ConflictError
 from onevalue.document.paths import Path, path_text
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
-from onevalue.web.context import Context
+from onevalue.store.store import Store
+from onevalue.store.writer import Writer
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, answer_json
+from onevalue.web.security import Access
 from onevalue.web.views.merges import lost_told
 from onevalue.web.write_request import credit_of
 
@@ -16,8 +18,10 @@ from onevalue.web.write_request import credit_of
 class ConflictRoutes:
     """POST /v1/dismiss."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, store: Store, writer: Writer, access: Access) -> None:
+        self._store = store
+        self._writer = writer
+        self._access = access
 
     def add_to(self, app: Klein) -> None:
         """Register the route on `app`."""
@@ -26,13 +30,13 @@ class ConflictRoutes:
     async def dismiss(self, request: IRequest) -> bytes:
         """Dismiss the conflicts at or below a path, and respond with them. If there are none, write nothing."""
         path = Body(request, ("names",)).texts("names")
-        author, reason = credit_of(request, self._context.access)
-        before = self._context.store.current
+        author, reason = credit_of(request, self._access)
+        before = self._store.current
         if any(_affected(before, path).values()):
             what = f"dismissed the conflicts of {path_text(path)}" if path else "dismissed all conflicts"
             message = shortened(f"{what}: {reason}" if reason else what, MESSAGE_SIZE_MAX)
             try:
-                before = await self._context.writer.dismiss(path, author=author, message=message)
+                before = await self._writer.dismiss(path, author=author, message=message)
             except ConflictError as error:
                 raise ProblemError(409, str(error)) from None
         return answer_json(request, _affected(before, path))

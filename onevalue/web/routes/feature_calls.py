@@ -1,14 +1,16 @@
 """The routes through which guests call their kind on other nodes. Nodes sign these calls, as those to /notify."""
 
+from collections.abc import Mapping
+
 from klein import Klein
+from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from onevalue.common.errors import JournalError, UndecipherableError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.voters import NO_CALLS
-from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
-from onevalue.web.context import Context
-from onevalue.web.feature import calls_of
+from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
+from onevalue.web.extension import AnswerCall
 from onevalue.web.requests import header
 from onevalue.web.responses import ProblemError, answer_json_bytes
 from onevalue.web.security import log_refusal
@@ -24,11 +26,11 @@ class GuestRoutes:
 
     _log = Logger(namespace="onevalue.web")
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
-        self._calls = calls_of(context.features)
+    def __init__(self, signer: Signer, clock: IReactorTime, calls: Mapping[str, AnswerCall]) -> None:
+        self._signer = signer
+        self._calls = calls
         self.paths = tuple({"/strict": None, **self._calls})
-        self._refusals = LimitedLog(self._log, context.clock.seconds)
+        self._refusals = LimitedLog(self._log, clock.seconds)
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
@@ -37,18 +39,18 @@ class GuestRoutes:
 
     async def receive(self, request: LimitedRequest) -> bytes:
         """Answer a call of another node, when what this node says is on its disk."""
-        context, nonce, body = self._context, header(request, NONCE_HEADER), request.content.read()
+        nonce, body = header(request, NONCE_HEADER), request.content.read()
         answering = self._calls.get(request.route)
         if answering is None:
             raise ProblemError(404, NO_CALLS)
         try:
-            context.signer.check_request(nonce, header(request, SIGNATURE_HEADER), body)
+            self._signer.check_request(nonce, header(request, SIGNATURE_HEADER), body)
             answer = await answering(body)
         except UndecipherableError as error:
             log_refusal(self._refusals, request, str(error))
             raise ProblemError(403, str(error)) from None
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
-        for name, value in context.signer.answer(nonce, answer).items():
+        for name, value in self._signer.answer(nonce, answer).items():
             request.setHeader(name.encode(), value.encode())
         return answer_json_bytes(request, answer)

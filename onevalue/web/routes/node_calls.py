@@ -8,12 +8,14 @@ from io import BytesIO
 from typing import Any
 
 from klein import Klein
+from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import MislabelledError, UndecipherableError
 from onevalue.common.logs import LimitedLog
-from onevalue.web.context import Context
+from onevalue.replication import Spread
+from onevalue.replication.signing import Signer
 from onevalue.web.responses import ProblemError
 from onevalue.web.routes.feature_calls import GuestRoutes
 from onevalue.web.routes.original import OriginalRoutes
@@ -25,32 +27,35 @@ class CallRoutes:
 
     _log = Logger(namespace="onevalue.web")
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
-        self._notify = OriginalRoutes(context).notify
-        self._guests = GuestRoutes(context)
-        self._refusals = LimitedLog(self._log, context.clock.seconds)
+    def __init__(
+        self, signer: Signer, spread: Spread, clock: IReactorTime, original: OriginalRoutes, features: GuestRoutes
+    ) -> None:
+        self._signer = signer
+        self._spread = spread
+        self._notify = original.notify
+        self._features = features
+        self._refusals = LimitedLog(self._log, clock.seconds)
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
         app.route("/notify", methods=["POST"])(self.notify)
-        for path in self._guests.paths:
-            app.route(path, methods=["POST"], endpoint=path)(self.call_guest)
+        for path in self._features.paths:
+            app.route(path, methods=["POST"], endpoint=path)(self.call_feature)
 
     async def notify(self, request: IRequest) -> bytes:
         """Take the statement of another node. Answer with this node's statement."""
         return await self._enveloped(request, self._notify)
 
-    async def call_guest(self, request: IRequest) -> bytes:
+    async def call_feature(self, request: IRequest) -> bytes:
         """Answer a call of a guest on another node."""
-        return await self._enveloped(request, self._guests.receive)
+        return await self._enveloped(request, self._features.receive)
 
     async def _enveloped(self, request: IRequest, answer: Callable[[Any], Awaitable[bytes]]) -> bytes:
-        envelope = self._context.signer.envelope
+        envelope = self._signer.envelope
         try:
             request.content = BytesIO(envelope.open_request(request.content.read()))
         except (MislabelledError, UndecipherableError) as error:
-            self._context.spread.counters["statements_unauthenticated"] += 1
+            self._spread.counters["statements_unauthenticated"] += 1
             log_refusal(self._refusals, request, str(error))
             raise ProblemError(403, str(error)) from None
         body = envelope.seal_reply(await answer(request))

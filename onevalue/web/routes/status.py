@@ -1,5 +1,6 @@
 """The routes about this node: /v1/status, and /healthz and /readyz for supervisors."""
 
+from collections.abc import Sequence
 from dataclasses import asdict
 
 from klein import Klein
@@ -9,6 +10,7 @@ from onevalue.common.members import count_by_status
 from onevalue.store.state import State, context_of
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic
+from onevalue.web.extension import Extension
 from onevalue.web.responses import answer_json, answer_text
 from onevalue.web.server.response_cache import ContactSample
 from onevalue.web.views.hosts import health_told
@@ -29,12 +31,14 @@ class StatusRoutes:
     def __init__(
         self,
         context: Context,
+        extensions: Sequence[Extension],
         contact: ContactSample,
         traffic: Traffic,
         last_change: LastChangingWrite,
         left_off: LeftOff,
     ) -> None:
         self._context = context
+        self._extensions = extensions
         self._contact = contact
         self._traffic = traffic
         self._last_change = last_change
@@ -79,7 +83,7 @@ class StatusRoutes:
             "exposure": list(context.exposure()),
             **dict.fromkeys(NULL_WHEN_OFF),
         }
-        for feature in context.features:
+        for feature in self._extensions:
             document |= feature.status()
             if feature.clients is not None:
                 figures = feature.clients()

@@ -7,12 +7,13 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
-from onevalue.replication.undo import CannotUndoError, Reversal, UnknownStateError
+from onevalue.replication.undo import CannotUndoError, Reversal, Undo, UnknownStateError
+from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
-from onevalue.store.store import Condition
+from onevalue.store.store import Condition, Store
 from onevalue.store.timer_changes import timer_changes
-from onevalue.web.context import Context
+from onevalue.store.writer import Writer
 from onevalue.web.requests import Body, text
 from onevalue.web.responses import ProblemError, answer_json_bytes, object_text
 from onevalue.web.views.overrides import serialize_timer_changes
@@ -23,8 +24,11 @@ from onevalue.web.writes import Writes
 class UndoRoutes:
     """GET and POST /v1/undo."""
 
-    def __init__(self, context: Context, writes: Writes) -> None:
-        self._context = context
+    def __init__(self, undo: Undo, store: Store, writer: Writer, countdown: Countdown, writes: Writes) -> None:
+        self._undo = undo
+        self._store = store
+        self._writer = writer
+        self._countdown = countdown
         self._writes = writes
 
     def add_to(self, app: Klein) -> None:
@@ -40,19 +44,19 @@ class UndoRoutes:
             return answer_json_bytes(request, object_text(fields))
         draft = State(Generation(found.current.generation + 1), found.value)
         preview = apply_write(found.current, draft, "", Intent(restores=found.layers))
-        timers = serialize_timer_changes(timer_changes(found.current, preview), self._context.countdown)
+        timers = serialize_timer_changes(timer_changes(found.current, preview), self._countdown)
         return answer_json_bytes(request, object_text({**fields, "timers": timers}))
 
     async def undo(self, request: IRequest) -> bytes:
         """Write the undo, and respond as to any other write."""
         tag, condition = Body(request, ("tag",)).optional("tag", (str,), None), condition_of(request)
-        _require(condition, self._context.store.current)  # first, as after another write there may be nothing to undo
+        _require(condition, self._store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)
         _require(condition, found.current)
         return await self._writes.carry_out(request, partial(self._write, found))
 
     async def _write(self, found: Reversal, *, author: str, message: str) -> State:
-        writer, condition = self._context.writer, Condition.of(found.current.tag)
+        writer, condition = self._writer, Condition.of(found.current.tag)
         if found.layers is None:
             return await writer.write(found.value, condition, author=author, message=message, force=True)
         # These keys decide whether a rollout ends, even if no visible value changes.
@@ -62,7 +66,7 @@ class UndoRoutes:
 
     async def _reversal(self, tag: str | None) -> Reversal:
         try:
-            return await self._context.undo.propose(tag)
+            return await self._undo.propose(tag)
         except UnknownStateError as error:
             raise ProblemError(404, str(error)) from None
         except CannotUndoError as error:

@@ -19,9 +19,11 @@ from onevalue.common.voters import NO_CONSISTENT_READS
 from onevalue.document.paths import PartError, part_of, patched, path_of_pointer
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
+from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import HISTORY_MAX_LIMIT, HISTORY_READ_SIZE_MAX, HistoryEntry
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.context import Context
+from onevalue.web.extension import Extension
 from onevalue.web.requests import (
     MERGE_PATCH,
     client_has,
@@ -45,7 +47,15 @@ from onevalue.web.writes import Writes
 class ValueRoutes:
     """GET, PUT and PATCH /v1/value, the state, and GET /v1/value.json, the value alone or a part of it."""
 
-    def __init__(self, context: Context, contact: ContactSample, watchers: Watchers, writes: Writes) -> None:
+    def __init__(
+        self,
+        context: Context,
+        contact: ContactSample,
+        watchers: Watchers,
+        writes: Writes,
+        extensions: Sequence[Extension],
+    ) -> None:
+        self._newest = next((each.newest for each in extensions if each.newest is not None), None)
         self._context = context
         self._writes = writes
         self._contact = contact
@@ -85,7 +95,7 @@ class ValueRoutes:
         if (consistent := text(request.args, "consistent")) is not None:
             if consistent != "yes":
                 raise ProblemError(400, "consistent is yes, or left out")
-            newest = next((each.newest for each in self._context.features if each.newest is not None), None)
+            newest = self._newest
             if newest is None:
                 raise ProblemError(409, NO_CONSISTENT_READS)
             await newest()
@@ -222,8 +232,8 @@ class HistoryRoutes:
     An answer may have megabytes. It is encoded piece by piece, no faster than the client reads.
     """
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, journal: Journal) -> None:
+        self._journal = journal
         self._answers = 0
 
     def add_to(self, app: Klein) -> None:
@@ -237,10 +247,10 @@ class HistoryRoutes:
             raise ProblemError(503, f"{self._answers} clients read the history already", {"Retry-After": "1"})
         self._answers += 1
         try:
-            entries = await self._context.journal.history(limit)
+            entries = await self._journal.history(limit)
             request.setHeader(b"Content-Type", JSON)
             if request.method != b"HEAD":
-                await _Sending(IConsumer(request), _pieces(entries, self._context.journal.history_max)).done
+                await _Sending(IConsumer(request), _pieces(entries, self._journal.history_max)).done
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
         finally:

@@ -25,6 +25,6 @@ class ImportTests(SynchronousTestCase):
     def test_nothing_is_loaded_before_it_is_needed(self) -> None:
         """No guest of an option, and nothing that only those use."""
         loaded = set(subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split())
-        folders = {"strict", "serf_agent", *(option.guest for option in OPTIONS.values() if option.guest)}
+        folders = {"gossip.agent", *(f"features.{each.feature}" for each in OPTIONS.values() if each.feature)}
         assert "onevalue.features.page.feature" in loaded
         assert loaded & {*LIBRARIES, *(f"onevalue.{each}" for each in folders)} == set()

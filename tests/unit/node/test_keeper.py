@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership import Status
 from onevalue.common.types import Generation
-from onevalue.node.snapshot import CLOCKS_INTERVAL_S, Keeper
+from onevalue.node.snapshot import CLOCKS_INTERVAL_S, Snapshotter
 from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -52,14 +52,16 @@ class TickingMembership(FakeMembership):
 
 
 class KeeperTests(SynchronousTestCase):
-    """Keeper, in virtual time."""
+    """Snapshotter, in virtual time."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.store = Store(State(Generation(0), 42))
         self.membership = TickingMembership()
         self.journal = NotingJournal()
-        self.keeper = Keeper(reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal)
+        self.keeper = Snapshotter(
+            reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal
+        )
         self.keeper.startService()
 
     def test_no_more_peers_are_made_than_the_journal_keeps(self) -> None:
@@ -111,7 +113,7 @@ class KeeperTests(SynchronousTestCase):
         """The leave intent comes after the stop; the next join intent must be later than that."""
         self.keeper.stopService()
         self.membership.ticks = (9, 2, 3)
-        self.keeper.keep_clocks()
+        self.keeper.save_clocks()
         assert self.journal.clocks[-1] == LamportClocks(9, 2, 3)
 
     def test_a_fault_is_not_the_last_look(self) -> None:
@@ -127,7 +129,9 @@ class KeeperTests(SynchronousTestCase):
         """No loop is left."""
         self.keeper.stopService()
         self.keeper.stopService()
-        Keeper(reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal).stopService()
+        Snapshotter(
+            reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal
+        ).stopService()
         assert not self.clock.getDelayedCalls()
 
     def test_where_peers_served_http_last_is_kept(self) -> None:
@@ -153,7 +157,9 @@ class KeeperTests(SynchronousTestCase):
         """
         kept = tuple(Peer(name, "127.0.0.2", 7946) for name in ("n2", "n3"))
         self.journal.contents = Contents(None, kept, None)
-        Keeper(reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal).startService()
+        Snapshotter(
+            reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal
+        ).startService()
         self.membership.set_members(make_member("n1"), make_member("n2"), make_member("n4"))
         assert self.journal.peers[-1] == ["n2", "n4", "n3"]
         self.membership.set_members(make_member("n1"), make_member("n3"))

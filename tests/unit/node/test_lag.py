@@ -5,7 +5,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.process import BUCKETS_S, LINE_PAUSE_S, LOOK_INTERVAL_S, PEAK_AGE_MAX_S, STALL_MIN_S, LagProbe
+from onevalue.node.lag import BUCKETS_S, LINE_PAUSE_S, LOOK_INTERVAL_S, PEAK_AGE_MAX_S, STALL_MIN_S, LagProbe
 
 
 class LateClock(Clock):
@@ -30,7 +30,7 @@ class LagTests(SynchronousTestCase):
 
     def observe(self, event: LogEvent) -> None:
         """Keep the lines of this module."""
-        if event.get("log_namespace") == "onevalue.node.process.LagProbe":
+        if event.get("log_namespace") == "onevalue.node.lag.LagProbe":
             self.lines.append(formatEvent(event))
 
     def test_a_reactor_in_time_has_no_lag(self) -> None:

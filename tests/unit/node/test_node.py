@@ -11,7 +11,15 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.service import Node, Stop
+from onevalue.node.service import STOP_TIME_MAX_S, Node
+
+
+def node_of(clock: Clock, children: list[Service], stop_order: list[Any]) -> Node:
+    """Return a node with these children."""
+    node = Node(clock)
+    node.add(*children)
+    node.stop_order = stop_order
+    return node
 
 
 class Part(Service):
@@ -37,7 +45,7 @@ class NodeTests(SynchronousTestCase):
         self.clock = Clock()
         self.notes: list[str] = []
 
-    def noting(self, name: str, result: Any = None) -> Stop:
+    def noting(self, name: str, result: Any = None) -> Any:
         """Return a step that notes its call."""
 
         def stop() -> Any:
@@ -46,11 +54,11 @@ class NodeTests(SynchronousTestCase):
                 raise result
             return result
 
-        return Stop(stop, 2.0)
+        return stop
 
     def test_parts_start_in_order(self) -> None:
         """As they are given."""
-        node = Node(self.clock, [Part("a", self.notes), Part("b", self.notes)], [])
+        node = node_of(self.clock, [Part("a", self.notes), Part("b", self.notes)], [])
         node.privilegedStartService()
         node.startService()
         assert self.notes == ["start a", "start b"]
@@ -58,7 +66,7 @@ class NodeTests(SynchronousTestCase):
     def test_a_taken_port_ends_the_process_with_status_1(self) -> None:
         """No traceback, and the parts behind it do not start."""
         fault = CannotListenError("127.0.0.1", 7946, OSError(98, "Address already in use"))
-        node = Node(self.clock, [Part("a", self.notes, fault), Part("b", self.notes)], [])
+        node = node_of(self.clock, [Part("a", self.notes, fault), Part("b", self.notes)], [])
         with pytest.raises(SystemExit) as ended:
             node.startService()
         assert ended.value.code == 1
@@ -75,7 +83,7 @@ class NodeTests(SynchronousTestCase):
             (FileNotFoundError(2, "No such file or directory", "7", None, b"/x.lock"), "cannot listen: No such file"),
         ]:
             with pytest.raises(SystemExit, match=re.escape(words)) as ended:
-                Node(self.clock, [Part("a", self.notes, fault)], []).startService()
+                node_of(self.clock, [Part("a", self.notes, fault)], []).startService()
             assert "b'" not in str(ended.value)
 
     def test_who_cannot_listen_is_told_what_to_do(self) -> None:
@@ -83,12 +91,24 @@ class NodeTests(SynchronousTestCase):
         for number, words in [(98, "ss -lntup"), (99, "does not have this address"), (13, "wants root")]:
             fault = CannotListenError("10.0.0.1", 80, OSError(number, os.strerror(number)))
             with pytest.raises(SystemExit, match=re.escape(words)):
-                Node(self.clock, [Part("a", self.notes, fault)], []).startService()
+                node_of(self.clock, [Part("a", self.notes, fault)], []).startService()
+
+    def test_children_outside_the_stop_order_stop_last(self) -> None:
+        """The watchdog of systemd is one of them."""
+        first: Deferred[None] = Deferred()
+        listed, other = Part("listed", self.notes), Part("other", self.notes)
+        node = node_of(self.clock, [other, listed], [listed, lambda: first])
+        node.startService()
+        stopped = node.stopService()
+        assert (listed.running, other.running) == (False, True)
+        first.callback(None)
+        self.successResultOf(stopped)
+        assert not other.running
 
     def test_each_step_waits_for_the_one_before(self) -> None:
         """Until its Deferred has fired."""
         first: Deferred[None] = Deferred()
-        stopped = Node(self.clock, [], [self.noting("a", first), self.noting("b")]).stopService()
+        stopped = node_of(self.clock, [], [self.noting("a", first), self.noting("b")]).stopService()
         assert self.notes == ["a"]
         first.callback(None)
         self.successResultOf(stopped)
@@ -99,9 +119,9 @@ class NodeTests(SynchronousTestCase):
         """It is logged; nobody waits longer than the step may take."""
         hanging: Deferred[None] = Deferred()
         steps = [self.noting("raises", ZeroDivisionError()), self.noting("hangs", hanging), self.noting("last")]
-        stopped = Node(self.clock, [], steps).stopService()
+        stopped = node_of(self.clock, [], steps).stopService()
         assert self.notes == ["raises", "hangs"]
-        self.clock.advance(2.0)
+        self.clock.advance(STOP_TIME_MAX_S)
         self.successResultOf(stopped)
         assert self.notes[-1] == "last"
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
@@ -111,7 +131,7 @@ class NodeTests(SynchronousTestCase):
     def test_stopping_twice_stops_once(self) -> None:
         """Both who asked hear when it is over."""
         first: Deferred[None] = Deferred()
-        node = Node(self.clock, [], [self.noting("a", first)])
+        node = node_of(self.clock, [], [self.noting("a", first)])
         stops = [node.stopService(), node.stopService()]
         assert self.notes == ["a"]
         first.callback(None)

@@ -1,20 +1,17 @@
 """What a node sets for its process."""
 
-import gc
 import resource
-import sys
 import time
 
 import pytest
 from twisted.internet.testing import MemoryReactorClock
-from twisted.python import log
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.node import process
 
 
 class ProcessTests(SynchronousTestCase):
-    """The clock, threads and the garbage collector."""
+    """The clock and the file limit."""
 
     def test_the_wall_clock_does_not_move_the_reactors(self) -> None:
         """Its time is monotonic from the start; calls that wait already keep the one that they were made with."""
@@ -42,21 +39,3 @@ class ProcessTests(SynchronousTestCase):
         if before[1] != resource.RLIM_INFINITY:
             process.allow_open_files(before[1] + 1)
             assert process.open_files_max() == before[1]
-
-    def test_threads_yield_soon_and_what_stays_is_not_looked_at(self) -> None:
-        """The settings are those that are named."""
-        self.addCleanup(sys.setswitchinterval, sys.getswitchinterval())
-        self.addCleanup(gc.set_threshold, *gc.get_threshold())
-        self.addCleanup(gc.unfreeze)
-        self.patch(log, "callWithLogger", log.callWithLogger)
-        process.tune()
-        assert abs(sys.getswitchinterval() - process.SWITCH_INTERVAL_S) < 1e-6
-        assert gc.get_threshold() == process.GC_THRESHOLDS
-        assert gc.get_freeze_count() > 0
-        assert log.callWithLogger is process.call_plainly
-
-    def test_an_error_at_one_socket_is_logged_and_does_not_stop_the_reactor(self) -> None:
-        """As with Twisted's own function."""
-        assert process.call_plainly("a socket", int, "ff", base=16) == 255
-        assert process.call_plainly("a socket", int, "no number") is None
-        assert len(self.flushLoggedErrors(ValueError)) == 1

@@ -1,7 +1,9 @@
 """What a node does at SIGHUP."""
 
+import gc
 import os
 import signal
+import sys
 from collections.abc import Callable
 from unittest import mock
 
@@ -10,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConfigError
 from onevalue.node import process
-from onevalue.node.process import Reloading
+from onevalue.node.reloading import Reloader
 
 
 class StillReactor:
@@ -49,7 +51,11 @@ class ReloadingTests(SynchronousTestCase):
         self.former_heard = 0
         self.addCleanup(signal.signal, signal.SIGHUP, signal.signal(signal.SIGHUP, self._former))
         self.reactor = StillReactor()
-        self.reloading = Reloading(self.reactor)
+        self.reloader = Reloader()
+        self.reloader.startService()
+        self.service = process.ProcessService(self.reactor, self.reloader.reload)
+        self.addCleanup(sys.setswitchinterval, sys.getswitchinterval())
+        self.addCleanup(gc.unfreeze)
         self.called: list[str] = []
 
     def _former(self, _number: int, _frame: object) -> None:
@@ -62,8 +68,8 @@ class ReloadingTests(SynchronousTestCase):
     def test_observers_are_called_in_their_order_in_a_turn_of_the_reactor(self) -> None:
         """Once for each signal, and not inside the signal's handler."""
         for name in "ab":
-            self.reloading.observe_reload(lambda name=name: self.called.append(name))
-        self.reloading.startService()
+            self.reloader.add(lambda name=name: self.called.append(name))
+        self.service.startService()
         self.reactor.run()
         self.hang_up()
         assert self.called == []
@@ -84,12 +90,12 @@ class ReloadingTests(SynchronousTestCase):
         def faulty() -> None:
             raise ZeroDivisionError
 
-        self.reloading.observe_reload(wrong, "the tokens stay as they were")
+        self.reloader.add(wrong, "the tokens stay as they were")
         for observer in (faulty, lambda: self.called.append("c")):
-            self.reloading.observe_reload(observer)
-        self.reloading.startService()
+            self.reloader.add(observer)
+        self.service.startService()
         with capturedLogs() as lines:
-            self.reloading.reload()
+            self.reloader.reload()
         assert self.called == ["c"]
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
         [line] = [line for line in lines if line["log_level"] is LogLevel.error]
@@ -102,21 +108,21 @@ class ReloadingTests(SynchronousTestCase):
             if errors:
                 raise errors.pop()
 
-        self.reloading.observe_reload(reload_tokens, "old tokens")
-        self.reloading.startService()
-        self.reloading.reload()
-        assert self.reloading.errors == ["old tokens: line 3"]
-        self.reloading.reload()
-        assert self.reloading.errors == []
+        self.reloader.add(reload_tokens, "old tokens")
+        self.service.startService()
+        self.reloader.reload()
+        assert self.reloader.errors == ["old tokens: line 3"]
+        self.reloader.reload()
+        assert self.reloader.errors == []
 
     def test_the_signal_is_taken_only_while_the_reactor_runs(self) -> None:
         """Before, and after the stop, it does what it did before."""
-        self.reloading.startService()
+        self.service.startService()
         self.hang_up()
         assert self.former_heard == 1
         self.reactor.run()
         self.hang_up()
-        self.reloading.stopService()
+        self.service.stopService()
         self.reactor.run()
         self.hang_up()
         assert (self.former_heard, self.called) == (2, [])
@@ -124,24 +130,24 @@ class ReloadingTests(SynchronousTestCase):
 
     def test_a_terminal_that_was_closed_stops_the_node(self) -> None:
         """Read the files again while the terminal is there, and without one. Ignore the signal while the node stops."""
-        self.reloading.observe_reload(lambda: self.called.append("read"))
+        self.reloader.add(lambda: self.called.append("read"))
         for before, now, stops in [(True, True, 0), (False, False, 0), (True, False, 1)]:
             self.called.clear()
             with mock.patch.object(process, "has_terminal", side_effect=[before, now]):
-                self.reloading.startService()
+                self.service.startService()
                 self.reactor.run()
                 self.hang_up()
                 self.reactor.run()
             assert (self.called, self.reactor.stopped) == ([] if stops else ["read"], stops)
-            self.reloading.stopService()
+            self.service.stopService()
         assert signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
 
     def test_a_node_that_was_started_with_sighup_ignored_outlives_its_terminal(self) -> None:
         """It still reloads."""
         signal.signal(signal.SIGHUP, signal.SIG_IGN)
-        self.reloading.observe_reload(lambda: self.called.append("read"))
+        self.reloader.add(lambda: self.called.append("read"))
         with mock.patch.object(process, "has_terminal", side_effect=[True, False]):
-            self.reloading.startService()
+            self.service.startService()
             self.reactor.run()
             self.hang_up()
             self.reactor.run()
@@ -149,19 +155,18 @@ class ReloadingTests(SynchronousTestCase):
 
     def test_one_that_stopped_before_the_reactor_ran_takes_nothing(self) -> None:
         """It never will."""
-        self.reloading.startService()
-        self.reloading.stopService()
+        self.service.startService()
+        self.service.stopService()
         self.reactor.run()
         assert signal.getsignal(signal.SIGHUP) == self._former
 
     def test_who_took_it_later_keeps_it(self) -> None:
         """A stop restores nothing over another's handler."""
-        later = Reloading(self.reactor)
-        for each in (self.reloading, later):
+        later = process.ProcessService(self.reactor, lambda: self.called.append("later"))
+        for each in (self.service, later):
             each.startService()
             self.reactor.run()
-        self.reloading.stopService()
-        later.observe_reload(lambda: self.called.append("later"))
+        self.service.stopService()
         self.hang_up()
         self.reactor.run()
         assert self.called == ["later"]

@@ -9,14 +9,13 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from twisted.application.service import Service
 from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.membership import Status
 from onevalue.common.types import Generation
-from onevalue.node.process import Reloading
+from onevalue.node.reloading import Reloader
 from onevalue.node.systemd import READY_LOOK_S, READY_TIME_MAX_S, STATUS_LOOK_S, Manager, Notices, take_manager
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -226,11 +225,12 @@ class NoticesTests(SynchronousTestCase):
         """Around all that is called, also if one of them fails."""
         notices = self.make()
         self.systemd.heard()
-        reloading = Reloading(None, notices.reloading)
+        reloading = Reloader()
+        reloading.around = notices.reloading
         heard: list[str] = []
-        reloading.observe_reload(lambda: heard.extend(self.systemd.heard()))
-        reloading.observe_reload(self.fail)
-        Service.startService(reloading)  # without its signal
+        reloading.add(lambda: heard.extend(self.systemd.heard()))
+        reloading.add(self.fail)
+        reloading.startService()
         reloading.reload()
         assert len(self.flushLoggedErrors(self.failureException)) == 1
         assert heard == ["RELOADING=1,MONOTONIC_USEC=12500000"]

@@ -20,18 +20,19 @@ from twisted.plugin import IPlugin
 from twisted.trial.unittest import SkipTest, SynchronousTestCase, TestCase
 from zope.interface.verify import verifyObject
 
+from onevalue import daemon
 from onevalue.common.errors import JournalError
 from onevalue.common.membership import Status
 from onevalue.gossip.service import GossipService
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options
-from onevalue.node.process import Reloading
+from onevalue.node.reloading import Reloader
 from onevalue.node.snapshot import peer_targets, remembered
 from onevalue.replication.broadcaster import Broadcaster
 from onevalue.replication.sync_messages import Exchange
 from onevalue.store.journal.records import Peer
 from onevalue.store.store import Source
-from onevalue.tap import build_node, makeService
+from onevalue.tap import makeService
 from onevalue.web.security import Access
 from onevalue.web.service import WebService
 from tests.support.fakes import make_member
@@ -51,6 +52,13 @@ def configured(*arguments: str, host: str) -> NodeConfig:
     options.parseOptions([f"--bind={shown}:{port}", f"--http={http}", "--debug-interval=0", *arguments])
     config: NodeConfig = options["config"]
     return config
+
+
+def build_node(config: NodeConfig) -> Any:
+    """Return a node on the real reactor."""
+    options = Options({})
+    options["config"] = config
+    return makeService(options, reactor)
 
 
 def free_port(host: str) -> int:
@@ -75,7 +83,7 @@ class WholeNodeTestCase(TestCase):
     def start(self, name: str, *arguments: str, host: str) -> Any:
         """Run a node with its journal in a folder of its own."""
         config = configured(f"--name={name}", f"--data-dir={self.folder / name}", *arguments, host=host)
-        node: Any = build_node(config, reactor)
+        node: Any = build_node(config)
         assert verifyObject(IService, node)
         self.addCleanup(node.stopService)  # twice does no harm
         node.privilegedStartService()
@@ -130,7 +138,7 @@ class WholeNodeTests(WholeNodeTestCase):
         """In one line, since a container may have many of somebody else's."""
         config = replace(configured("--no-journal", host="127.0.0.1"), ignored=("ONEVALUE_JOIM", "ONEVALUE_PORT"))
         with capturedLogs() as events:
-            build_node(config, reactor)
+            build_node(config)
         [told] = [text for event in events if "environment" in (text := str(formatEvent(event)))]
         assert told.endswith("which have no effect: ONEVALUE_JOIM, ONEVALUE_PORT")
 
@@ -218,7 +226,7 @@ class WholeNodeTests(WholeNodeTestCase):
         port = self.address(node).rpartition(":")[2]
         options = Options({})
         options.parseOptions([f"--bind=127.0.0.1:{port}", "--http=tcp:0:interface=127.0.0.1", "--no-journal"])
-        second: Any = build_node(options["config"], reactor)
+        second: Any = makeService(options, reactor)
         second.privilegedStartService()
         with pytest.raises(SystemExit):
             second.startService()
@@ -236,10 +244,10 @@ class WholeNodeTests(WholeNodeTestCase):
         before = access.tokens
         assert str(before) == "1 to write and 1 to read"
         path.write_text("write token-of-sixteen\nnonsense")
-        self.part(node, Reloading).reload()
+        self.part(node, Reloader).reload()
         assert access.tokens is before
         path.write_text("write another-of-sixteen\n")
-        self.part(node, Reloading).reload()
+        self.part(node, Reloader).reload()
         assert str(access.tokens) == "1 to write and 0 to read"
         yield node.stopService()
 
@@ -261,7 +269,7 @@ class WholeNodeTests(WholeNodeTestCase):
         """Before anything else is there."""
         node = self.start("n", host="127.0.0.1")
         with pytest.raises(JournalError):
-            build_node(configured("--name=n", f"--data-dir={self.folder / 'n'}", host="127.0.0.1"), reactor)
+            build_node(configured("--name=n", f"--data-dir={self.folder / 'n'}", host="127.0.0.1"))
         yield node.stopService()
 
 
@@ -280,7 +288,7 @@ class WiringTests(SynchronousTestCase):
         options = Options({})
         options.parseOptions(["--data-dir=/dev/null/x"])
         with pytest.raises(SystemExit, match=r"^onevalue: .*/dev/null/x"):
-            makeService(options)
+            daemon.makeService(options)
 
     def test_a_peer_that_is_a_join_address_is_dialled_once(self) -> None:
         """With and without its port, the default one."""

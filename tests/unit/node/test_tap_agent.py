@@ -12,13 +12,12 @@ from twisted.internet.task import deferLater
 from twisted.trial.unittest import TestCase
 
 from onevalue.gossip.agent.engine import AgentEngine
-from onevalue.node.assembly import KEYRING_NAME
 from onevalue.node.config import NodeConfig
+from onevalue.node.host import KEYRING_NAME
 from onevalue.node.options import Options
-from onevalue.node.process import Reloading
+from onevalue.node.reloading import Reloader
 from onevalue.replication.broadcaster import Broadcaster
-from onevalue.tap import build_node
-from tests.unit.node.test_tap import free_port
+from tests.unit.node.test_tap import build_node, free_port
 
 reactor: Any = _reactor
 OLD, NEW = bytes(range(16)), bytes(range(32))
@@ -46,7 +45,7 @@ class NodeBesideAgentTests(TestCase):
         told += ["--key-file", str(self.file), "--data-dir", str(self.folder / "n1"), "--join-timeout", "0.05"]
         options.parseOptions([*told, "--debug-interval", "0"])
         config: NodeConfig = options["config"]
-        node = build_node(config, reactor)
+        node = build_node(config)
         self.addCleanup(node.stopService)
         node.privilegedStartService()
         node.startService()
@@ -82,7 +81,7 @@ class NodeBesideAgentTests(TestCase):
         kept.chmod(0o600)
         node = self.start()
         assert self.keys(node) == (OLD,)
-        reloading = self.part(node, Reloading)
+        reloading = self.part(node, Reloader)
         self.put(OLD, NEW)
         reloading.reload()
         assert self.keys(node) == (OLD, NEW)

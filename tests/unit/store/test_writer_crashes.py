@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.node.snapshot import Keeper
+from onevalue.node.snapshot import Snapshotter
 from onevalue.replication import Spread
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
@@ -49,7 +49,7 @@ class Host:
             wall_clock=self.node.wall_clock,
             soon=at_once,
         )
-        Keeper(reactor=reactor, store=self.store, membership=FakeMembership(), journal=self.journal).startService()
+        Snapshotter(reactor=reactor, store=self.store, membership=FakeMembership(), journal=self.journal).startService()
         self.told: str | None = None
 
     def run_for(self, seconds: float) -> None:

@@ -4,11 +4,11 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
 from onevalue.common.errors import NotDurableError
-from onevalue.node.service import Node, Stop
 from onevalue.store.journal.journal import STALL_S
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import state
+from tests.unit.node.test_node import node_of
 from tests.unit.store.test_writer import WriterRig
 
 
@@ -54,7 +54,7 @@ class StallTests(WriterRig):
         """Give up waiting for the writer after a deadline, and stop the next part."""
         clock, closed = Clock(), []
         self.writer.write(60)
-        node = Node(clock, [], [Stop(self.writer.when_idle, 1.0), Stop(lambda: closed.append(True), 1.0)])
+        node = node_of(clock, [], [self.writer.when_idle, lambda: closed.append(True)])
         stopped = node.stopService()
         self.pending(stopped)
         clock.advance(1.0)

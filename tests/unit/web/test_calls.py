@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
+from onevalue.node.feature import Feature
 from onevalue.replication.feature_calls import call_member
 from onevalue.replication.http_exchange import exchange_states
 from onevalue.replication.peers import Contact
@@ -15,7 +16,6 @@ from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import Exchange, Statement
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.feature import Feature
 from onevalue.web.server.factory import CALLERS_MAX
 from onevalue.web.service import make_call_site
 from tests.support.web_node import WebNode
@@ -39,7 +39,7 @@ class CallTests(SynchronousTestCase):
     def build(self, theirs: Envelope, **more: Any) -> Any:
         """Make the node, and return a client that reaches it."""
         self.node = WebNode(state=THEIRS, envelope=theirs, **more)
-        self.node.site = make_call_site(self.node.clock, self.node.context, self.node.site)
+        self.node.site = make_call_site(self.node.clock, self.node.context, self.node.features, self.node.site)
         self.between = Between(self.node)
         return self.between
 

@@ -7,10 +7,10 @@ from twisted.internet.defer import Deferred, FirstError
 
 from onevalue.common.scheduler import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
+from onevalue.node.feature import Feature
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.event_stream import HEARTBEAT, RETRY_MS
-from onevalue.web.feature import Feature
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.watch import HEARTBEAT_INTERVAL_S, PREAMBLE

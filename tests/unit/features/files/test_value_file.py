@@ -37,10 +37,10 @@ from onevalue.features.files.value_file import (
     write_synced,
 )
 from onevalue.node.copy_paths import check_path
-from onevalue.node.service import Node, Stop
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.certificates import Authority
+from tests.unit.node.test_node import node_of
 from tests.unit.node.test_options import parse
 from tests.unit.store.test_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
 from tests.unit.store.test_sqlite_file import as_nobody
@@ -489,7 +489,7 @@ class TroubleTests(Logged):
         self.service.startService()
         self.clock.advance(SLOW_S)
         assert "not answered for 10 s" in str(self.service.status()["trouble"])
-        node = Node(self.clock, [], [Stop(self.service.stopService, 1.0)])
+        node = node_of(self.clock, [], [self.service.stopService])
         stopped = node.stopService()
         self.assertNoResult(stopped)
         self.clock.advance(1.0)

@@ -73,7 +73,7 @@ def full_node() -> WebNode:
     node = WebNode(
         SqliteLike(), options=["--value-file=/tmp/value", "--value-dir=/tmp/values", "--rpc=::1", "--redis=1"]
     )
-    [redis] = [server for each in node.context.features for server in each.services if isinstance(server, RedisService)]
+    [redis] = [server for each in node.features for server in each.services if isinstance(server, RedisService)]
     redis.database.requests["get"] += 1
     node.membership.engine_figures = replace(figures_of(serf), agent_connected=True)
     node.membership.set_members(make_member("n1"), make_member("n2", suspect=True))
@@ -216,7 +216,7 @@ class MetricsTests(SynchronousTestCase):
         """Show clients, requests by command, and other events."""
         assert of(scrape(WebNode()), "onevalue_rpc_clients") is None
         node = WebNode(options=["--rpc=127.0.0.1"])
-        [server] = [each for feature in node.context.features for each in feature.services if each.name == "rpc"]
+        [server] = [each for feature in node.features for each in feature.services if each.name == "rpc"]
         server.requests["members"] += 2
         assert server.buildProtocol(None) is None  # it does not listen yet
         samples = scrape(node)
@@ -228,7 +228,7 @@ class MetricsTests(SynchronousTestCase):
         """Show whether the file could be written: if not, its readers see an old value."""
         assert of(scrape(WebNode()), "onevalue_value_file_healthy") is None
         node = WebNode(options=["--value-file=/tmp/value"])
-        [file] = [each for feature in node.context.features for each in feature.copies]
+        [file] = [each for feature in node.features for each in feature.copies]
         for trouble in (None, "the disk is full"):
             file.trouble = trouble
             assert of(scrape(node), "onevalue_value_file_healthy") == (trouble is None)

@@ -281,7 +281,7 @@ class ReportTests(RolloutTestCase):
 
     def test_a_node_that_stops_takes_nothing_back(self) -> None:
         self.begin("n1")
-        for feature in self.node.context.features:
+        for feature in self.node.features:
             for service in feature.services:
                 service.stopService()
         self.report(NEXT, ok=False)

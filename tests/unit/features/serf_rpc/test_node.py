@@ -14,10 +14,9 @@ from twisted.logger import formatEvent, globalLogPublisher
 from onevalue.features.serf_rpc.server import RpcService
 from onevalue.gossip.agent import flow, rpc
 from onevalue.gossip.agent.rpc import encode_request
-from onevalue.node.process import Reloading
+from onevalue.node.reloading import Reloader
 from onevalue.node.service import StartError
-from onevalue.tap import build_node
-from tests.unit.node.test_tap import WholeNodeTestCase, configured, free_port
+from tests.unit.node.test_tap import WholeNodeTestCase, build_node, configured, free_port
 from tests.unit.store.test_journal import Steps
 
 reactor: Any = _reactor
@@ -64,13 +63,13 @@ class RpcNodeTests(WholeNodeTestCase):
         yield self.until(lambda: len(first.objects) == 4, "the members are told")
         assert [each["Name"] for each in first.objects[3]["Members"]] == ["n"]
 
-        self.part(node, Reloading).reload()
+        self.part(node, Reloader).reload()
         assert len(service.connections) == 1
         path.write_text("\n")
-        self.part(node, Reloading).reload()  # it is broken
+        self.part(node, Reloader).reload()  # it is broken
         assert len(service.connections) == 1
         path.write_text("other\n")
-        self.part(node, Reloading).reload()
+        self.part(node, Reloader).reload()
         yield self.until(lambda: not service.connections, "the client is cut off")
 
         second = yield connectProtocol(TCP4ClientEndpoint(reactor, HOST, port), Collecting())
@@ -84,9 +83,7 @@ class RpcNodeTests(WholeNodeTestCase):
         """Name the port in one line; the node can be stopped all the same."""
         port = free_port(HOST)
         with socket.create_server((HOST, port)):
-            node: Any = build_node(
-                configured("--name=n", "--no-journal", f"--rpc={HOST}:{port}", host="127.0.0.1"), reactor
-            )
+            node: Any = build_node(configured("--name=n", "--no-journal", f"--rpc={HOST}:{port}", host="127.0.0.1"))
             with pytest.raises(StartError, match=f"cannot listen on {HOST} port {port}"):
                 node.privilegedStartService()
             yield node.stopService()
@@ -98,7 +95,7 @@ class RpcNodeTests(WholeNodeTestCase):
         hear: Any = lambda event: said.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
         globalLogPublisher.addObserver(hear)
         self.addCleanup(globalLogPublisher.removeObserver, hear)
-        node: Any = build_node(configured("--name=n", "--no-journal", "--rpc=192.0.2.1", host="127.0.0.1"), reactor)
+        node: Any = build_node(configured("--name=n", "--no-journal", "--rpc=192.0.2.1", host="127.0.0.1"))
         assert [line for line in said if line.startswith("the agent RPC on 192.0.2.1:7373 is open")]
         yield node.stopService()
 

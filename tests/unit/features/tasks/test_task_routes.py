@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.features.tasks.register import TASKS_MAX, Document, Request, Run, decide
 from onevalue.features.tasks.routes import ROUTE, TaskRoutes
 from onevalue.features.tasks.service import Tasks
-from onevalue.web.feature import Feature
+from onevalue.node.feature import Feature
 from tests.support.web_node import Response, WebNode
 
 RUN, OTHER = "0" * 12, "1" * 12

@@ -9,12 +9,13 @@ from typing import Any
 import pytest
 from twisted.internet.error import CannotListenError
 from twisted.internet.protocol import DatagramProtocol, Factory
+from twisted.internet.ssl import CertificateOptions
 from twisted.internet.testing import MemoryReactorClock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node import early_ports
-from onevalue.node.early_ports import open_ports_early
+from onevalue.common import early_ports
+from onevalue.common.early_ports import EarlyPorts
 
 HOST = "127.0.0.1"
 
@@ -36,10 +37,10 @@ class EarlyPortsTests(SynchronousTestCase):
 
     def listeners(self) -> list[Callable[[], Any]]:
         """Return what opens a port of each kind."""
-        reactor = Refusing()
-        open_ports_early(reactor)
+        reactor = EarlyPorts(Refusing())
         return [
             lambda: reactor.listenTCP(0, Factory(), interface=HOST),
+            lambda: reactor.listenSSL(0, Factory(), CertificateOptions(), interface=HOST),
             lambda: reactor.listenUDP(0, DatagramProtocol(), interface=HOST),
         ]
 

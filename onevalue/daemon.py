@@ -1,0 +1,39 @@
+"""A node that owns its process: what `twistd onevalue` and `onevalue run` start. The node itself is built in tap.py."""
+
+import os
+
+from onevalue import tap
+from onevalue.common.errors import ConfigError, JournalError
+from onevalue.node import process
+from onevalue.node.options import Options
+from onevalue.node.service import Node
+from onevalue.node.systemd import Notices, take_manager
+from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED
+
+__all__ = ["Options", "makeService"]
+
+
+def makeService(options: Options) -> Node:
+    """Configure the process, and build a node that reloads on SIGHUP and reports to systemd.
+
+    Raises:
+        SystemExit: the journal, a secret file or the schema is unusable. The message is one line.
+    """
+    from twisted.internet import reactor  # noqa: PLC0415  # importing it installs the default reactor
+
+    # A node reads the clock and the file limit while it is built, so these cannot wait for startService.
+    process.use_monotonic_clock(reactor)
+    process.allow_open_files(CONNECTIONS_MAX + CALLERS_MAX + FILES_RESERVED)
+    systemd = take_manager(os.environ)
+    try:
+        node = tap.makeService(options, reactor)
+    except (JournalError, ConfigError) as error:
+        raise SystemExit(f"onevalue: {error}") from None
+    reloader = node.getServiceNamed("reloader")
+    node.add(process.ProcessService(reactor, reloader.reload))
+    if systemd is not None:
+        notices = Notices(reactor, systemd, node.parts)
+        reloader.around = notices.reloading
+        node.stop_order.insert(0, notices.stopping)
+        node.add(notices)  # stops last: it feeds the watchdog during a slow stop
+    return node

@@ -1,0 +1,52 @@
+"""The interface between a node and its optional features (docs/architecture.md).
+
+An option in config.py names a directory in features/. If the option is set, the node imports `feature.py` from it and
+calls `feature(config, world, parts)`. An optional `prepare(config, journal)` runs before the store is loaded.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from importlib import import_module
+from types import ModuleType
+
+from twisted.application.service import Service
+
+from onevalue.common.errors import ConfigError
+from onevalue.common.packages import INSTALL_ALL
+from onevalue.node.config import OPTIONS, NodeConfig
+from onevalue.web.extension import Extension
+
+EVERY_NODE = ("ttl", "rollouts", "metrics", "page")
+"""The features that need no option."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Feature(Extension):
+    """What a feature adds to a node. `Extension` has the fields for HTTP. All fields are optional.
+
+    Attributes:
+        services: stopped after the node has left its cluster.
+        copies: services that export the value. They stop after the last write.
+        connections_max: the feature's share of the node's connection limit. HTTP gets the rest.
+        exposure: returns a warning for each thing that the feature leaves open to other hosts.
+        reload: rereads its files, after the tokens. For an invalid file it raises ConfigError and changes nothing.
+        kept: what is logged in that case.
+    """
+
+    services: Sequence[Service] = ()
+    copies: Sequence[Service] = ()
+    connections_max: int = 0
+    exposure: Callable[[], Sequence[str]] = tuple
+    reload: Callable[[], None] = lambda: None
+    kept: str = "one part stays as it was"
+
+
+def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:
+    """Import and yield the `feature` module of each enabled feature. Raise ConfigError if it lacks a package."""
+    enabled = {each.feature: each.name for field, each in OPTIONS.items() if each.feature and getattr(config, field)}
+    for directory, option in {**enabled, **dict.fromkeys(EVERY_NODE, "")}.items():
+        try:
+            module = import_module(f"onevalue.features.{directory}.feature")
+        except ModuleNotFoundError as error:
+            raise ConfigError(f"--{option}: {error}. {INSTALL_ALL}") from None
+        yield module

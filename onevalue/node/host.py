@@ -1,0 +1,140 @@
+"""The parts that a node has on a real host but not in the simulator: files, sockets, HTTP and logging."""
+
+import random
+import secrets
+import time
+from dataclasses import replace
+from functools import partial
+
+from twisted.application.service import Service
+from twisted.logger import Logger
+
+from onevalue.common.data_directory import close_to_writers
+from onevalue.common.early_ports import EarlyPorts
+from onevalue.common.secret_files import KeyringFile, choose_keys
+from onevalue.common.types import Reactor
+from onevalue.gossip.queries import Keep
+from onevalue.gossip.transport import Sockets
+from onevalue.gossip.wire.encryption import Envelope, Keyring
+from onevalue.node.assembly import Parts, join_targets
+from onevalue.node.config import NodeConfig
+from onevalue.node.copied import home_of
+from onevalue.node.http_endpoint import endpoint_of
+from onevalue.node.lag import LagProbe
+from onevalue.node.own_address import own_address
+from onevalue.node.process import open_files_max
+from onevalue.node.reloading import make_reloader
+from onevalue.node.self_report import ChangeLines, DebugLine, log_start, named_by_container, renamed, warn
+from onevalue.node.world import World
+from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
+from onevalue.replication.feature_calls import CALL_TIME_MAX_S, call_member
+from onevalue.replication.http_exchange import exchange_states, quiet_client
+from onevalue.replication.signing import Signer
+from onevalue.store.journal.journal import Journal, memory_journal, open_journal
+from onevalue.web.security import Access, names_of_this_host
+from onevalue.web.server.factory import connections_admitted
+from onevalue.web.service import WebService
+
+KEYRING_NAME = "keyring.json"
+"""The file in the data directory that holds the cluster's keys once they have been rotated."""
+
+_LOG = Logger(namespace="onevalue")
+
+
+def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
+    """Read the secret files and open the journal. Ports open later, when the node starts.
+
+    Raises:
+        ConfigError: a key, keyring or token file is unusable.
+        JournalError: the journal is damaged, locked or unreadable.
+    """
+    if reactor is None:
+        from twisted.internet import reactor  # noqa: PLC0415  # importing it installs the default reactor
+    envelope, save_keys = _read_keys(config)
+    access = Access(None if config.token_file is None else config.token_file.read())
+    signer = Signer(envelope, secrets.token_bytes)
+    sync_client = quiet_client(reactor, EXCHANGE_TIME_MAX_S, config.authorities)
+    call_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities)
+    persistent_client = quiet_client(reactor, CALL_TIME_MAX_S, config.authorities, keeps=True)
+    return World(
+        reactor=reactor,
+        rng=random.Random(),  # noqa: S311  # never used for keys or nonces
+        new_id=partial(secrets.token_hex, 8),
+        wall_clock=time.time,
+        journal=_open_journal(config, reactor),
+        home=home_of(config),
+        transport=Sockets(
+            reactor=reactor, bind=config.bind, envelope=envelope, stream_time_max_s=config.swim.stream_timeout_s
+        ),
+        exchange_states=partial(exchange_states, sync_client, signer),
+        call_member=partial(call_member, call_client, persistent_client, signer),
+        envelope=envelope,
+        save_keys=save_keys,
+        signer=signer,
+        access=access,
+        host_names=names_of_this_host(),
+        lag=LagProbe(reactor),
+        connections_max=connections_admitted(open_files_max()),
+    )
+
+
+def make_web(config: NodeConfig, world: World, parts: Parts) -> WebService:
+    """Return the HTTP service. It also serves the calls that other nodes make to the gossip port."""
+    endpoint = endpoint_of(EarlyPorts(world.reactor), config.http.description)
+    connections_max = world.connections_max - sum(feature.connections_max for feature in parts.features)
+    web = WebService(world.reactor, endpoint, parts, parts.features, connections_max)
+    assert isinstance(world.transport, Sockets)
+    world.transport.take_call = web.calls.buildProtocol
+    return web
+
+
+def host_services(config: NodeConfig, world: World, parts: Parts, web: WebService) -> list[Service]:
+    """Log the startup messages, and return the services that reload files, log, and monitor the host.
+
+    Raises:
+        ConfigError: the schema is unusable.
+    """
+    reactor = world.reactor
+    warn([*parts.exposure(), *config.odd, *named_by_container(config)])
+    if config.ignored:
+        warn([f"unknown variables in the environment, which have no effect: {', '.join(config.ignored)}"])
+    log_start(config, join_targets(config, world), parts.store.current)
+    ChangeLines(parts.store, reactor.seconds)
+    parts.spread.observe_ready(lambda: reactor.callLater(0, lambda: _LOG.info("Open {url}", url=web.url)))
+    if config.schema is not None:
+        parts.writer.schema = config.schema.read()
+        warn(parts.writer.schema.warnings)
+    return [
+        make_reloader(config, world, parts, web),
+        DebugLine(reactor=reactor, store=parts.store, membership=parts.membership, interval_s=config.debug_interval_s),
+        world.lag,
+        *own_address(config, reactor, parts.membership),
+    ]
+
+
+def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
+    if config.data_dir is None:
+        return memory_journal(reactor, config.history_max)
+    warn(renamed(config))
+    journal = open_journal(config.data_dir, reactor, config.history_max)
+    if config.join and home_of(config).stranger(journal.contents.home):
+        journal.contents = replace(journal.contents, peers=())  # they may belong to another cluster
+    warning = close_to_writers(config.data_dir)
+    warn([] if warning is None else [warning])
+    return journal
+
+
+def _read_keys(config: NodeConfig) -> tuple[Envelope, Keep | None]:
+    """Return the label and keys, and a function that saves a rotated keyring.
+
+    Nothing is saved beside a Serf agent, since only the agent sees key rotations.
+    """
+    saved = None
+    if config.data_dir is not None and config.agent is None:
+        saved = KeyringFile(config.data_dir / KEYRING_NAME)
+    given = () if config.key_file is None else config.key_file.read()
+    keys, warning = choose_keys(given, None if saved is None else saved.load())
+    warn([] if warning is None else [warning])
+    keyring = Keyring(keys, secrets.token_bytes) if keys else None
+    envelope = Envelope(config.label, keyring, config.verify_incoming, config.verify_outgoing)
+    return envelope, None if saved is None else saved.save

@@ -1,0 +1,101 @@
+"""Reload tokens, the schema, keys and the files of features while the node runs. SIGHUP triggers this."""
+
+import secrets
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+
+from twisted.application.service import Service
+from twisted.logger import Logger
+
+from onevalue.common.errors import ConfigError
+from onevalue.common.key_text import fingerprint
+from onevalue.common.problems import Trouble
+from onevalue.common.secret_files import KeyFile, TokenFile
+from onevalue.gossip.wire.encryption import Envelope, Keyring
+from onevalue.node.assembly import Parts
+from onevalue.node.config import NodeConfig
+from onevalue.node.option import SchemaFile
+from onevalue.node.self_report import warn
+from onevalue.node.world import World
+from onevalue.web.service import WebService
+
+_LOG = Logger(namespace="onevalue")
+
+
+class Reloader(Service):
+    """Runs the reload steps in order. A step that fails does not affect the others.
+
+    Attributes:
+        errors: a message for each file that the last reload rejected.
+        around: returns a context manager that wraps each reload.
+    """
+
+    name = "reloader"
+
+    def __init__(self) -> None:
+        self.errors: list[str] = []
+        self.around: Callable[[], AbstractContextManager[None]] = nullcontext
+        self._steps: list[tuple[Callable[[], None], str]] = []
+
+    def add(self, step: Callable[[], None], kept: str = "one part stays as it was") -> None:
+        """Add a step. For an invalid file it must raise ConfigError and change nothing; `kept` is then logged."""
+        self._steps.append((step, kept))
+
+    def reload(self) -> None:
+        """Run all steps, and log their errors."""
+        if not self.running:
+            return
+        _LOG.info("SIGHUP: reading again what can change while the node runs")
+        self.errors = []
+        with self.around():
+            for step, kept in self._steps:
+                try:
+                    step()
+                except ConfigError as error:
+                    _LOG.error("{kept}: {why}", kept=kept, why=str(error))  # no traceback needed
+                    self.errors.append(f"{kept}: {error}")
+                except Exception:  # noqa: BLE001  # the other steps must still run
+                    _LOG.failure("a part could not reload")
+
+    def problems(self, host: str) -> list[Trouble]:
+        """Report rejected files. SIGHUP has no exit status, and a revoked token may still be valid."""
+        remedy = "correct the file and reload again"
+        return [Trouble(f"the reload of {host} failed, {error}", remedy, here=True) for error in self.errors]
+
+
+def make_reloader(config: NodeConfig, world: World, parts: Parts, web: WebService) -> Reloader:
+    """Return a reloader with a step for each file that the options name."""
+    reloader = Reloader()
+    parts.health.checks.append(partial(reloader.problems, config.name))
+    if config.token_file is not None:
+        reloader.add(partial(_reload_tokens, config.token_file, parts), "the tokens stay as they were")
+        reloader.add(web.tokens_changed)
+    for feature in parts.features:
+        reloader.add(feature.reload, feature.kept)
+    if config.schema is not None:
+        reloader.add(partial(_reload_schema, config.schema, parts), "the schema stays as it was")
+    if config.agent is not None and config.key_file is not None:
+        reloader.add(partial(_reload_keys, config.key_file, world.envelope), "the keys stay as they were")
+    return reloader
+
+
+def _reload_keys(file: KeyFile, envelope: Envelope) -> None:
+    keys = file.read()
+    envelope.keyring = Keyring(keys, secrets.token_bytes)
+    _LOG.info("keys from now on, the primary first: {keys}", keys=", ".join(map(fingerprint, keys)))
+
+
+def _reload_schema(file: SchemaFile, parts: Parts) -> None:
+    parts.writer.schema = schema = file.read()
+    _LOG.info("schema from now on: {path}, hash {hash}", **schema.facts)
+    warn(schema.warnings)
+    if (refusal := schema.refusal(parts.store.current.whole)) is not None:  # even writes of other keys will then fail
+        warn([f"the present value does not fit the schema: {refusal}"])
+
+
+def _reload_tokens(file: TokenFile, parts: Parts) -> None:
+    before = parts.exposure()
+    parts.access.tokens = file.read()
+    _LOG.info("tokens from now on: {tokens}", tokens=str(parts.access.tokens))
+    warn([warning for warning in parts.exposure() if warning not in before])

@@ -1,0 +1,46 @@
+"""The store as a service: loaded from the journal when it is built, and flushed to the journal when it stops."""
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from onevalue.common.logs import LimitedLog
+from onevalue.common.types import Generation
+from onevalue.node.config import NodeConfig
+from onevalue.node.copied import copied_folder
+from onevalue.node.feature import feature_modules
+from onevalue.node.world import World
+from onevalue.store.journal.journal import CLOSE_TIMEOUT_S
+from onevalue.store.journal.records import state_at_start
+from onevalue.store.state import State
+from onevalue.store.store import Store
+
+RUN_ID_LENGTH = 4
+"""Random characters that distinguish the runs of one node in version vectors."""
+
+
+class StoreService(Service):
+    """Owns the node's one `Store` and its journal.
+
+    Attributes:
+        copied: set if the data directory is a copy of another node's. Its value then needs the cluster's confirmation.
+    """
+
+    name = "store"
+    stop_time_s = CLOSE_TIMEOUT_S
+
+    def __init__(self, config: NodeConfig, world: World) -> None:
+        self._journal = journal = world.journal
+        for module in feature_modules(config):
+            if hasattr(module, "prepare"):
+                module.prepare(config, journal)
+        self.copied = copied_folder(journal, world.home, is_voter=config.name in config.voters)
+        saved = state_at_start(journal.contents) if self.copied is None else self.copied.first
+        on_error = LimitedLog(Logger(namespace="onevalue"), world.reactor.seconds).observer_failed
+        run_id = world.new_id()[:RUN_ID_LENGTH]
+        self.store = Store(saved or State(Generation(0), config.initial), config.name, run_id, on_error)
+
+    def stopService(self) -> Deferred[None]:
+        """Flush and close the journal."""
+        super().stopService()
+        return self._journal.close()

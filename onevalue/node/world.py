@@ -1,0 +1,54 @@
+"""Everything outside a node that it depends on. host.py provides the real world, and the simulator a virtual one."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+
+from onevalue.common.types import Reactor, Rng
+from onevalue.gossip.queries import Keep
+from onevalue.gossip.transport import Transport
+from onevalue.gossip.wire.encryption import Envelope
+from onevalue.node.lag import LagProbe
+from onevalue.replication.broadcaster import ExchangeStates
+from onevalue.replication.feature_calls import CallMember
+from onevalue.replication.signing import Signer
+from onevalue.store.journal.identity import Home
+from onevalue.store.journal.journal import Journal
+from onevalue.web.security import Access
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class World:
+    """The clocks, randomness, storage, network and secrets of one node.
+
+    Attributes:
+        rng: for choosing members and delays; never for keys or nonces.
+        new_id: returns 16 random hex digits.
+        wall_clock: returns Unix time.
+        home: the identity that this node records in its data directory.
+        transport: carries gossip. Unused beside a Serf agent.
+        exchange_states: synchronizes with one member over HTTP.
+        call_member: calls a feature on another node.
+        envelope: the label and encryption keys of gossip.
+        save_keys: persists a changed keyring; None if it is not persisted.
+        signer: signs and verifies HTTP messages between nodes.
+        access: checks the tokens of clients.
+        host_names: the names by which browsers may reach this host.
+        connections_max: for all client protocols together.
+    """
+
+    reactor: Reactor
+    rng: Rng
+    new_id: Callable[[], str]
+    wall_clock: Callable[[], float]
+    journal: Journal
+    home: Home
+    transport: Transport
+    exchange_states: ExchangeStates
+    call_member: CallMember
+    envelope: Envelope
+    save_keys: Keep | None = None
+    signer: Signer
+    access: Access = field(default_factory=Access)
+    lag: LagProbe
+    host_names: Sequence[str] = ()
+    connections_max: int = 0

@@ -1,0 +1,72 @@
+"""What an optional feature may add to the HTTP service."""
+
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Protocol
+
+from klein import Klein
+from twisted.internet.defer import Deferred, succeed
+
+from onevalue.common.metrics import ClientFigures
+from onevalue.document.values import Value
+from onevalue.web.context import Context
+from onevalue.web.counters import LastChangingWrite, Served, Traffic
+from onevalue.web.openapi.schemas import Description
+from onevalue.web.views.stale_switches import LeftOff
+from onevalue.web.watch import Watchers
+from onevalue.web.writes import Writes
+
+AnswerCall = Callable[[bytes], Coroutine[Any, Any, bytes]]
+"""Handles a call from another node and returns the response. May raise JournalError or NotReadyError."""
+
+
+class Routes(Protocol):
+    """A group of HTTP routes."""
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class HttpParts:
+    """The parts of the HTTP service that the routes of a feature may use."""
+
+    watchers: Watchers
+    writes: Writes
+    traffic: Traffic
+    served: Served
+    last_change: LastChangingWrite
+    left_off: LeftOff
+    extensions: "Sequence[Extension]"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Extension:
+    """The routes and hooks of one feature. All fields are optional.
+
+    Attributes:
+        routes: builds its routes.
+        description: returns their OpenAPI description.
+        warnings: returns the problems that its clients would have with a value, without full stops. Never raises.
+        calls: the handlers of signed calls from other nodes, by path.
+        newest: waits until this node has the cluster's newest write, or raises NotReadyError.
+        status: returns its fields of /v1/status.
+        gauges: returns the help text and the value of each of its metrics, by name.
+        clients: returns the counters of its own server.
+        written: returns a Deferred that fires when its exported files show the newest state, or soon if they cannot.
+    """
+
+    routes: Callable[[Context, HttpParts], Sequence[Routes]] = lambda *_: ()
+    description: Callable[[], Description] = Description
+    warnings: Callable[[Value], Sequence[str]] | None = None
+    calls: Mapping[str, AnswerCall] = field(default_factory=dict)
+    newest: Callable[[], Awaitable[object]] | None = None
+    status: Callable[[], Mapping[str, object]] = dict
+    gauges: Callable[[], Mapping[str, tuple[str, float]]] = dict
+    clients: Callable[[], ClientFigures] | None = None
+    written: Callable[[], Deferred[Any]] = lambda: succeed(None)
+
+
+def calls_of(extensions: Iterable[Extension]) -> Mapping[str, AnswerCall]:
+    """Return the handlers of signed calls from other nodes, by path."""
+    return {path: handler for extension in extensions for path, handler in extension.calls.items()}
