@@ -1,4 +1,4 @@
-"""Evaluate the feature flags of a value for a user, with the library of flagd.
+"""Evaluate feature flags for a user with flagd's library, within a CPU time limit.
 
 Example: `flags_of({"sale": True})["sale"].evaluate(user)` returns 200 and `{"key": "sale", "value": true, ...}`.
 """
@@ -13,6 +13,7 @@ from types import FrameType
 from typing import Any, TypeVar
 
 from openfeature.contrib.tools.flagd.core import FlagdCore
+from openfeature.contrib.tools.flagd.core.targeting import targeting
 from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, ParseError
 from openfeature.flag_evaluation import FlagResolutionDetails
@@ -24,25 +25,25 @@ from onevalue.document.values import Value
 _T = TypeVar("_T")
 
 RULES_TIME_MAX_S = 0.05
-"""Seconds of computing for a request. A rule may have loops in loops, and would hold up the whole node."""
+"""CPU time for the rules of one request. A rule with nested loops would otherwise stall the reactor."""
 
 TICK_S = 0.005
-"""Seconds of computing after which rules that are over their time are ended, if they could not be ended before."""
+"""Interval of further attempts to interrupt rules that have exceeded the limit."""
 
 WHOLE_MAX = 2.0**53
-"""From here on, not every whole number has a float."""
+"""Above this, floats cannot represent every integer."""
 
 ERROR_CODES = {ErrorCode.PARSE_ERROR, ErrorCode.INVALID_CONTEXT, ErrorCode.FLAG_NOT_FOUND}
-"""The codes of the protocol that are used besides GENERAL, which stands for all others."""
+"""Error codes that are passed on to clients. All others become GENERAL."""
 
-# Else rules print to stderr whenever a client leaves out a fact that they need.
+# Otherwise the library logs to stderr whenever a rule needs an attribute that the client omitted.
 logging.getLogger("openfeature.contrib").addHandler(logging.NullHandler())
 
 KNOWN = (*MEMBERS, "default_variant")
-"""The members of a flag that the library takes, with its own second name of one. It refuses a flag with any other."""
+"""The fields of a flag that the library accepts, including its own alias. It rejects a flag with any other."""
 
-Answer = tuple[int, bytes]
-"""Status and JSON."""
+Response = tuple[int, bytes]
+"""HTTP status and JSON body."""
 
 Resolver = Callable[..., FlagResolutionDetails[Any]]
 RESOLVERS: Mapping[type, tuple[Resolver, object]] = {
@@ -53,62 +54,76 @@ RESOLVERS: Mapping[type, tuple[Resolver, object]] = {
     dict: (FlagdCore.resolve_object_value, {}),
     list: (FlagdCore.resolve_object_value, []),
 }
-"""For each type of a flag, what evaluates the flag, and any value of the type."""
+"""For each flag type, the library's resolver and a placeholder for its default value."""
 
 
 class Flag:
-    """One flag, ready to be evaluated for a user.
+    """One flag, prepared for evaluation.
+
+    The library evaluates the targeting rule for every request. Turning the rule's result into a response costs more
+    than most rules, and depends on nothing else, so that step is memoized.
 
     Args:
-        key: its name.
+        key: the name of the flag.
         definition: the flag in flagd's format.
-        metadata: what the document says of all its flags.
-        source: stands for all that the flag is made of.
+        metadata: the metadata of the flag set.
+        source: identifies everything that the flag was built from.
     """
 
     def __init__(self, key: str, definition: Mapping[str, Any], metadata: Value, source: object) -> None:
         self.source = source
         self._key = key
+        self._rule: Any = definition.get("targeting")
         self._core = FlagdCore()
-        self._fixed: Answer | None = None  # the answer for everybody, if there is one
+        self._static: Response | None = None  # the response for all users, if there is one
+        self._by_result: dict[str, Response] = {}  # no errors, so a few entries per variant at most
         known = {name: definition[name] for name in KNOWN if name in definition}
         known["metadata"] = _labels(known.get("metadata"))
+        if self._rule:
+            known["targeting"] = {"var": "result"}
         try:
             self._core.set_flags({"flags": {key: known}, "metadata": _labels(metadata)})
             self._resolve, self._default = RESOLVERS[_type_of(definition["variants"])]
-            if not definition.get("targeting"):
-                self._fixed = 200, self._evaluated(EvaluationContext())
-        except Exception as error:  # noqa: BLE001  # the library raises errors of all kinds for a wrong document
+            if not self._rule or definition["state"] == "DISABLED":
+                self._static = self._response_for(None)
+        except Exception as error:  # noqa: BLE001  # the library raises all kinds of errors for an invalid document
             why = next(faults_of(definition, Rules({})), None) or getattr(error, "error_message", None) or error
-            self._fixed = refusal(ParseError(f"{key} is no flag in flagd's format: {why}"), key)
+            self._static = error_response(ParseError(f"{key} is not a valid flag in flagd's format: {why}"), key)
 
-    def evaluate(self, user: EvaluationContext) -> Answer:
-        """Return the value of the flag for a user, or an error of the protocol."""
-        if self._fixed is not None:
-            return self._fixed
+    def evaluate(self, user: EvaluationContext) -> Response:
+        """Return the value of the flag for a user, or an OFREP error."""
+        if self._static is not None:
+            return self._static
         try:
-            return 200, self._evaluated(user)
+            result = targeting(self._key, self._rule, user)
+            memo_key = repr(result)  # distinguishes 1 from True
+            if memo_key not in self._by_result:
+                self._by_result[memo_key] = self._response_for(result)
+            return self._by_result[memo_key]
+        except ReferenceError:  # an unknown operator
+            return error_response(ParseError(f"Invalid targeting {self._rule}"), self._key)
         except OpenFeatureError as error:
-            return refusal(error, self._key)
+            return error_response(error, self._key)
         except Exception as error:  # noqa: BLE001  # rules compute with whatever a client sends
-            return refusal(GeneralError(f"the rule of the flag failed: {error}"), self._key)
+            return error_response(GeneralError(f"the rule of the flag failed: {error}"), self._key)
 
-    def _evaluated(self, user: EvaluationContext) -> bytes:
-        found = self._resolve(self._core, self._key, self._default, user)
-        # Without a value the client takes the default in its code. The client for Python needs a variant all the same.
+    def _response_for(self, result: Any) -> Response:
+        """Have the library select the variant for the result of the rule."""
+        found = self._resolve(self._core, self._key, self._default, EvaluationContext(None, {"result": result}))
+        # Without a value, the client uses the default in its code. The Python client needs a variant even then.
         value = {} if found.variant is None else {"value": found.value}
         more = {"reason": found.reason, "variant": found.variant or "", "metadata": found.flag_metadata}
-        return json.dumps({"key": self._key, **value, **more}).encode()
+        return 200, json.dumps({"key": self._key, **value, **more}).encode()
 
 
 def _type_of(variants: Mapping[str, object]) -> type:
-    """Return the type of a flag. With the variants 1 and 0.5 it is float: the client for Python then refuses 1."""
+    """Return the type of a flag. Variants 1 and 0.5 make it float, because the Python client would reject an int."""
     types = [type(each) for each in variants.values()]
     return float if types[0] is int and float in types else types[0]
 
 
 def _labels(metadata: Value) -> dict[str, Value]:
-    """Return what the library takes as metadata. It would refuse the flags if there was more."""
+    """Return the scalar fields of the metadata. The library rejects a flag whose metadata has others."""
     found = metadata.items() if isinstance(metadata, dict) else ()
     return {name: each for name, each in found if name and isinstance(each, str | int | float)}
 
@@ -118,13 +133,13 @@ def flags_of(value: Value, before: Mapping[str, Flag] | None = None) -> dict[str
 
     Args:
         value: the value.
-        before: the flags of another value. What is the same is taken from there, since it takes time to make a flag.
+        before: the flags of the previous value. Unchanged ones are reused, because preparing a flag is slow.
 
     Raises:
         ParseError: the value cannot have flags.
     """
     if not isinstance(value, dict):
-        raise ParseError("the value is no JSON object, so it has no flags")
+        raise ParseError("the value is not a JSON object, so it has no flags")
     is_document = "flags" in value
     document: dict[str, Value] = value if is_document else {"flags": value}
     flags, shared, metadata = (
@@ -138,7 +153,7 @@ def flags_of(value: Value, before: Mapping[str, Flag] | None = None) -> dict[str
     around = hash(repr((is_document, shared, metadata)))
     found = {}
     for key, each in flags.items():
-        source = (around, repr(each))  # in which 1 is not True
+        source = (around, repr(each))  # repr distinguishes 1 from True
         flag = (before or {}).get(key)
         if flag is None or flag.source != source:
             definition = _filled(each, rules) if is_document and isinstance(each, dict) else _constant(each)
@@ -148,7 +163,7 @@ def flags_of(value: Value, before: Mapping[str, Flag] | None = None) -> dict[str
 
 
 def _constant(value: Value) -> dict[str, Value]:
-    """Return a flag in flagd's format that has this value for everybody. null leaves the choice to the program."""
+    """Return a flag in flagd's format that has this value for all users. null selects the client's default."""
     return {
         "state": "DISABLED" if value is None else "ENABLED",
         "variants": {"value": False if value is None else value},
@@ -161,9 +176,9 @@ def _filled(flag: dict[str, Value], shared: Mapping[str, Value]) -> dict[str, Va
 
 
 def _rule(part: Value, shared: Mapping[str, Value]) -> Value:
-    """Return a part of a rule as the library evaluates it rightly.
+    """Normalize a rule, or a subexpression of one, for the library.
 
-    Shared rules stand in place of their names, which the library itself does not do for "é". The weight 10.0 is 10.
+    Inline `$ref`, which the library fails to do for non-ASCII names, and turn a weight such as 10.0 into 10.
     """
     match part:
         case {"$ref": str(name), **others} if not others and name in shared:
@@ -178,15 +193,15 @@ def _rule(part: Value, shared: Mapping[str, Value]) -> Value:
 
 
 class _TimeIsUpError(BaseException):
-    """Rules have computed for too long. This is no Exception, because those that compute catch every Exception."""
+    """Rules exceeded their time limit. Not an Exception, because the library and `Flag` catch those."""
 
 
 def in_limited_time(compute: Callable[[], _T]) -> _T:
-    """Return what `compute` returns. Raise GeneralError if it computes for more than RULES_TIME_MAX_S.
+    """Return what `compute` returns. Raise GeneralError if it uses more than RULES_TIME_MAX_S of CPU time.
 
-    Python calls the handler of a signal in the main thread, where the reactor runs, and so `compute`. The handler may
-    interrupt any code there: also a finalizer, which would swallow the error, or what comes after `compute`, if the
-    signal was late. So only the rules themselves are ended, and only if their time is up.
+    The signal handler runs in the main thread, like the reactor, and may interrupt any code there: a finalizer, which
+    would swallow the exception, or later code if the signal arrives late. So it raises only inside the rule
+    interpreter, and only after the deadline.
     """
     until = time.thread_time() + RULES_TIME_MAX_S
 
@@ -205,13 +220,13 @@ def in_limited_time(compute: Callable[[], _T]) -> _T:
 
 
 def _is_of_rules(frame: FrameType) -> bool:
-    """Return whether the library of the rules runs here, and no generator, which may be about to be closed."""
+    """Return whether this is a frame of the rule interpreter, other than a generator, which may be finalizing."""
     module = str(frame.f_globals.get("__name__"))
     return module.startswith("json_logic.") and not frame.f_code.co_flags & CO_GENERATOR
 
 
-def refusal(error: OpenFeatureError, key: str | None = None) -> Answer:
-    """Return the protocol's answer to an error; `key` is the flag that the client asked for."""
+def error_response(error: OpenFeatureError, key: str | None = None) -> Response:
+    """Return the OFREP response for an error. `key` is the requested flag."""
     code = error.error_code if error.error_code in ERROR_CODES else ErrorCode.GENERAL
     text = {"errorCode": code, "errorDetails": error.error_message or "the flag cannot be evaluated"}
     status = 404 if code is ErrorCode.FLAG_NOT_FOUND else 400

@@ -1,8 +1,8 @@
-"""Feature flags for the official clients of OpenFeature, by its protocol OFREP 0.3.
+"""Serve feature flags to OpenFeature clients over OFREP 0.3.
 
-The value is a document in flagd's format, or an object whose members are flags. Example: a program sends `POST
-/ofrep/v1/evaluate/flags/sale` with `{"context": {"targetingKey": "ann"}}`, and gets `{"key": "sale", "value": true,
-...}`. Web pages ask for all flags at once, and listen at /ofrep/v1/events for the next change.
+The value is a document in flagd's format, or an object whose keys are flags. For example, `POST
+/ofrep/v1/evaluate/flags/sale` with `{"context": {"targetingKey": "ann"}}` returns `{"key": "sale", "value": true,
+...}`. Browsers evaluate all flags at once, and listen for changes at /ofrep/v1/events.
 
 The protocol: https://github.com/open-feature/protocol. flagd's format: https://flagd.dev/reference/flag-definitions.
 """
@@ -24,7 +24,7 @@ from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right
 from onevalue.document.flag_documents import flag_warnings
 from onevalue.document.values import Value, parse_json
-from onevalue.features.flags.evaluation import Flag, flags_of, in_limited_time, refusal
+from onevalue.features.flags.evaluation import Flag, error_response, flags_of, in_limited_time
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.web.context import Context
@@ -41,11 +41,11 @@ REQUEST_SIZE_MAX = 16 * 1024
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
 PAUSE_IN_BACKGROUND_S = 120
-"""Seconds after which a web page that nobody sees closes its stream of events."""
+"""Time after which a hidden browser tab closes its event stream."""
 
 
 class Refetch:
-    """The topic of the stream for web pages: ask for the flags again."""
+    """The event stream topic that makes browsers fetch their flags again."""
 
     def __init__(self, store: Store) -> None:
         self._last_change = LastChange(store)
@@ -57,13 +57,13 @@ class Refetch:
 
     @property
     def event(self) -> bytes:
-        """What the protocol demands."""
+        """The event that OFREP specifies."""
         tag = self._last_change.tag
         return event(tag, json.dumps({"type": "refetchEvaluation", "etag": f'"{tag}"'}).encode())
 
 
 class Ofrep:
-    """The routes below /ofrep/v1. The flags are read from the value once for each state."""
+    """The routes below /ofrep/v1. Flags are prepared once per state."""
 
     _log = Logger(namespace="onevalue.ofrep")
 
@@ -74,7 +74,7 @@ class Ofrep:
         self._lines = LimitedLog(self._log, context.clock.seconds)
         self._state: State | None = None
         self._flags: Mapping[str, Flag] = {}
-        self._trouble = ""  # why the value cannot have flags
+        self._problem = ""  # why the value cannot have flags
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
@@ -84,28 +84,28 @@ class Ofrep:
         app.route(EVENTS, methods=["GET"], endpoint="ofrep_events")(self.watch)
 
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
-        """Answer with one flag for the user in the body."""
+        """Evaluate one flag for the user in the body."""
         try:
             user, flag = user_of(request.content.read()), self._current().get(key)
             if flag is None:
                 raise FlagNotFoundError(f"the value has no flag {key!r}")
             status, text = in_limited_time(lambda: flag.evaluate(user))
         except OpenFeatureError as error:
-            status, text = refusal(error, key)
+            status, text = error_response(error, key)
         request.setResponseCode(status)
         return answer_json_bytes(request, text)
 
     def evaluate_all(self, request: LimitedRequest) -> bytes:
-        """Answer with all flags for the user in the body, or 304 if the client has them."""
+        """Evaluate all flags for the user in the body. Respond with 304 if the client has the result."""
         try:
             user, flags = user_of(request.content.read()), self._current()
             found = in_limited_time(lambda: b", ".join(flag.evaluate(user)[1] for flag in flags.values()))
         except OpenFeatureError as error:
-            status, text = refusal(error)
+            status, text = error_response(error)
             request.setResponseCode(status)
             return answer_json_bytes(request, text)
         text = b'{"flags": [%b], "eventStreams": %b}' % (found, json.dumps(self._streams()).encode())
-        with suppress(ProblemError):  # the protocol's own example has a tag without quotes, which fits none
+        with suppress(ProblemError):  # the protocol's own example has an unquoted tag; treat it as a mismatch
             if client_has(request, hashlib.sha256(text).hexdigest()[:16]):
                 return b""
         return answer_json_bytes(request, text)
@@ -115,7 +115,7 @@ class Ofrep:
         return self._watchers.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
 
     def _streams(self) -> list[dict[str, object]]:
-        """Return where to hear of changes. Browsers cannot send a token there, so they poll if reading needs one."""
+        """List the event streams. Browsers cannot send a token to one, so they poll if reads need a token."""
         tokens = self._context.access.tokens
         if tokens is not None and tokens.count(Right.READ):
             return []
@@ -130,24 +130,24 @@ class Ofrep:
         state = self._context.store.here
         if state is not self._state:
             self._state = state
-            value: Value = json.loads(state.text)  # here the members have the same order on all nodes
+            value: Value = json.loads(state.text)  # keys in canonical order, the same on all nodes
             if state.generation == 0 and not isinstance(value, dict):
-                value = {}  # nobody has written yet. A web page gives up after an error, and would miss the first flags
+                value = {}  # never written. The web provider gives up after an error, and would miss the first flags
             before = self._flags
             try:
-                self._flags, self._trouble = flags_of(value, before), ""
+                self._flags, self._problem = flags_of(value, before), ""
             except ParseError as error:
-                self._flags, self._trouble = {}, str(error.error_message)
+                self._flags, self._problem = {}, str(error.error_message)
             new = {name for name, flag in self._flags.items() if flag is not before.get(name)}
-            if troubles := self._trouble or "; ".join(flag_warnings(value, expected=True, names=new)):
-                self._lines.error("the flags of {tag} are broken: {troubles}", tag=state.tag, troubles=troubles)
-        if self._trouble:
-            raise ParseError(self._trouble)
+            if problems := self._problem or "; ".join(flag_warnings(value, expected=True, names=new)):
+                self._lines.error("the flags of {tag} are broken: {problems}", tag=state.tag, problems=problems)
+        if self._problem:
+            raise ParseError(self._problem)
         return self._flags
 
 
 def user_of(body: bytes) -> EvaluationContext:
-    """Return the user that a request describes; an unknown one if the body is empty.
+    """Return the user that a request describes; an anonymous one if the body is empty.
 
     Raises:
         OpenFeatureError: the request is malformed, or too long.
@@ -158,10 +158,10 @@ def user_of(body: bytes) -> EvaluationContext:
         found = parse_json(body or b"{}")
     except RemoteProtocolError as error:
         raise ParseError(str(error)) from None
-    facts = found.get("context") or {} if isinstance(found, dict) else None
-    if not isinstance(facts, dict):
+    fields = found.get("context") or {} if isinstance(found, dict) else None
+    if not isinstance(fields, dict):
         raise InvalidContextError('the body must be an object such as {"context": {"targetingKey": "ann"}}')
-    key, attributes = facts.pop("targetingKey", None), cast("dict[str, Any]", facts)
+    key, attributes = fields.pop("targetingKey", None), cast("dict[str, Any]", fields)
     if key is not None and not isinstance(key, str):
-        raise InvalidContextError("targetingKey must be a text")
+        raise InvalidContextError("targetingKey must be a string")
     return EvaluationContext(key, attributes)

@@ -8,9 +8,10 @@ from copy import deepcopy
 from typing import Any
 
 import pytest
+from openfeature.contrib.tools.flagd.core import FlagdCore
 from openfeature.contrib.tools.flagd.core.targeting.targeting import OPERATORS as OPERATORS_OF_LIBRARY
 from openfeature.evaluation_context import EvaluationContext
-from openfeature.exception import GeneralError, ParseError
+from openfeature.exception import GeneralError, OpenFeatureError, ParseError
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.flag_documents import flag_warnings
@@ -115,6 +116,34 @@ class FlagTests(SynchronousTestCase):
             ]
         plain = flags_of({"a": flag, "b": True}, before)
         assert json.loads(plain["a"].evaluate(USERS[0])[1])["value"] == flag
+
+
+class MemoTests(SynchronousTestCase):
+    """Responses are memoized by the result of the rule."""
+
+    def test_each_user_gets_what_the_library_alone_returns(self) -> None:
+        users = [EvaluationContext(f"user-{number}") for number in range(50)]
+        users += [EvaluationContext(None, {"pick": each}) for each in (1, True, "1", "True", 1.0, None, "off", [], 1)]
+        variants = {"1": "one", "true": "yes", "on": "a", "off": "b"}
+        for state in ("ENABLED", "DISABLED"):
+            for rule in ({"var": "pick"}, {"fractional": [["on", 1], ["off", 1]]}, {"unknown": []}, "on"):
+                document: Any = {"flags": {"f": {**ON, "state": state, "variants": variants, "targeting": rule}}}
+                flag, library = flags_of(document)["f"], FlagdCore()
+                library.set_flags(deepcopy(document))
+                for user in users:
+                    response = json.loads(flag.evaluate(user)[1])
+                    try:
+                        found = library.resolve_string_value("f", "", user)
+                        expected = {"value": found.value, "variant": found.variant or "", "reason": found.reason}
+                    except OpenFeatureError as error:
+                        expected = {"errorCode": error.error_code, "errorDetails": error.error_message}
+                    assert {name: response.get(name, "") for name in expected} == expected
+
+    def test_clients_cannot_grow_the_memo(self) -> None:
+        flag = flags_of({"flags": {"f": {**ON, "targeting": {"var": "pick"}}}})["f"]
+        for pick in ("on", "off", *map(str, range(100))):
+            flag.evaluate(EvaluationContext(None, {"pick": pick}))
+        assert len(flag._by_result) == 2
 
 
 class WarningTests(SynchronousTestCase):

@@ -188,7 +188,7 @@ class BrokenTests(SynchronousTestCase):
             self.refused(ask(node, "sale", body), code)
             self.refused(ask(node, "", body), code)
 
-    def test_a_state_is_read_once_and_its_troubles_are_named_once(self) -> None:
+    def test_a_state_is_read_once_and_its_problems_are_named_once(self) -> None:
         """Read the value again only when it has changed."""
         read: list[Value] = []
 
@@ -206,9 +206,9 @@ class BrokenTests(SynchronousTestCase):
                     ask(node, "sale")
                     ask(node)
         assert len(read) == 2
-        first, second = [event["troubles"] for event in logged if "troubles" in event]
+        first, second = [event["problems"] for event in logged if "problems" in event]
         assert first.startswith("programs cannot use flag chat: state must be ")
-        assert "no JSON object" in second
+        assert "JSON object" in second
 
     def test_a_mistake_is_named_when_it_is_made(self) -> None:
         """Do not name it again when another flag changes."""
@@ -217,7 +217,7 @@ class BrokenTests(SynchronousTestCase):
             for sale in (ON, {**ON, "defaultVariant": "off"}, {**ON, "state": "on"}):
                 node.put(json.dumps({"flags": {"sale": sale, "chat": {}}}).encode())
                 ask(node)
-        first, second = [event["troubles"] for event in logged if "troubles" in event]
+        first, second = [event["problems"] for event in logged if "problems" in event]
         assert ("flag chat" in first, "flag chat" in second, "flag sale" in second) == (True, False, True)
 
 
