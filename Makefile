@@ -55,8 +55,8 @@ promises: $(VENV)/installed-test ## record what programs may rely on from now on
 figures: $(VENV)/installed-plot ## figures of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
 	$(BIN)/python -m tools.simulation_figures $(ARGS)
 
-bench: $(VENV)/installed-bench $(VENV)/installed-test ## figures of docs/benchmarks.md
-	$(BIN)/python tools/bench.py $(ARGS)
+bench: $(VENV)/installed-flags ## the tables of docs/benchmarks.md; needs wrk
+	$(BIN)/python -m tools.bench $(ARGS)
 
 simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, and bugs that are planted and must be found
 	$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)

@@ -83,7 +83,6 @@ setup(
             "txredisapi>=1.6",  # likewise
         ],
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools"],
-        "bench": ["psutil>=5.9"],
         "fuzz": ["atheris>=3.0"],
         "plot": ["matplotlib>=3.8"],  # the pictures of `onevalue simulate`
     },

@@ -1,0 +1,54 @@
+"""Run the benchmarks and print the tables of docs/benchmarks.md. Options select single tables."""
+
+import argparse
+import os
+import platform
+import re
+import shutil
+import signal
+import sys
+import tempfile
+from collections.abc import Callable
+from datetime import UTC, datetime
+from pathlib import Path
+
+from tools.bench import footprint, latency, peers, throughput
+
+BENCHMARKS: dict[str, Callable[..., str]] = {
+    "reads": throughput.reads,
+    "flags": throughput.flags,
+    "writes": throughput.writes,
+    "key": latency.key,
+    "delivery": latency.delivery,
+    "footprint": footprint.footprint,
+}
+"""By option name. Each takes a scratch directory and `quick`, and returns a Markdown table."""
+
+
+def machine() -> str:
+    """Describe the hardware and the software versions."""
+    model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
+    hardware = f"{os.cpu_count()} cores ({model[1] if model else platform.machine()})"
+    memory = f"{os.sysconf('SC_PHYS_PAGES') * os.sysconf('SC_PAGE_SIZE') / 2**30:.0f} GiB"
+    software = [platform.system(), f"Python {platform.python_version()}", *peers.versions()]
+    return ", ".join([f"{datetime.now(UTC):%Y-%m-%d}", hardware, memory, *software])
+
+
+def main() -> None:
+    """Run the selected benchmarks."""
+    parser = argparse.ArgumentParser(prog="python -m tools.bench", description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="take few samples, to check that the benchmarks work")
+    for name, benchmark in BENCHMARKS.items():
+        parser.add_argument(f"--{name}", action="store_true", help=benchmark.__doc__)
+    options = parser.parse_args()
+    if shutil.which("wrk") is None:
+        parser.error("wrk is not installed: install the Debian package wrk")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # unwind, so that child processes are stopped
+    print(f"Machine: {machine()}.", flush=True)
+    for name in [name for name in BENCHMARKS if getattr(options, name)] or BENCHMARKS:
+        with tempfile.TemporaryDirectory() as directory:
+            print(f"\n{BENCHMARKS[name](Path(directory), quick=options.quick)}", flush=True)
+
+
+if __name__ == "__main__":
+    main()

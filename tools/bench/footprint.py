@@ -1,0 +1,48 @@
+"""What a node costs: its start, and its memory, CPU and traffic while idle."""
+
+import json
+import statistics
+import time
+from pathlib import Path
+
+from tools.bench.documents import SMALL
+from tools.bench.latency import NODES, WATCHERS, watchers
+from tools.bench.processes import Server, cluster
+from tools.bench.tables import table
+
+SETTLE_TIME_S = 5.0
+"""Time until the joins and the write have been gossiped."""
+
+IP_UDP_HEADERS_SIZE = 28
+
+
+def footprint(directory: Path, *, quick: bool) -> str:
+    """Start time of a node, and its memory, CPU and traffic in an idle cluster."""
+    figures = {"start until `/readyz`, s": [_start_s(directory) for _ in range(1 if quick else 7)]}
+    duration_s = 2.0 if quick else 20.0
+    with cluster(NODES, directory) as nodes:
+        nodes[0].request("PUT", "/v1/value", SMALL)
+        time.sleep(SETTLE_TIME_S)
+        before = [(_udp_size(node), node.cpu_s()) for node in nodes]
+        time.sleep(duration_s)
+        cpu = [100 * (node.cpu_s() - cpu_s) / duration_s for node, (_, cpu_s) in zip(nodes, before, strict=True)]
+        udp = [(_udp_size(node) - size) / duration_s for node, (size, _) in zip(nodes, before, strict=True)]
+        figures["idle: resident memory, MiB"] = [node.rss_mib() for node in nodes]
+        figures["idle: CPU, % of one core"] = cpu
+        figures["idle: UDP sent, bytes per second"] = udp
+        with watchers(nodes[0], WATCHERS):
+            figures[f"resident memory with {WATCHERS:,} watchers, MiB"] = [nodes[0].rss_mib()]
+    rows = [(name, statistics.median(each), max(each) if len(each) > 1 else None) for name, each in figures.items()]
+    return table(("One node", "Median", "Worst"), rows)
+
+
+def _start_s(directory: Path) -> float:
+    start_s = time.monotonic()
+    with cluster(1, directory):
+        return time.monotonic() - start_s
+
+
+def _udp_size(node: Server) -> int:
+    """Return the bytes that the node has sent over UDP, including IP and UDP headers."""
+    counters = json.loads(node.request("GET", "/v1/status"))["engine"]["swim"]["counters"]
+    return int(counters["bytes_out"] + IP_UDP_HEADERS_SIZE * counters["packets_out"])

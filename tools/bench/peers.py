@@ -1,0 +1,150 @@
+"""The servers that a node is compared with. Those that are not installed yield None."""
+
+import json
+import re
+import shutil
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+from tools.bench.processes import HTTP_PORT, TIMEOUT_S, Server, addresses, node, running, until
+
+KLEIN = """
+import sys
+from klein import Klein
+from twisted.internet import reactor
+from twisted.web.server import Site
+
+app = Klein()
+app.route("/get")(lambda request: b"42")
+reactor.listenTCP(int(sys.argv[2]), Site(app.resource()), interface=sys.argv[1])
+reactor.run()
+"""
+
+GO = """
+package main
+
+import (
+	"io"
+	"net/http"
+	"os"
+)
+
+func main() {
+	http.HandleFunc("/get", func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "42") })
+	panic(http.ListenAndServe(os.Args[1], nil))
+}
+"""
+
+VERSION_COMMANDS = {
+    "Consul": ("consul", "version"),
+    "etcd": ("etcd", "--version"),
+    "Go": ("go", "version"),
+    "Serf": ("serf", "version"),
+}
+
+
+def versions() -> Iterator[str]:
+    """Yield the name and version of each peer."""
+    for name, command in VERSION_COMMANDS.items():
+        if shutil.which(command[0]):
+            version = re.search(r"\d+(\.\d+)+", subprocess.check_output(command, text=True, timeout=TIMEOUT_S))
+            yield f"{name} {version[0]}" if version else name
+        else:
+            yield f"{name} not installed"
+
+
+@contextmanager
+def klein(directory: Path) -> Iterator[Server]:
+    """Run one Klein route on a stock `Site`. It serves `GET /get`."""
+    [host] = addresses(1)
+    with running([sys.executable, "-c", KLEIN, host, str(HTTP_PORT)], host, directory) as server:
+        server.wait_for("/get")
+        yield server
+
+
+@contextmanager
+def go(directory: Path) -> Iterator[Server | None]:
+    """Build and run a minimal `net/http` handler. It serves `GET /get`."""
+    if not shutil.which("go"):
+        yield None
+        return
+    [host], source, program = addresses(1), directory / "get.go", directory / "get"
+    source.write_text(GO)
+    subprocess.run(["go", "build", "-o", program, source], check=True, timeout=5 * TIMEOUT_S)
+    with running([str(program), f"{host}:{HTTP_PORT}"], host, directory) as server:
+        server.wait_for("/get")
+        yield server
+
+
+@contextmanager
+def consul(directory: Path, count: int = 1) -> Iterator[Server | None]:
+    """Run a cluster of Consul servers with their data on disk, and yield the leader."""
+    if not shutil.which("consul"):
+        yield None
+        return
+    hosts = addresses(count)
+    with ExitStack() as stack:
+        servers = {}
+        for host in hosts:
+            command = ["consul", "agent", "-server", f"-bootstrap-expect={count}", f"-node={host.replace('.', '-')}"]
+            command += [f"-bind={host}", f"-client={host}", f"-http-port={HTTP_PORT}", "-dns-port=-1"]
+            command += [f"-data-dir={directory / host}", f"-retry-join={hosts[0]}", "-retry-interval=1s"]
+            command += ["-hcl=disable_update_check = true", "-hcl=performance { raft_multiplier = 1 }"]
+            servers[host] = stack.enter_context(running(command, host, directory))
+        first = servers[hosts[0]]
+        until(lambda: first.request("PUT", "/v1/kv/ready", b"1"), "Consul to elect a leader")
+        yield servers[json.loads(first.request("GET", "/v1/status/leader")).partition(":")[0]]
+
+
+@contextmanager
+def etcd(directory: Path, count: int = 1) -> Iterator[Server | None]:
+    """Run an etcd cluster, and yield the leader."""
+    if not shutil.which("etcd"):
+        yield None
+        return
+    peer_urls = {host: f"http://{host}:2380" for host in addresses(count)}
+    members = ",".join(f"{host}={url}" for host, url in peer_urls.items())
+    with ExitStack() as stack:
+        servers = []
+        for host, peer_url in peer_urls.items():
+            url = f"http://{host}:{HTTP_PORT}"
+            command = ["etcd", "--name", host, "--data-dir", str(directory / host), "--initial-cluster", members]
+            command += ["--listen-client-urls", url, "--advertise-client-urls", url]
+            command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]
+            servers.append(stack.enter_context(running(command, host, directory)))
+        for server in servers:
+            server.wait_for("/health", b"true")
+        yield next(filter(_is_etcd_leader, servers))
+
+
+def _is_etcd_leader(server: Server) -> bool:
+    status = json.loads(server.request("POST", "/v3/maintenance/status", b"{}"))
+    return bool(status["leader"] == status["header"]["member_id"])
+
+
+@contextmanager
+def cluster_with_serf_agents(count: int, directory: Path) -> Iterator[list[Server] | None]:
+    """Run nodes that each gossip through a Serf agent of their own (`--engine agent`)."""
+    if not shutil.which("serf"):
+        yield None
+        return
+    hosts = addresses(count)
+    with ExitStack() as stack:
+        nodes: list[Server] = []
+        for number, host in enumerate(hosts):
+            agent = ["serf", "agent", f"-node=n{number}", f"-bind={host}:7946", f"-rpc-addr={host}:7373"]
+            stack.enter_context(running([*agent, f"-join={hosts[0]}"] if nodes else agent, host, directory))
+            until(lambda host=host: socket.create_connection((host, 7373)).close() is None, "a Serf agent")
+            options = ["--engine", "agent", "--agent", host, "--http", f"tcp:{HTTP_PORT}:interface={host}"]
+            nodes.append(stack.enter_context(running(node(host, f"n{number}", directory, *options), host, directory)))
+            nodes[-1].wait_for("/readyz")
+        until(lambda: all(_known_nodes(each) == count for each in nodes), "all nodes to know each other")
+        yield nodes
+
+
+def _known_nodes(server: Server) -> int:
+    return sum(member["http"] is not None for member in json.loads(server.request("GET", "/v1/members"))["members"])

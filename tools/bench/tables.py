@@ -1,0 +1,19 @@
+"""Format results as Markdown tables."""
+
+from collections.abc import Iterable, Sequence
+
+
+def table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    """Return a table. A cell of None, a figure that was not measured, stays empty."""
+    return "\n".join([_row(header), "|" + "---|" * len(header), *map(_row, rows)])
+
+
+def _row(cells: Sequence[object]) -> str:
+    return f"| {' | '.join(map(cell, cells))} |"
+
+
+def cell(value: object) -> str:
+    """Format a cell. Floats are rounded to three significant digits: runs differ by more than that."""
+    if not isinstance(value, float):
+        return "" if value is None else str(value)
+    return f"{float(f'{value:.3g}'):,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"

@@ -1,0 +1,119 @@
+"""Throughput of reads, flag evaluations and writes, compared with other servers."""
+
+import json
+from base64 import b64encode
+from collections.abc import Iterator
+from pathlib import Path
+
+from tools.bench import peers
+from tools.bench.documents import ALL_RULES, LARGE, SMALL, describe
+from tools.bench.load import COUNTER, Load, Result, measure
+from tools.bench.processes import Server, cluster
+from tools.bench.tables import cell, table
+
+FLAG = "checkout.new-payment-options.v000"
+USER = {"targetingKey": f"user-{COUNTER}", "email": f"user-{COUNTER}@7.example", "plan": "free"}
+
+
+def reads(directory: Path, *, quick: bool) -> str:
+    """Reads of documents and of one key, compared with Consul, etcd and Go."""
+    rows = []
+    flag = json.dumps(json.loads(LARGE)["flags"][FLAG]).encode()
+    workloads = (
+        (describe(SMALL), SMALL, "", SMALL, False),
+        (describe(LARGE), LARGE, "", LARGE, False),
+        ("one flag of 400, by `?pointer=`", LARGE, f"?pointer=/flags/{FLAG}", flag, False),
+        ("60 flags, a unique header in each request", SMALL, "", SMALL, True),
+    )
+    with (
+        cluster(1, directory) as [node],
+        peers.consul(directory) as consul,
+        peers.etcd(directory) as etcd,
+        peers.go(directory) as go,
+    ):
+        for name, document, query, response, trace in workloads:
+            node.request("PUT", "/v1/value", document)
+            if consul:
+                consul.request("PUT", "/v1/kv/key", response)
+            if etcd:
+                etcd.request("POST", "/v3/kv/put", _etcd_body(value=b64encode(response).decode()))
+            loads = (
+                Load(node, "GET", f"/v1/value.json{query}", trace=trace),
+                Load(consul, "GET", "/v1/kv/key?raw", trace=trace),
+                Load(etcd, "POST", "/v3/kv/range", _etcd_body(serializable=True), trace=trace),
+            )
+            ours, of_consul, of_etcd = map(_per_cpu_s, measure(loads, quick=quick))
+            rows.append((name, ours, of_consul, of_etcd, None, _ratio(ours, of_consul, "Consul")))
+        node.request("PUT", "/v1/value?force=true", b"42")
+        ours, of_go = map(_per_cpu_s, measure([Load(node, "GET", "/get"), Load(go, "GET", "/get")], quick=quick))
+        rows.append(("an integer, by `GET /get`", ours, None, None, of_go, _ratio(ours, of_go, "Go")))
+    return table(("Reads per CPU second", "OneValue", "Consul", "etcd", "Go", "Ratio"), rows)
+
+
+def flags(directory: Path, *, quick: bool) -> str:
+    """Flag evaluations over OFREP, compared with a bare Klein route."""
+    user = json.dumps({"context": USER}).encode()
+    with cluster(1, directory, "--ofrep") as [node], peers.klein(directory) as klein:
+        node.request("PUT", "/v1/value", ALL_RULES)
+        if b"errorCode" in (response := node.request("POST", "/ofrep/v1/evaluate/flags", user)):
+            raise RuntimeError(f"some flags cannot be evaluated: {response!r}")
+        loads = (
+            Load(node, "POST", "/ofrep/v1/evaluate/flags", user),
+            Load(node, "POST", f"/ofrep/v1/evaluate/flags/{FLAG}", user),
+            Load(klein, "GET", "/get"),
+        )
+        bulk, single, bare = map(_per_cpu_s, measure(loads, quick=quick))
+    rows = (
+        ("all of 60 flags with rules", bulk, None, None),
+        ("one flag with a rule", single, bare, _ratio(single, bare, "Klein")),
+    )
+    return table(("OFREP requests per CPU second", "OneValue", "Bare Klein route", "Ratio"), rows)
+
+
+def writes(directory: Path, *, quick: bool) -> str:
+    """Durable writes to one node and to three voters, compared with Consul and etcd."""
+    rows = [*_writes(directory, 1, quick=quick), *_writes(directory, 3, quick=quick)]
+    return table(("Durable writes per second (p99 in ms)", "OneValue", "Consul", "etcd", "Ratio"), rows)
+
+
+def _writes(directory: Path, count: int, *, quick: bool) -> Iterator[tuple[object, ...]]:
+    """Yield the rows for clusters of `count` servers. The peers always write one small key."""
+    with (
+        cluster(count, directory, strict=count > 1) as [node, *_],
+        peers.consul(directory, count) as consul,
+        peers.etcd(directory, count) as etcd,
+    ):
+        loads = (
+            Load(node, "PUT", "/v1/value", COUNTER.encode()),
+            Load(consul, "PUT", "/v1/kv/key", COUNTER.encode()),
+            Load(etcd, "POST", "/v3/kv/put", _etcd_body(value=b64encode(b"42").decode())),
+        )
+        results = measure(loads, quick=quick)
+        ratio = _ratio(results[0] and results[0].per_s, results[2] and results[2].per_s, "etcd")
+        servers = "one node" if count == 1 else f"{count} voters"
+        yield f"{servers}, `PUT` of an integer", *map(_rate_and_p99, results), ratio
+        if count == 1:
+            for document in (SMALL, LARGE):
+                result = _patches(node, document, quick=quick)
+                yield f"{servers}, `PATCH` of one key in {describe(document)}", _rate_and_p99(result), None, None, None
+
+
+def _patches(node: Server, document: bytes, *, quick: bool) -> Result | None:
+    node.request("PUT", "/v1/value?force=true", document)
+    return measure([Load(node, "PATCH", "/v1/value", f'{{"counter": {COUNTER}}}'.encode())], quick=quick)[0]
+
+
+def _etcd_body(**fields: object) -> bytes:
+    return json.dumps({"key": b64encode(b"key").decode(), **fields}).encode()
+
+
+def _per_cpu_s(result: Result | None) -> float | None:
+    return None if result is None else result.per_cpu_s
+
+
+def _rate_and_p99(result: Result | None) -> str | None:
+    return None if result is None else f"{cell(result.per_s)} ({cell(result.p99_ms)})"
+
+
+def _ratio(ours: float | None, theirs: float | None, peer: str) -> str | None:
+    return f"{ours / theirs:.2f} of {peer}" if ours and theirs else None
