@@ -32,9 +32,10 @@ test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, brows
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
-test-extended: $(VENV)/installed-test ## what CI omits: more seeds, larger clusters and longer runs of the same tests
+test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: more seeds, larger clusters and longer runs of the same tests
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "extended and not alone" $(ARGS)
 	$(BIN)/python -m pytest -m "extended and alone" tests/e2e $(ARGS)
+	$(BIN)/python tools/check_package.py --all
 
 unit: TESTS = tests.unit
 unit: $(VENV)/installed-test ## the unit tests by trial
@@ -73,8 +74,8 @@ picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; 
 pictures: $(VENV)/installed-test ## the live page in each state, from real nodes; ARGS="healthy large" for some of them
 	$(BIN)/python tools/pictures.py $(ARGS)
 
-package: $(VENV)/installed-lint ## build wheel and sdist, try each in a clean environment, and upgrade the release before
-	$(BIN)/python tools/check_package.py
+package: $(VENV)/installed-lint ## build sdist and wheel, install, and upgrade an earlier release; ARGS=--all adds git and pipx
+	$(BIN)/python tools/check_package.py $(ARGS)
 	$(BIN)/python tools/check_upgrade.py
 
 deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_VERSION_ARCHITECTURE.deb

@@ -1,7 +1,8 @@
 """`make package`: each way to install OneValue gives a node with its page, the plugin of Twisted, and the command.
 
-These are the wheel, the sdist, git, and pipx as the pages have it. The options that need more packages work with the
-extras, and after what the node says without them.
+It builds the sdist, builds the wheel from that, and installs the wheel. With `--all` it also installs from the sdist,
+from git and with pipx, as the docs describe. Options that need more packages must work after following the node's
+installation hint.
 """
 
 import json
@@ -138,10 +139,15 @@ def main() -> None:
         run(python, "pip", "install", "--quiet", str(wheel))
         check(python, folder, version)
         follow_hint(python, folder, *all_options)
-        venv.create(folder / "program", with_pip=True)
+        venv.create(folder / "program")
         client = folder / "program" / "bin" / "python"
-        run(client, "pip", "install", "--quiet", "--no-deps", str(wheel))  # as docs/python-client.md says
+        # Without dependencies, as docs/python-client.md says.
+        run(python, "pip", "--python", str(client), "install", "--quiet", "--no-deps", str(wheel))
         check_node(python, folder, *all_options, client=client)
+        print(f"{version} works as a wheel built from the sdist, also with flags and a schema")
+        if "--all" not in sys.argv[1:]:
+            return
+
         for source in (str(sdist), f"git+file://{CLONE}"):
             run(python, "pip", "install", "--quiet", "--force-reinstall", "--no-deps", source)
             check(python, folder, version)
@@ -149,7 +155,7 @@ def main() -> None:
         python = install_by_pipx(python, folder)
         check(python, folder, version)
         check_node(python, folder, *all_options)
-        print(f"{version} works as a wheel, as an sdist, from git and by pipx, also with flags and a schema")
+        print(f"{version} works from the sdist, from git and with pipx")
 
 
 if __name__ == "__main__":
