@@ -36,6 +36,7 @@ from onevalue.client.answers import ANSWER_SIZE_MAX, Answer, Place, Reading, rea
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
 from onevalue.client.watched_value import Watched
 from onevalue.client.write_request import text_of, wants_others, write_request
+from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import (
     RemoteProtocolError,
     UnreachableError,
@@ -91,7 +92,7 @@ class Client:
         policy = tls or BrowserLikePolicyForHTTPS()
         self._agent = Agent(reactor, policy, CONNECT_SHARE * timeout_s, pool=QuietPool(reactor, persistent=False))
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
-        self._under_way: list[Deferred[Any]] = []
+        self._under_way = InFlight()
         self._watched: list[Watched] = []
         self._place = Place()
         self._stopped = False
@@ -171,9 +172,7 @@ class Client:
     def stop(self) -> "Deferred[Any]":
         """Cancel all requests, and stop all watching. The Deferred fires when all connections are closed."""
         self._stopped = True
-        under_way, self._under_way = self._under_way, []
-        for each in under_way:
-            each.cancel()
+        self._under_way.cancel()
         watched, self._watched = self._watched, []
         return DeferredList([each.stop() for each in watched])
 
@@ -209,16 +208,7 @@ class Client:
         if self._stopped:
             work.close()
             return fail(UnreachableError("the client was stopped"))
-        done = Deferred.fromCoroutine(work)
-        if not done.called:
-            self._under_way.append(done)
-            done.addBoth(self._over, done)
-        return done
-
-    def _over(self, result: _T, done: Deferred[_T]) -> _T:
-        if done in self._under_way:
-            self._under_way.remove(done)
-        return result
+        return self._under_way.add(Deferred.fromCoroutine(work))
 
     async def _carry_out(self, plan: Plan, request: Request, time_s: float) -> Answer:
         try:

@@ -1,6 +1,6 @@
 """Follow the value on a node's event stream (`GET /v1/watch`).
 
-`Following` turns the bytes of a stream into states, and `Backoff` says how long to wait before the next attempt. The
+`Following` turns the bytes of a stream into states, and `JitteredBackoff` spaces out the attempts to connect. The
 command `onevalue watch` and the Twisted client (`watched_value`) both use them. `EventParser` reads server-sent events
 (https://html.spec.whatwg.org/multipage/server-sent-events.html, "Interpreting an event stream").
 """
@@ -9,6 +9,7 @@ import re
 from dataclasses import dataclass
 
 from onevalue.client.answers import Reading, decode, reading_of
+from onevalue.common.backoff import Backoff
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Rng
 
@@ -76,21 +77,17 @@ class Following:
         return (self._parser.retry_ms or 0) / 1000
 
 
-class Backoff:
-    """Pauses between attempts. Each failure in a row doubles the pause, and chance keeps many clients apart."""
+class JitteredBackoff(Backoff):
+    """The delays between attempts to connect. Jitter keeps many clients from reconnecting together."""
 
     def __init__(self, rng: Rng) -> None:
+        super().__init__(RETRY_MIN_S, PAUSE_MAX_S)
         self._rng = rng
-        self._longest_s = RETRY_MIN_S
-
-    def reset(self) -> None:
-        """Begin with short pauses again, because a node has sent something."""
-        self._longest_s = RETRY_MIN_S
 
     def next_s(self, asked_s: float = 0.0) -> float:
         """Return the seconds until the next attempt: at least `asked_s`, if that is no more than RETRY_MAX_S."""
-        pause_s = self._rng.uniform(self._longest_s / 2, self._longest_s)
-        self._longest_s = min(2 * self._longest_s, PAUSE_MAX_S)
+        longest_s = self.failed()
+        pause_s = self._rng.uniform(longest_s / 2, longest_s)
         return min(max(pause_s, asked_s), RETRY_MAX_S)
 
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from http.client import HTTPException
 
 from onevalue.client.answers import Answer, Reading, refusal
-from onevalue.client.event_stream import Backoff, Following
+from onevalue.client.event_stream import Following, JitteredBackoff
 from onevalue.client.http import reason_of
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError, RemoteProtocolError
@@ -47,7 +47,7 @@ def hear(
         sleep: waits for some seconds.
         path: EVENTS or AFTER_FILES.
     """
-    backoff = Backoff(rng)
+    backoff = JitteredBackoff(rng)
     for url in itertools.cycle(nodes.urls):
         refused = None
         try:

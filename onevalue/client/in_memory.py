@@ -8,13 +8,13 @@ import threading
 import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
-from contextlib import suppress
 
 from onevalue.client.answers import Reading
 from onevalue.client.event_stream import Following
 from onevalue.client.hearing import Heard, Silence, hear
 from onevalue.client.nodes import Nodes
 from onevalue.common.errors import UnreachableError
+from onevalue.common.signals import Signal
 from onevalue.document.values import Value
 
 _LOG = logging.getLogger("onevalue")
@@ -45,8 +45,8 @@ class Watched:
         self._reading: Reading | None = None  # as this host reads it
         self._change: Reading | None = None  # the last one with another value
         self._heard_at = -math.inf
-        self._observers: list[Callable[[Reading], object]] = []
-        self._wakers: list[Callable[[], object]] = []
+        self._observers: Signal[[Reading]] = Signal(lambda _: _LOG.exception("an observer of the value failed"))
+        self._wakers: Signal[[]] = Signal(lambda _: None)  # a waker raises if its asyncio loop has closed
         self._before_first_use()
         _ALL.add(self)
 
@@ -70,9 +70,9 @@ class Watched:
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
         """Call `observer` with each new value, in the thread, and log its errors. Return a function that ends this."""
-        self._observers.append(observer)
+        disconnect = self._observers.connect(observer)
         self._begin()
-        return lambda: self._observers.remove(observer) if observer in self._observers else None
+        return disconnect
 
     def __iter__(self) -> Iterator[Reading]:
         """Yield the present state, and wait for each new value, until `stop`. States in between may be left out."""
@@ -104,11 +104,11 @@ class Watched:
         """Stop watching, and keep the last value. The thread ends when the node sends something: within 15 s."""
         self._stopping.set()
         self._known.set()
-        self._wake()
+        self._wakers.send()
 
     def _changes(self, wake: Callable[[], object]) -> Generator[Reading | None, None, None]:
         """Yield each newer state, and None when there is none yet. `wake` is called when there is."""
-        self._wakers.append(wake)
+        disconnect = self._wakers.connect(wake)
         shown = None
         try:
             self._begin()
@@ -117,7 +117,7 @@ class Watched:
                 yield None if reading is shown else reading
                 shown = reading
         finally:
-            self._wakers.remove(wake)
+            disconnect()
 
     def _newest(self) -> Reading | None:
         """Return the newest state. At first, wait until a node has answered, all have failed, or time is up."""
@@ -186,17 +186,8 @@ class Watched:
         if self._change is not None and self._change.state.text == self._reading.state.text:
             return
         self._change = reading = self._reading
-        for observer in list(self._observers):
-            try:
-                observer(reading)
-            except Exception:  # noqa: BLE001  # the others must hear of the state too
-                _LOG.exception("an observer of the value failed")
-        self._wake()
-
-    def _wake(self) -> None:
-        for wake in list(self._wakers):
-            with suppress(RuntimeError):  # the loop of asyncio has ended
-                wake()
+        self._observers.send(reading)
+        self._wakers.send()
 
 
 _ALL: weakref.WeakSet[Watched] = weakref.WeakSet()

@@ -15,8 +15,10 @@ from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
 from onevalue.client.answers import Place, Reading
-from onevalue.client.event_stream import SILENCE_MAX_S, Backoff, Following
+from onevalue.client.event_stream import SILENCE_MAX_S, Following, JitteredBackoff
+from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.signals import Signal
 from onevalue.common.types import Rng
 from onevalue.document.values import Value
 
@@ -64,14 +66,14 @@ class Watched:
         self._urls = urls
         self._open_stream = open_stream
         self._place = place
-        self._backoff = Backoff(rng)
+        self._backoff = JitteredBackoff(rng)
         self._following = Following()
-        self._observers: list[Callable[[Reading], object]] = []
-        self._waiting: list[Deferred[Reading]] = []
+        self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
+        self._waiting: Waiters[Reading] = Waiters()
         self._heard_at = -math.inf
         self._stream: _Stream | None = None
         self._stopping = False
-        self._ended: list[Deferred[None]] = []
+        self._ended: Waiters[None] = Waiters()
         self._loop: Deferred[None] | None = None
         loop = Deferred.fromCoroutine(self._follow())
         loop.addErrback(lambda failure: failure.trap(CancelledError) and None)
@@ -90,36 +92,29 @@ class Watched:
 
     def changed(self) -> Deferred[Reading]:
         """Wait for the next new value. The Deferred fires with its state. `stop` cancels the Deferred."""
-        waiting: Deferred[Reading] = Deferred(self._forget)
-        self._waiting.append(waiting)
-        return waiting
+        return self._waiting.wait()
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
         """Call `observer` with each new value, and log its errors. Return a function that ends this."""
-        self._observers.append(observer)
-        return lambda: self._observers.remove(observer) if observer in self._observers else None
+        return self._observers.connect(observer)
 
     def stop(self) -> Deferred[None]:
         """Stop watching, and keep the last value. The Deferred fires when the connection is closed."""
         if self._loop is None:
             return succeed(None)
-        done: Deferred[None] = Deferred()
-        self._ended.append(done)
+        done = self._ended.wait()
         if not self._stopping:
             self._stopping = True
             if self._stream is not None:
                 self._stream.close()
             else:
                 self._loop.cancel()
-            for waiting in list(self._waiting):
-                waiting.cancel()
+            self._waiting.cancel()
         return done
 
     def _finish(self, _: object) -> None:
         self._loop = None
-        ended, self._ended = self._ended, []
-        for done in ended:
-            done.callback(None)
+        self._ended.fire(None)
 
     async def _follow(self) -> None:
         for url in cycle(self._urls):
@@ -149,22 +144,8 @@ class Watched:
             self.reading = reading
             self.value, self.generation, self.tag = reading.value, reading.generation, reading.tag
             if before is None or before.state.text != reading.state.text:
-                self._tell(reading)
-
-    def _forget(self, waiting: Deferred[Reading]) -> None:
-        if waiting in self._waiting:
-            self._waiting.remove(waiting)
-
-    def _tell(self, reading: Reading) -> None:
-        for observer in list(self._observers):
-            try:
-                observer(reading)
-            except Exception:  # noqa: BLE001  # the other observers must hear of the state too
-                self._log.failure("an observer of the value failed")
-        waiting, self._waiting = self._waiting, []
-        for each in waiting:
-            if not each.called:  # a callback before this one may have cancelled it
-                each.callback(reading)
+                self._observers.send(reading)
+                self._waiting.fire(reading)
 
 
 class _Stream(Protocol):

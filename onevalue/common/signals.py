@@ -19,17 +19,32 @@ class Signal(Generic[P]):
 
     def __init__(self, on_error: OnError) -> None:
         self._on_error = on_error
-        self._observers: list[Callable[P, object]] = []
+        self._observers: dict[object, Callable[P, None]] = {}
+
+    def __len__(self) -> int:
+        return len(self._observers)
+
+    @property
+    def observers(self) -> tuple[Callable[P, None], ...]:
+        """The current observers, each wrapped so that it does not raise."""
+        return tuple(self._observers.values())
 
     def connect(self, observer: Callable[P, object]) -> Callable[[], None]:
-        """Add an observer, and return a function that removes it."""
-        self._observers.append(observer)
-        return lambda: self._observers.remove(observer)
+        """Add an observer, and return a function that removes it. That function may be called more than once."""
 
-    def send(self, *args: P.args, **kwargs: P.kwargs) -> None:
-        """Call every observer."""
-        for observer in tuple(self._observers):
+        def guarded(*args: P.args, **kwargs: P.kwargs) -> None:
             try:
                 observer(*args, **kwargs)
             except Exception as error:  # noqa: BLE001  # reported, and the other observers still run
                 self._on_error(error)
+
+        def disconnect() -> None:
+            self._observers.pop(guarded, None)
+
+        self._observers[guarded] = guarded
+        return disconnect
+
+    def send(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Call every observer."""
+        for observer in self.observers:
+            observer(*args, **kwargs)

@@ -15,6 +15,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from onevalue.common.addresses import split_host_port
+from onevalue.common.deferreds import InFlight
 from onevalue.common.logs import LimitedLog
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, Reactor
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -74,7 +75,7 @@ class Joiner:
         self._resolver = Resolver(reactor)
         self._begin = begin
         self._changed = changed
-        self._lookups: list[Deferred[list[str]]] = []
+        self._lookups = InFlight()
         self._waiting: dict[int, Deferred[Errors]] = {}
         self._answers: dict[str, bool] = {}  # whether each join address answered last time
         self._stopped = False
@@ -120,18 +121,15 @@ class Joiner:
     def stop(self) -> None:
         """Cancel all lookups, and begin no more push/pulls."""
         self._stopped = True
-        for lookup in list(self._lookups):
-            lookup.cancel()
+        self._lookups.cancel()
 
     def _attempt(self, text: str, choose: Callable[[Sequence[Address]], Sequence[Address]]) -> Deferred[Errors]:
         """Make one push/pull with each address that `choose` picks from those of `HOST`, `HOST:PORT` or `NAME/HOST`."""
         name, _, where = text.rpartition("/")
         host, port = split_host_port(where, GOSSIP_PORT_DEFAULT)
-        lookup = self._resolver.resolve(host)
-        self._lookups.append(lookup)
+        lookup = self._lookups.add(self._resolver.resolve(host))
 
         def found(hosts: list[str]) -> Deferred[Errors]:
-            self._lookups.remove(lookup)
             addresses = choose([(host, port) for host in hosts])
             answers = _gathered([self._push_pull(address, name) for address in ([] if self._stopped else addresses)])
             self._changed()

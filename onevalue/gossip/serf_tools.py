@@ -5,13 +5,13 @@ answers come one by one, tags, coordinates, and the keys themselves.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import HTTP_TAG, Status
+from onevalue.common.signals import OnError, Signal
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.joining import Errors, Joiner
 from onevalue.gossip.queries import Inquiries, QueryNews
@@ -51,7 +51,7 @@ class SerfSide:
         drain: sends what the core has to send.
         joiner: joins other nodes.
         inquiries: sends queries.
-        guarded: returns a context that logs an exception, with the given words, and goes on.
+        on_error: logs an observer's exception.
 
     Attributes:
         lacks: the address at which this node listens, while its host does not have it.
@@ -65,7 +65,7 @@ class SerfSide:
         drain: Callable[[], None],
         joiner: Joiner,
         inquiries: Inquiries,
-        guarded: Callable[[str], AbstractContextManager[None]],
+        on_error: OnError,
     ) -> None:
         self.name = serf.name
         self.lacks: str | None = None
@@ -74,8 +74,7 @@ class SerfSide:
         self._drain = drain
         self._joiner = joiner
         self._inquiries = inquiries
-        self._guarded = guarded
-        self._observers: dict[object, Callable[[Heard], None]] = {}
+        self._observers: Signal[[Heard]] = Signal(on_error)
         self._joins_without_replay = 0
 
     # Members --------------------------------------------------------------------------------------------------------
@@ -176,9 +175,7 @@ class SerfSide:
 
     def observe(self, observer: Callable[[Heard], None]) -> Callable[[], None]:
         """Call `observer` with all that happens, until the returned function is called."""
-        key = object()
-        self._observers[key] = observer
-        return lambda: self._observers.pop(key, None) and None
+        return self._observers.connect(observer)
 
     def hear(self, event: events.SerfEvent) -> None:
         """Pass an event of the core on to observers. Never raises."""
@@ -189,18 +186,13 @@ class SerfSide:
                 new = [each.raw for each in received if not (each.by_push_pull and self._joins_without_replay)]
                 self._tell_user_events(new)
             case _:
-                self._tell(event)
+                self._observers.send(event)
 
     def _tell_user_events(self, raws: Sequence[bytes]) -> None:
         for raw in raws if self._observers else ():
             message = decode_serf(raw)
             assert isinstance(message, UserEventMessage), "the core reports nothing else as a user event"
-            self._tell(message)
-
-    def _tell(self, heard: Heard) -> None:
-        for observer in tuple(self._observers.values()):
-            with self._guarded("telling Serf's events"):
-                observer(heard)
+            self._observers.send(message)
 
     # Queries and keys -----------------------------------------------------------------------------------------------
 

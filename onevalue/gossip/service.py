@@ -1,27 +1,22 @@
 """The embedded gossip engine: one member of a Serf cluster, as a Twisted service.
 
-The rest of the node uses `GossipService` through the interface `IEngine`. Inside, the pure core (`Serf`) decides
-everything about members and messages. The service passes packets, streams and deadlines to the core, and then drains
-the core: it handles the core's events, and sends the packets and opens the streams that the core asks for.
-
-`Joiner` dials the join addresses, and `Inquiries` waits for answers to queries.
+The rest of the node uses `GossipService` through `IEngine`. The pure core (`Serf`) makes all decisions about members
+and messages, `Driver` runs it on the reactor, `Joiner` dials the join addresses, and `Inquiries` collects responses to
+queries.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred, fail, maybeDeferred
-from twisted.internet.error import ConnectionRefusedError  # noqa: A004  # Twisted has its own
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from onevalue.common.deadlines import earliest
-from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
+from onevalue.common.deferreds import Waiters
+from onevalue.common.errors import LocalProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import (
     CLUSTER_TAG,
@@ -35,9 +30,9 @@ from onevalue.common.members import (
 )
 from onevalue.common.membership import EngineFigures, IEngine
 from onevalue.common.observers import MemberNotifier, Observed, Observers
-from onevalue.common.scheduler import cancel
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.absence import absent, short
+from onevalue.gossip.driver import Driver
 from onevalue.gossip.joining import Joiner
 from onevalue.gossip.queries import Inquiries, Keep
 from onevalue.gossip.reports import figures_of, happenings, lines_of, status_of, unreached, write_lines
@@ -48,27 +43,19 @@ from onevalue.gossip.serf_tools import SerfSide
 from onevalue.gossip.swim.events import NameConflict, PacketRefused, Refuted
 from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.gossip.wire.memberlist_messages import StreamMessage
-from onevalue.gossip.wire.streams import Outgoing
 
 LEAVE_TIME_MAX_S = 10.0
 """The ports close after so many seconds at the latest. A leave normally takes up to 7 s."""
 
-TIMER_PAUSE_MIN_S = 0.001
-"""Shortest wait for a deadline, so that a deadline that is always past does not keep the reactor busy."""
-
-FAULT_PAUSE_S = 1.0
-"""Shortest wait after an exception, so that one that repeats does not fill the log."""
-
 
 @implementer(IEngine)
 class GossipService(Observed, Service):
-    """One node of a Serf cluster. An exception in one turn is logged, and the next turn comes all the same.
+    """One node of a Serf cluster.
 
     Args:
         reactor: clock, resolver and threads.
         name: name of this node.
-        serf: the core. Only this service and its parts may call it, and they call `_drain` afterwards.
+        serf: the core. Only this service and its parts may call it, and they call `Driver.drain` afterwards.
         dialler: decides when each join address is dialled.
         transport: carries packets and streams. Only this service may use it.
         envelope: label and keys; the core has the same object.
@@ -101,7 +88,16 @@ class GossipService(Observed, Service):
         self._transport = transport
         self._envelope = envelope
         self._lines = LimitedLog(self.log, reactor.seconds)
-        self._observers = Observers(self._guarded)
+        self._driver = Driver(
+            reactor=reactor,
+            serf=serf,
+            transport=transport,
+            log=self._lines,
+            on_event=self._handle_event,
+            on_pass=self._on_pass,
+            deadline=lambda: dialler.next_deadline() if self.running else None,
+        )
+        self._observers = Observers(self._lines.observer_failed)
         self._joiner = Joiner(
             reactor=reactor,
             dialler=dialler,
@@ -113,32 +109,25 @@ class GossipService(Observed, Service):
             reactor=reactor,
             serf=serf,
             lines=self._lines,
-            drain=self._drain,
+            drain=self._driver.drain,
             keep=keep_keys,
             keys=lambda: () if envelope.keyring is None else envelope.keyring.keys,
         )
         self.serf_side = SerfSide(
             reactor=reactor,
             serf=serf,
-            drain=self._drain,
+            drain=self._driver.drain,
             joiner=self._joiner,
             inquiries=self._inquiries,
-            guarded=self._guarded,
+            on_error=self._lines.observer_failed,
         )
         self._engine_observers: list[Callable[[events.SerfEvent], None]] = [self.serf_side.hear]
-        self._telling = MemberNotifier(
-            reactor, lambda: serf.remembered, lambda: [self._tell_dialler, *self._observers.of_members]
-        )
+        self._notifier = MemberNotifier(reactor, lambda: serf.remembered, self._observers.members)
+        self.observe_members(self._update_dialler)
         self._newest_value_event = b""
         self._cluster_tag = ""
-        self._is_open = False
-        self._is_draining = False
-        self._timer: IDelayedCall | None = None
-        self._timer_at: float | None = None
-        self._timer_pause_s = TIMER_PAUSE_MIN_S
-        self._leaving: Deferred[None] | None = None
-        self._leave_is_done = False
-        self._stop_waiters: list[Deferred[None]] = []
+        self._is_stopping = False
+        self._stops: Waiters[None] = Waiters()
 
     # Starting and stopping ------------------------------------------------------------------------------------------
 
@@ -148,12 +137,11 @@ class GossipService(Observed, Service):
         Raises:
             CannotListenError: one of the ports is taken. Neither is bound then.
         """
-        self._transport.open(self)
-        self._is_open = True
+        self._driver.open()
         super().startService()
         tag = self._serf.swim.screening.tag
         self._serf.start(self._reactor.seconds(), {CLUSTER_TAG: tag} if tag else None)
-        self._drain()
+        self._driver.drain()
 
     def stopService(self) -> Deferred[None]:
         """Leave the cluster, then close; fire when ports, timers and streams are gone.
@@ -161,42 +149,36 @@ class GossipService(Observed, Service):
         A second call waits for the same end.
         """
         super().stopService()
-        stopped: Deferred[None] = Deferred()
-        self._stop_waiters.append(stopped)
-        if len(self._stop_waiters) == 1:
-            self._leave()
+        stopped = self._stops.wait()
+        if not self._is_stopping:
+            self._is_stopping = True
+            left = self._leave().addTimeout(LEAVE_TIME_MAX_S, self._reactor)
+            left.addErrback(self._failed, "leaving").addCallback(lambda _: self._close())
+            left.addErrback(self._failed, "closing").addCallback(self._stopped)
         return stopped
 
-    def _leave(self) -> None:
+    def _leave(self) -> Deferred[None]:
+        if not self._driver.is_open:  # never started, or stopped before
+            return succeed(None)
+        # A member that has just admitted this node must see it leave too. A timeout must not cancel the joins.
         left: Deferred[None] = Deferred()
-        left.addTimeout(LEAVE_TIME_MAX_S, self._reactor)
-        left.addErrback(self._failed, "leaving").addCallback(lambda _: self._close())
-        left.addErrback(self._failed, "closing").addCallback(self._closed)
-        if not self._is_open:  # the service never started, or has stopped before
-            left.callback(None)
-            return
-        self._leaving = left
-        self._joiner.settled().addCallback(self._say_leave)  # who has just let this node in must hear it too
-
-    def _say_leave(self, _: object) -> None:
-        with self._guarded("leaving"):
-            self._serf.leave(self._reactor.seconds())
-        self._drain()
+        self._joiner.settled().addCallback(lambda _: self._driver.leave()).chainDeferred(left)
+        return left
 
     def _close(self) -> Deferred[Any]:
-        self._is_open = False
+        self._driver.stop()
         self._joiner.stop()
         self._inquiries.stop()
         closing = self._transport.close()
-        cancel(self._timer)  # only now: closing drains once more
-        self._timer = None
-        self._telling.stop()
+        self._notifier.stop()
         return closing
 
-    def _closed(self, _: object) -> None:
-        waiters, self._stop_waiters = self._stop_waiters, []
-        for waiter in waiters:
-            waiter.callback(None)
+    def _stopped(self, _: object) -> None:
+        self._is_stopping = False
+        self._stops.fire(None)
+
+    def _failed(self, failure: Failure, what: str) -> None:
+        self._lines.failure("{what} failed; the node continues", failure, what=what)
 
     # IMembership ----------------------------------------------------------------------------------------------------
 
@@ -251,19 +233,19 @@ class GossipService(Observed, Service):
         now, addresses = self._reactor.seconds(), _addresses(direct)
         raw = self._serf.user_event(EVENT_NAME, payload, coalesce=False, is_urgent=True, direct=addresses, now=now)
         self._newest_value_event = self.serf_side.sent(raw)
-        self._drain()
+        self._driver.drain()
 
     def relay_value_event(self, raw: bytes, direct: Sequence[Member]) -> None:
         """See IMembership."""
         self._newest_value_event = raw
         self._serf.relay_event(raw, direct=_addresses(direct), now=self._reactor.seconds())
-        self._drain()
+        self._driver.drain()
 
     def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
         """See IMembership."""
         for address in _addresses(direct):
             self._serf.swim.send_user(address, raw or self._newest_value_event, self._reactor.seconds())
-        self._drain()
+        self._driver.drain()
 
     def send_event(self, name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
         """See IMembership."""
@@ -271,7 +253,7 @@ class GossipService(Observed, Service):
 
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
         """See IMembership."""
-        return self._inquiries.query(request) if self._is_open else fail(_not_running())
+        return self._inquiries.query(request) if self._driver.is_open else fail(_not_running())
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
         """See IMembership."""
@@ -279,7 +261,7 @@ class GossipService(Observed, Service):
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
         """See IMembership."""
-        return self._inquiries.change_keys(action, key, relay_factor) if self._is_open else fail(_not_running())
+        return self._inquiries.change_keys(action, key, relay_factor) if self._driver.is_open else fail(_not_running())
 
     def force_leave(self, name: str, prune: bool) -> Deferred[None]:
         """See IMembership."""
@@ -311,43 +293,16 @@ class GossipService(Observed, Service):
         """Call `observer` with each event of the core, before the service acts on the event. It must not raise."""
         self._engine_observers.append(observer)
 
-    # Running the core -----------------------------------------------------------------------------------------------
+    # Called by the driver -------------------------------------------------------------------------------------------
 
-    def _drain(self) -> None:
-        """Do all that the core asks for, then set the timer for the next deadline.
-
-        A call from within a drain does nothing: the outer one goes on until the core asks for nothing more.
-        """
-        if self._is_draining:
-            return
-        self._is_draining = True
-        try:
-            while self._drain_round():
-                pass
-        finally:
-            self._is_draining = False
-        self._set_timer()
-        if self._leave_is_done and self._leaving is not None:
-            left, self._leaving = self._leaving, None
-            left.callback(None)
-
-    def _drain_round(self) -> bool:
-        """Return True if there was something to do; the core may ask for more because of it."""
-        busy = False
+    def _on_pass(self) -> bool:
         self._observers.begin_turn()
-        while (event := self._serf.next_event()) is not None:
-            busy = True
-            with self._guarded("an event"):
-                self._handle_event(event)
-        busy |= self._advertise_cluster()
-        self._dial_if_due()
-        for data, address in self._serf.datagrams_to_send():
-            busy = True
-            self._transport.send(data, address)
-        for request in self._serf.streams_to_open():
-            busy = True
-            self._transport.ask(request)
-        return busy
+        is_retagged = self._advertise_cluster()
+        is_first_round = self._observers.nobody_else is None
+        if self.running and (is_first_round or self._dialler.is_due(self._reactor.seconds())):
+            with self._driver.guarded("dialling"):
+                self._dial()
+        return is_retagged
 
     def _advertise_cluster(self) -> bool:
         """Update CLUSTER_TAG, and return whether the filter asked for a new value."""
@@ -365,126 +320,49 @@ class GossipService(Observed, Service):
             )
         return True
 
-    def _set_timer(self) -> None:
-        deadline = earliest(self._serf.next_deadline(), self._dialler.next_deadline() if self.running else None)
-        if deadline == self._timer_at and self._timer is not None:
-            return
-        cancel(self._timer)
-        self._timer, self._timer_at = None, deadline
-        if deadline is not None and self._is_open:
-            wait_s = max(self._timer_pause_s, deadline - self._reactor.seconds())
-            self._timer = self._reactor.callLater(wait_s, self._timer_fired)
-
-    def _timer_fired(self) -> None:
-        self._timer = None
-        self._timer_pause_s = TIMER_PAUSE_MIN_S
-        with self._guarded("a deadline"):
-            self._serf.handle_timer(self._reactor.seconds())
-        self._drain()
-
-    @contextmanager
-    def _guarded(self, what: str) -> Iterator[None]:
-        """Log an exception of the block, which handles `what`, and go on after the block."""
-        try:
-            yield
-        except Exception:  # noqa: BLE001  # one bug must not stop the node
-            self._fault(what)
-
-    def _fault(self, what: str) -> None:
-        self._timer_pause_s = FAULT_PAUSE_S
-        self._failed(Failure(), what)
-
-    def _failed(self, failure: Failure, what: str) -> None:
-        self._lines.failure("{what} failed; this node goes on", failure, what=what)
-
-    # Receiver: what the transport calls -----------------------------------------------------------------------------
-
-    def datagram_received(self, data: bytes, source: Address) -> None:
-        """See Receiver."""
-        try:
-            self._serf.receive_datagram(data, source, self._reactor.seconds())
-        except Exception:  # noqa: BLE001  # as `_guarded`, without the time that a context manager takes per packet
-            self._fault("a packet")
-        self._drain()
-
-    def stream_received(self, message: StreamMessage) -> Outgoing | None:
-        """See Receiver."""
-        reply: Outgoing | None = None
-        with self._guarded("the answer to a stream"):
-            reply = self._serf.receive_stream(message, self._reactor.seconds())
-        self._drain()
-        return reply
-
-    def stream_malformed(self, error: RemoteProtocolError, host: str) -> None:
-        """See Receiver."""
-        self._serf.swim.stream_refused(error, host, self._reactor.seconds())
-        self._lines.info("a gossip stream of {host} was refused: {reason}", host=host, reason=str(error))
-
-    def stream_ended(self, request_id: int, result: StreamMessage | Failure) -> None:
-        """See Receiver."""
-        now = self._reactor.seconds()
-        with self._guarded("the end of a stream"):
-            if isinstance(result, Failure):
-                refused = result.check(ConnectionRefusedError) is not None
-                error = result.value
-                reason = error if isinstance(error, RemoteProtocolError) else result.getErrorMessage()
-                self._serf.stream_failed(request_id, reason, now, refused=refused)
-            else:
-                self._serf.stream_answered(request_id, result, now)
-        self._drain()
-
-    # Events of the core ---------------------------------------------------------------------------------------------
-
     def _handle_event(self, event: events.SerfEvent) -> None:
         for observer in self._engine_observers:
             observer(event)
         match event:
             case events.UserEvents(received):  # first, since a value may be among them
-                self._observers.tell_events(received)
-                self._tell_people(event)
+                self._observers.events.send(received)
+                self._report(event)
             case events.JoinDone():
                 self._joiner.ended(event.request_id, event.error)
-            case events.LeaveDone():
-                self._leave_is_done = True
+            case events.LeaveDone():  # the driver handles it
+                pass
             case NameConflict() | Refuted() | PacketRefused():  # no member has changed
-                self._tell_people(event)
+                self._report(event)
             case _:
                 if not self._inquiries.handle(event):  # then a member has changed
                     if isinstance(event, events.MemberReap):
                         self._dialler.forget(event.member.gossip_address)
-                    self._tell_people(event)
-                    self._telling.changed()
+                    self._report(event)
+                    self._notifier.notify_soon()
 
-    def _tell_people(self, event: events.SerfEvent) -> None:
+    def _report(self, event: events.SerfEvent) -> None:
         lines = lines_of(event, self.local_name)
         if lines:
             write_lines(self._lines, event, lines)
-            self._observers.tell_happenings(partial(happenings, event, lines, self.local_name))
+            self._observers.report(partial(happenings, event, lines, self.local_name))
 
-    def _tell_dialler(self) -> None:
+    def _update_dialler(self) -> None:
         alive = [m for m in self.members() if m.status is Status.ALIVE and m.name != self.local_name]
         self._dialler.observe(_addresses(alive), self._reactor.seconds())
 
-    # Joining --------------------------------------------------------------------------------------------------------
-
     def _joining_changed(self) -> None:
-        self._telling.changed()
-        self._drain()
-
-    def _dial_if_due(self) -> None:
-        if self.running and (not self._observers.know_of_addresses or self._dialler.is_due(self._reactor.seconds())):
-            with self._guarded("dialling"):
-                self._dial()
+        self._notifier.notify_soon()
+        self._driver.drain()
 
     def _dial(self) -> None:
         self._joiner.dial()
-        if not self._observers.know_of_addresses and self._dialler.first_round_done:
-            self._telling.tell_now()  # observers must know the members found before they hear that dialling is over
-            self._observers.tell_addresses_tried(nobody_else=self._dialler.leads_nowhere_else)
+        if self._observers.nobody_else is None and self._dialler.first_round_done:
+            self._notifier.notify_now()  # observers must see the members before the end of dialling
+            self._observers.addresses_tried(nobody_else=self._dialler.leads_nowhere_else)
 
 
 def _not_running() -> LocalProtocolError:
-    return LocalProtocolError("this node does not run, so no answer could arrive")
+    return LocalProtocolError("this node is not running, so it cannot receive responses")
 
 
 def _addresses(members: Sequence[Member]) -> list[Address]:

@@ -17,6 +17,7 @@ from twisted.internet.protocol import DatagramProtocol
 from twisted.internet.udp import Port
 from twisted.python.failure import Failure
 
+from onevalue.common.deferreds import InFlight
 from onevalue.common.early_ports import EarlyPorts
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.scheduler import Worker
@@ -245,7 +246,7 @@ class Connections:
         self._take_call = take_call
         self._inbound: list[MessageReader] = []
         self._outbound: list[MessageReader] = []
-        self._under_way: list[Deferred[Any]] = []  # outbound streams, from dialling to the answer
+        self._under_way = InFlight()  # outbound streams, from dialling to the answer
         self._closed = False
 
     @property
@@ -264,13 +265,7 @@ class Connections:
         stream = OutboundStream(self._context, time_s, self._outbound, request.data)
         under_way: Deferred[Any] = endpoint.connect(StreamFactory(lambda: stream)).addCallback(lambda _: stream.done)
         under_way.addTimeout(time_s, self._reactor)
-        self._under_way.append(under_way)
-
-        def ended(result: StreamMessage | Failure) -> None:
-            self._under_way.remove(under_way)
-            self._receiver.stream_ended(request.request_id, result)
-
-        under_way.addBoth(ended)
+        self._under_way.add(under_way).addBoth(lambda result: self._receiver.stream_ended(request.request_id, result))
 
     def close(self) -> Deferred[Any]:
         """Cut all connections and accept no more; fire when none is left."""
@@ -279,8 +274,7 @@ class Connections:
         gone = [stream.gone for stream in streams]
         for stream in streams:
             stream.abort()
-        for each in list(self._under_way):
-            each.cancel()
+        self._under_way.cancel()
         return DeferredList(gone)
 
     def _open_inbound(self) -> InboundStream | None:

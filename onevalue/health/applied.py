@@ -5,6 +5,7 @@
 
 from collections.abc import Callable
 
+from onevalue.common.signals import Signal
 from onevalue.store.heartbeats import STUCK_AFTER_S
 from onevalue.store.reports import Report
 from onevalue.store.store import Change, Store
@@ -38,7 +39,7 @@ class Applied:
         self.verdict: Report | None = None
         self._seconds = seconds
         self._store = store
-        self._observers: list[Callable[[], object]] = []
+        self._reported: Signal[[]] = Signal(store.on_error)
         self._read = store.here.value_tag  # tag of the value that programs here read
         self._since_s = seconds()
         self._unreported_since_s: float | None = None  # the first change after the last report
@@ -54,14 +55,13 @@ class Applied:
 
     def observe(self, observer: Callable[[], object]) -> None:
         """Call `observer` after each report."""
-        self._observers.append(observer)
+        self._reported.connect(observer)
 
     def take(self, report: Report) -> None:
         """Replace the last report."""
         self.report, self._unreported_since_s = report, None
         self._update_verdict()
-        for observer in self._observers:
-            observer()
+        self._reported.send()
 
     def _changed(self, _change: Change) -> None:
         now, before, self._read = self._seconds(), self._read, self._store.here.value_tag

@@ -9,6 +9,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.backoff import Backoff
+from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import EVENT_NAME, QueryRequest, QueryResult
 from onevalue.common.membership import IMembership
@@ -46,13 +48,12 @@ class Inquiry:
         self._fleet = fleet
         self._store = store
         self._rng = rng
-        self._waiters: list[Deferred[None]] = []
+        self._waiters: Waiters[None] = Waiters()
         self._asking: Deferred[Any] | None = None
 
     def ask(self, time_max_s: float = ANSWER_TIME_MAX_S) -> Deferred[None]:
         """Ask all hosts, or some of a large fleet. The result fires when they have answered, or time is up."""
-        waiter: Deferred[None] = Deferred(self._gone)
-        self._waiters.append(waiter)
+        waiter = self._waiters.wait().addErrback(self._cancelled)
         if self._asking is None:
             self._asking = DeferredList([self._answered(each) for each in self._questions(time_max_s)])
             self._asking.addCallback(self._over)
@@ -60,26 +61,23 @@ class Inquiry:
 
     async def settle(self, time_max_s: float) -> None:
         """Ask until all have said that they hold the newest state. End after a time in any case."""
-        until, pause_s = self._clock.seconds() + time_max_s, PAUSE_MIN_S
+        until, backoff = self._clock.seconds() + time_max_s, Backoff(PAUSE_MIN_S, time_max_s)
         while True:
             await self.ask(min(ANSWER_TIME_MAX_S, until - self._clock.seconds()))
-            hosts = self._fleet.hosts()
+            hosts, pause_s = self._fleet.hosts(), backoff.failed()
             if not (hosts.behind or hosts.silent or hosts.ahead) or self._clock.seconds() + pause_s >= until:
                 return
             await deferLater(self._clock, pause_s)
-            pause_s *= 2
 
-    def _gone(self, waiter: Deferred[None]) -> None:
-        """End the question if nobody waits for it any more."""
-        self._waiters.remove(waiter)
+    def _cancelled(self, failure: Failure) -> Failure:
+        """Cancel the query if nobody waits for it any more."""
         if not self._waiters and self._asking is not None:
             self._asking.cancel()
+        return failure
 
     def _over(self, _: object) -> None:
         self._asking = None
-        waiters, self._waiters = self._waiters, []
-        for waiter in waiters:
-            waiter.callback(None)
+        self._waiters.fire(None)
 
     def _questions(self, time_max_s: float) -> list[QueryRequest]:
         others = [member.name for member in self._fleet.up() if member.name != self._membership.local_name]

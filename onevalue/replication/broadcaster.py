@@ -6,7 +6,7 @@ Whenever `Spread` has something to do, the broadcaster starts the exchanges, sen
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred, succeed
@@ -15,6 +15,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import ConflictError, RemoteProtocolError, UndecipherableError, WriteRefusedError
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
@@ -76,7 +77,7 @@ class Broadcaster(Service):
         self._rounds.clock = reactor
         self._pumping: IDelayedCall | None = None
         self._timer: IDelayedCall | None = None
-        self._under_way: list[Deferred[Any]] = []
+        self._under_way = InFlight()
         self._refusals = LimitedLog(self.log, reactor.seconds)
         self._silent: dict[str, bool] = {}  # members that do not answer. True: the log calls them unproven
 
@@ -106,10 +107,7 @@ class Broadcaster(Service):
         for call in (self._pumping, self._timer):
             if call is not None and call.active():
                 call.cancel()
-        under_way = list(self._under_way)
-        for exchange in under_way:
-            exchange.cancel()
-        return DeferredList(under_way, consumeErrors=True).addCallback(lambda _: None)
+        return DeferredList(self._under_way.cancel(), consumeErrors=True).addCallback(lambda _: None)
 
     def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
         """Ask the member that made a write which state stood before it; None if the member is gone or does not know."""
@@ -200,14 +198,7 @@ class Broadcaster(Service):
     def _exchange(self, exchange: Exchange, statement: Statement) -> "Deferred[Statement | None]":
         """Exchange states with a member within EXCHANGE_TIME_MAX_S, unless the service stops meanwhile."""
         under_way = maybeDeferred(self._exchange_states, exchange, statement)
-        under_way.addTimeout(EXCHANGE_TIME_MAX_S, self._reactor, _no_answer)
-        self._under_way.append(under_way)
-
-        def ended(result: Any) -> Any:
-            self._under_way.remove(under_way)
-            return result
-
-        return under_way.addBoth(ended)
+        return self._under_way.add(under_way.addTimeout(EXCHANGE_TIME_MAX_S, self._reactor, _no_answer))
 
     def _tell_ready(self) -> None:
         not_ready = self._writer.not_ready  # other than learning, that is for want of voters

@@ -22,6 +22,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import (
     ConflictError,
     ExhaustedError,
@@ -144,7 +145,7 @@ class Writer:
         self._waiting = WaitingWrites()
         self._busy = False  # a commit runs, or begins in the next turn
         self._closed = False
-        self._idle_waiters: list[Deferred[None]] = []
+        self._idle: Waiters[None] = Waiters()
         self.timer_changes: WeakKeyDictionary[State, list[TimerChange]] = WeakKeyDictionary()
         self.drafts = Drafts(value_size_max)
         self.schema: Schema | None = None
@@ -340,11 +341,7 @@ class Writer:
 
     def when_idle(self) -> Deferred[None]:
         """Return a Deferred that fires when no write is under way."""
-        if not self._busy:
-            return succeed(None)
-        waiter: Deferred[None] = Deferred()
-        self._idle_waiters.append(waiter)
-        return waiter
+        return self._idle.wait() if self._busy else succeed(None)
 
     def _check_ready(self) -> None:
         if (why := self.not_ready) is not None:
@@ -395,9 +392,7 @@ class Writer:
             self._soon(lambda: self._soon(self._begin_commit))
             return
         self._busy = False
-        waiters, self._idle_waiters = self._idle_waiters, []
-        for waiter in waiters:
-            waiter.callback(None)
+        self._idle.fire(None)
 
     def _judge(self) -> list[tuple[WaitingWrite, State | Exception]]:
         """Judge the writes that wait, in order. Return their states, or why they are not made."""

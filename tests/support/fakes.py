@@ -1,7 +1,6 @@
 """Stand-ins for the parts of a node that reach outside the process: the membership, and the reactor's clock."""
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
@@ -21,6 +20,7 @@ from onevalue.common.membership import (
     UserEvent,
 )
 from onevalue.common.observers import Observed, Observers
+from onevalue.common.signals import reraise
 
 TURN_S = 2.0**-20
 
@@ -83,26 +83,25 @@ class FakeMembership(Observed):
         self.round_trips: dict[tuple[str, str], float] = {}
         self.serf_side: Any = None
         self._members = list(members) or [make_member(local_name)]
-        self._observers = Observers(lambda _: nullcontext())  # a fault of an observer fails the test
+        self._observers = Observers(reraise)  # a fault of an observer fails the test
 
     def set_members(self, *members: Member) -> None:
         """Replace the members, and tell observers."""
         self._members = sorted(members, key=lambda member: member.name)
-        for tell in self._observers.of_members:
-            tell()
+        self._observers.members.send()
 
     def receive_events(self, *events: UserEvent) -> None:
         """Receive user events that arrive together."""
-        self._observers.tell_events(events)
+        self._observers.events.send(events)
 
     def happen(self, happening: Happening) -> None:
         """Tell observers of something that happened."""
         self._observers.begin_turn()
-        self._observers.tell_happenings(lambda: [happening])
+        self._observers.report(lambda: [happening])
 
     def finish_dialling(self, *, only_itself: bool) -> None:
         """Tell observers that each join address was dialled at least once."""
-        self._observers.tell_addresses_tried(nobody_else=only_itself)
+        self._observers.addresses_tried(nobody_else=only_itself)
 
     def members(self) -> Sequence[Member]:
         """See IMembership."""

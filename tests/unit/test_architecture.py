@@ -38,7 +38,10 @@ REEXPORTS = ("aio", "errors")
 """Modules that only keep a documented import path."""
 
 PURE = (
-    *(f"common.{name}" for name in ("errors", "types", "voters", "caching", "deadlines", "signals", "limits")),
+    *(
+        f"common.{name}"
+        for name in ("errors", "types", "voters", "backoff", "caching", "deadlines", "signals", "limits")
+    ),
     *(f"common.{name}" for name in ("metrics", "members", "key_text", "packages", "text_files", "escaping")),
     "common.option_text",
     "document",

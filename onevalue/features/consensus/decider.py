@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from onevalue.common.backoff import Backoff
 from onevalue.common.errors import ConflictError, JournalError, NotReadyError
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Rng
@@ -131,7 +132,7 @@ class Decider(Service):
         self._skipped: dict[str, float] = {}  # by voter that does not decide: until when others take its place
         self._looked_s = 0.0
         self._busy = False
-        self._pause_s = PAUSE_MIN_S
+        self._backoff = Backoff(PAUSE_MIN_S, PAUSE_MAX_S)
         self._decided_s = 0.0  # when the last round has ended well
         self._look_call: IDelayedCall | None = None
         self._finish_call: IDelayedCall | None = None
@@ -303,11 +304,9 @@ class Decider(Service):
         try:
             while await self._has_work():
                 if not (await self._round() if self._decides else await self._hand()):
-                    pause_s = self._rng.uniform(0, self._pause_s)
-                    self._pause_s = min(PAUSE_MAX_S, 2 * self._pause_s)
-                    await deferLater(self._reactor, pause_s, lambda: None)
+                    await deferLater(self._reactor, self._rng.uniform(0, self._backoff.failed()))
                 else:
-                    self._pause_s = PAUSE_MIN_S
+                    self._backoff.reset()
         finally:
             self._busy = False
 

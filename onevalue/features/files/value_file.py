@@ -20,6 +20,8 @@ from twisted.internet.threads import deferToThreadPool
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.backoff import Backoff
+from onevalue.common.deferreds import Waiters
 from onevalue.common.logs import reason
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
@@ -97,10 +99,10 @@ class ValueFile(Service):
         self._known: tuple[State, Mark | None, Outcome] | None = None  # of the last look; only the thread uses it
         self._leaves = False  # the file of somebody else stays
         self._busy = False
-        self._retry_s = 0.0  # 0: the last look or writing went well
+        self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
         self._next: IDelayedCall | None = None  # the next look or try
         self._slow: IDelayedCall | None = None
-        self._stops: list[Deferred[None]] = []
+        self._stops: Waiters[None] = Waiters()
         self._begun = store.current  # the newest state when the last writing began
         self._readers: dict[Deferred[None], State] = {}  # who waits for which state
         self._late = False  # the writing under way takes so long that nobody waits for it any more
@@ -139,15 +141,11 @@ class ValueFile(Service):
         if self.running:
             super().stopService()
             self._stop_observing()
-            if not self._busy and (self._has_news or self._retry_s):  # do not wait for the next try
+            if not self._busy and (self._has_news or self._backoff.delay_s):  # do not wait for the next try
                 self._begin()
             elif not self._busy:
                 self._end()
-        if not self._busy:
-            return succeed(None)
-        stop: Deferred[None] = Deferred()
-        self._stops.append(stop)
-        return stop
+        return self._stops.wait() if self._busy else succeed(None)
 
     def written(self) -> Deferred[None]:
         """Fire when the file shows the newest state or a later one, at the latest after HEARD_WITHIN_S.
@@ -183,7 +181,7 @@ class ValueFile(Service):
         self._begun = self._store.current
         self._slow = self._reactor.callLater(SLOW_S, self._is_slow)
         if self._has_news:
-            self._retry_s = 0.0
+            self._backoff.reset()
         self._tried = state = self._store.here
         keeping = deferToThreadPool(self._reactor, self._threads, self._keep, state)
         kept = keeping.addCallback(self._done, state).addErrback(self._failed)
@@ -210,23 +208,23 @@ class ValueFile(Service):
             self._log.info("{path} stays as it is until somebody writes a value", path=str(self._path))
         self._leaves = outcome is Outcome.LEFT
         if outcome is Outcome.WRITTEN and state == self._written:  # trouble until a look finds it as it was written
-            self._retry_s = min(RETRY_MAX_S, max(LOOK_INTERVAL_S, 2 * self._retry_s))
+            self._backoff.failed(at_least_s=LOOK_INTERVAL_S)
             self._set_trouble("somebody else had removed or changed it. It was written again", "was changed")
             return
         self._written = None if self._leaves else state
         if self.trouble is not None:
             self._log.info("{path}: the {name} is up to date again", path=str(self._path), name=self.name)
         self.trouble = None
-        self._retry_s = 0.0
+        self._backoff.reset()
 
     def _failed(self, failure: Failure) -> None:
         if failure.check(UnfitStateError):
-            self._retry_s = 0.0
+            self._backoff.reset()
             self._set_trouble(f"{failure.getErrorMessage()}. What was there stays")
             return
         if not failure.check(OSError):
             self._log_bug(failure)
-        self._retry_s = min(RETRY_MAX_S, 2 * self._retry_s) or RETRY_MIN_S
+        self._backoff.failed()
         remedy = "" if failure.check(InTheWayError) else f". {REMEDY}"
         self._set_trouble(f"{reason(failure.value)}{remedy}; it tries again")
 
@@ -255,7 +253,7 @@ class ValueFile(Service):
         if self._has_news:
             self._begin()
         elif self.running:
-            self._next = self._reactor.callLater(self._retry_s or LOOK_INTERVAL_S, self._begin)
+            self._next = self._reactor.callLater(self._backoff.delay_s or LOOK_INTERVAL_S, self._begin)
         else:
             self._end()
         for reader in [each for each, state in self._readers.items() if state <= begun or not self._busy]:
@@ -265,9 +263,7 @@ class ValueFile(Service):
     def _end(self) -> None:
         self._cancel_calls()
         self._threads.stop()
-        stops, self._stops = self._stops, []
-        for stop in stops:
-            stop.callback(None)
+        self._stops.fire(None)
 
     def _cancel_calls(self) -> None:
         for call in (self._next, self._slow):

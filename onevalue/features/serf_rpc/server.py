@@ -23,6 +23,7 @@ from twisted.logger import Logger, globalLogPublisher
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import LocalProtocolError, OneValueError, RemoteProtocolError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import Turns, cancel, next_turn
@@ -102,7 +103,7 @@ class RpcService(ClientsService):
         self.key = _encoded(key)
         self.requests = dict.fromkeys(rpc.REQUESTS, 0)
         self._leave = leave
-        self._leaving: list[Deferred[None]] = []
+        self._leaving: Waiters[None] = Waiters()
         self._monitor = Monitor(reactor)
         self.commands = Commands(
             reactor=reactor,
@@ -117,10 +118,8 @@ class RpcService(ClientsService):
     async def _stop(self) -> None:
         """Answer the clients that made the node leave, before their connections close."""
         globalLogPublisher.removeObserver(self._monitor)
-        leaving, self._leaving = self._leaving, []
-        for each in leaving:
-            if not each.called:
-                each.callback(None)
+        leaving = len(self._leaving)
+        self._leaving.fire(None)
         self.turns.stop()
         for connection in self.connections:
             connection.hush()
@@ -155,9 +154,7 @@ class RpcService(ClientsService):
 
     def _leave_for_client(self) -> Deferred[None]:
         """Make the node leave; fire when this service is stopped, which is after that."""
-        left: Deferred[None] = Deferred()
-        left.addTimeout(LEAVE_TIME_MAX_S, self.reactor, onTimeoutCancel=_not_left)
-        self._leaving.append(left)
+        left = self._leaving.wait().addTimeout(LEAVE_TIME_MAX_S, self.reactor, onTimeoutCancel=_not_left)
         self._leave()
         return left
 

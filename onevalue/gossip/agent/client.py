@@ -16,6 +16,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.backoff import Backoff
+from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import (
     AgentError,
     AwayError,
@@ -105,10 +107,10 @@ class AgentLink:
         self._ended = ended
         self._worker = Worker(reactor)
         self._connection: AgentConnection | None = None
-        self._pause_s = PAUSE_MIN_S
+        self._backoff = Backoff(PAUSE_MIN_S, PAUSE_MAX_S)
         self._stopped = False
         self._running: Deferred[None] | None = None
-        self._apart: list[Deferred[Any]] = []
+        self._apart = InFlight()
 
     @property
     def is_connected(self) -> bool:
@@ -124,8 +126,7 @@ class AgentLink:
         """Close all connections. Requests without an answer fail."""
         self._stopped = True
         running, self._running = self._running, None
-        for each in list(self._apart):
-            each.cancel()
+        self._apart.cancel()
         if running is not None:
             running.addErrback(lambda failure: failure.trap(CancelledError, OneValueError) and None)
             running.cancel()
@@ -143,14 +144,7 @@ class AgentLink:
             return fail(self._away())
         if len(self._apart) >= APART_MAX:
             return fail(BusyError(f"{APART_MAX} such requests are under way; wait for the end of one"))
-        answered: Deferred[Any] = Deferred.fromCoroutine(self._request_apart(command, body, time_max_s))
-        self._apart.append(answered)
-
-        def over(result: Any) -> Any:
-            self._apart.remove(answered)
-            return result
-
-        return answered.addBoth(over)
+        return self._apart.add(Deferred.fromCoroutine(self._request_apart(command, body, time_max_s)))
 
     def _away(self) -> AwayError:
         return AwayError(f"{_AWAY}{self.why_away}")
@@ -192,8 +186,7 @@ class AgentLink:
                 if self._stopped:  # what is cancelled may raise anything
                     return
                 self._set_away(self._reason(error))
-            await deferLater(self._reactor, self._pause_s, lambda: None)
-            self._pause_s = min(2 * self._pause_s, PAUSE_MAX_S)
+            await deferLater(self._reactor, self._backoff.failed())
 
     async def _hold_one(self) -> None:
         """Make one connection, and use it until it is lost. Always raise."""
@@ -201,7 +194,7 @@ class AgentLink:
         try:
             self._connection = connection
             await self._begin(connection)
-            self._pause_s = PAUSE_MIN_S
+            self._backoff.reset()
             self._set_away(None)
             holding: Deferred[None] = Deferred.fromCoroutine(self._hold(connection))
             connection.lost.addCallback(lambda _: holding.cancel())

@@ -4,8 +4,7 @@ The agent gossips. This engine follows its events, compares what it knows with t
 the agent tell others where this node serves HTTP. While the agent is away, the members last known stay.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -111,8 +110,8 @@ class AgentEngine(AgentRequests, Observed, Service):
         self._renewed_at = float("-inf")
         self._heard_at: float | None = None
         self._connections = 0
-        self._observers = Observers(self._guarded)
-        self._telling = MemberNotifier(reactor, lambda: len(self._members), lambda: self._observers.of_members)
+        self._observers = Observers(self._lines.observer_failed)
+        self._notifier = MemberNotifier(reactor, lambda: len(self._members), self._observers.members)
         self._answers: dict[str, Callable[[bytes], bytes]] = {}
 
     # The service
@@ -136,7 +135,7 @@ class AgentEngine(AgentRequests, Observed, Service):
             except Exception as error:  # noqa: BLE001  # whatever it is, the node stops
                 self.log.info("the tag http could not be removed from the agent: {why}", why=str(error))
         self._link.stop()
-        self._telling.stop()
+        self._notifier.stop()
         self._give_up_queries("this node is stopping")
 
     # What the agent knows
@@ -314,7 +313,7 @@ class AgentEngine(AgentRequests, Observed, Service):
             self._tell_happenings([Happening("agent", connected)])
             for sentence in self.exposure():
                 self.log.emit(LogLevel.warn, "{sentence}", sentence=sentence)
-        self._telling.changed()
+        self._notifier.notify_soon()
 
     # Events
 
@@ -336,7 +335,7 @@ class AgentEngine(AgentRequests, Observed, Service):
             payload = shown(record.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace"))
             line = f"user event {shown(record.name)} at {record.ltime}: {payload}"
             self._tell_happenings([Happening("event", line)], log=True)
-        self._observers.tell_events(
+        self._observers.events.send(
             [UserEvent(record.name, record.payload, b"", relay_wanted=False)]
         )  # the agent relays
 
@@ -354,10 +353,10 @@ class AgentEngine(AgentRequests, Observed, Service):
         An agent that shows no others may not have joined yet: a node whose agent is alone waits for the join timeout.
         """
         self._screened.update(self._members.sorted())
-        self._telling.changed()
-        if not self._observers.know_of_addresses and any(self._members.others()):
-            self._telling.tell_now()  # first the members themselves
-            self._observers.tell_addresses_tried(nobody_else=False)
+        self._notifier.notify_soon()
+        if self._observers.nobody_else is None and any(self._members.others()):
+            self._notifier.notify_now()  # first the members themselves
+            self._observers.addresses_tried(nobody_else=False)
 
     def _tell_happenings(self, happenings: Iterable[Happening], *, log: bool = False) -> None:
         """Tell observers in words, at most HAPPENINGS_PER_TURN; with `log` write the words to the log too."""
@@ -365,11 +364,4 @@ class AgentEngine(AgentRequests, Observed, Service):
         for happening in happenings:
             if log:
                 self._lines.info("{what}", what=happening.text)
-            self._observers.tell_happenings(partial(list, [happening]))
-
-    @contextmanager
-    def _guarded(self, what: str) -> Iterator[None]:
-        try:
-            yield
-        except Exception:  # noqa: BLE001  # an observer must not harm the engine
-            self._lines.failure("{what} failed, and goes on", Failure(), what=what)
+            self._observers.report(partial(list, [happening]))

@@ -19,7 +19,9 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from onevalue.common.backoff import Backoff
 from onevalue.common.data_directory import lock_folder
+from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 from onevalue.common.metrics import Histogram
@@ -153,9 +155,10 @@ class Journal:
         self._is_time = False  # write what is in the backlog, or see whether the disk works again
         self._timer: IDelayedCall | None = None  # sets `_is_time`
         self._stalled = self._closed = False
-        self._closers: list[Deferred[None]] = []  # not empty: `close` was called
+        self._closing = False
+        self._closers: Waiters[None] = Waiters()
         self._close_timer: IDelayedCall | None = None
-        self._retry_s = 0.0  # 0: the last transaction went well
+        self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
         self._readings = HistoryReadings(storage, reactor, STALL_S, self._name, _NO_ANSWER)
         self._failures = 0
         self._trouble_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
@@ -168,7 +171,7 @@ class Journal:
     @property
     def refusal(self) -> str | None:
         """Why the journal takes no request now; None if it does."""
-        if self._closers:
+        if self._closing:
             return f"{self._name}: the journal is closed"
         return self.trouble if self._stalled else None
 
@@ -296,9 +299,9 @@ class Journal:
         """
         if self._closed:
             return succeed(None)
-        closer: Deferred[None] = Deferred()
-        self._closers.append(closer)
-        if len(self._closers) == 1:
+        closer = self._closers.wait()
+        if not self._closing:
+            self._closing = True
             self._close_timer = self._reactor.callLater(CLOSE_TIMEOUT_S, self._abandon)
             self._go_on()
         return closer
@@ -306,7 +309,7 @@ class Journal:
     # Transactions ---------------------------------------------------------------------------------------------------
 
     def _add(self, newer: Backlog) -> None:
-        if not self._closers:
+        if not self._closing:
             self._backlog = newer.over(self._backlog)
             self._go_on()
 
@@ -320,17 +323,17 @@ class Journal:
         while self._is_urgent:
             await self._write()
         self._busy = False
-        if self._closers:
+        if self._closing:
             await self._disconnect()
-        elif (self._backlog or self._retry_s) and self._timer is None:
-            self._timer = self._reactor.callLater(self._retry_s or LAZY_S, self._time_has_come)
+        elif (self._backlog or self._backoff.delay_s) and self._timer is None:
+            self._timer = self._reactor.callLater(self._backoff.delay_s or LAZY_S, self._time_has_come)
 
     @property
     def _is_urgent(self) -> bool:
         """Whether to begin a transaction now. After a failure only own writes do not wait for the pause."""
-        learnt = bool(self._backlog.learnt or self._backlog.decided) and self._retry_s == 0.0
+        learnt = bool(self._backlog.learnt or self._backlog.decided) and not self._backoff.delay_s
         waited_for = self._next_commit is not None or self._vote_waits is not None
-        return waited_for or learnt or self._is_time or (bool(self._closers) and bool(self._backlog))
+        return waited_for or learnt or self._is_time or (self._closing and bool(self._backlog))
 
     def _time_has_come(self) -> None:
         self._is_time = True
@@ -397,7 +400,7 @@ class Journal:
             if self._written is None or self._written <= entry.state:
                 self._written = entry.state
             self._replaces &= not entry.state.generation
-        self._retry_s = 0.0
+        self._backoff.reset()
         self._set_trouble(None)
         if self._written is not None:
             self._waiters.fire(self._written)
@@ -407,8 +410,8 @@ class Journal:
         if not isinstance(error, sqlite3.Error):
             self._log_bug(Failure(error))
         self._failures += 1
-        self._backlog = Backlog() if self._closers else self._backlog.over(backlog)
-        self._retry_s = min(RETRY_MAX_S, 2 * self._retry_s) or RETRY_MIN_S
+        self._backlog = Backlog() if self._closing else self._backlog.over(backlog)
+        self._backoff.failed()
         remedy = RESTART if isinstance(error, GoneError) else _REPAIR
         if sqlite_file.is_busy(error):
             remedy = f"{sqlite_file.OTHER_PROGRAM}; the node tries again"
@@ -471,8 +474,7 @@ class Journal:
         self._closed = True
         cancel(self._timer)
         cancel(self._close_timer)
-        for closer in self._closers:
-            closer.callback(None)
+        self._closers.fire(None)
 
     def _log_bug(self, failure: Failure) -> None:
         self._log.failure("A fault in the journal", failure=failure)

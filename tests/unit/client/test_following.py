@@ -1,4 +1,4 @@
-"""Test `Following`, which never goes back to an older state, and `Backoff`."""
+"""Test `Following`, which never goes back to an older state, and `JitteredBackoff`."""
 
 import json
 import random
@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, Backoff, Following
+from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, Following, JitteredBackoff
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -90,12 +90,12 @@ class FollowingTests(SynchronousTestCase):
         assert heard[-1:] == ([max(told)] if told else [])
 
 
-class BackoffTests(SynchronousTestCase):
-    """`Backoff`."""
+class JitteredBackoffTests(SynchronousTestCase):
+    """`JitteredBackoff`."""
 
     def test_pauses_double_up_to_a_bound(self) -> None:
         """Choose each pause from a half to all of the longest. Begin again after `reset`."""
-        backoff = Backoff(random.Random(1))
+        backoff = JitteredBackoff(random.Random(1))
         longest = [min(RETRY_MIN_S * 2**number, PAUSE_MAX_S) for number in range(10)]
         for each in longest:
             assert each / 2 <= backoff.next_s() <= each
@@ -104,5 +104,5 @@ class BackoffTests(SynchronousTestCase):
 
     def test_a_node_may_ask_for_longer_ones(self) -> None:
         """Never pause longer than RETRY_MAX_S."""
-        backoff = Backoff(random.Random(1))
+        backoff = JitteredBackoff(random.Random(1))
         assert (backoff.next_s(3.0), backoff.next_s(1e6)) == (3.0, RETRY_MAX_S)

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.observers import TELL_PAUSE_PER_MEMBER_S, TOLD_AT_ONCE_MAX, MemberNotifier
+from onevalue.common.observers import PAUSE_PER_MEMBER_S, SINGLE_TURN_MEMBERS_MAX, MemberNotifier
 from tests.support.fakes import TurnClock
 
 MANY = 10_000
@@ -20,7 +20,7 @@ class MemberNotifierTests(SynchronousTestCase):
 
     def test_few_members_are_told_of_in_one_turn(self) -> None:
         """Call all observers in one turn, for all changes before it."""
-        self.count = TOLD_AT_ONCE_MAX
+        self.count = SINGLE_TURN_MEMBERS_MAX
         for _ in range(2):
             self.telling.changed()
             self.telling.changed()
@@ -29,7 +29,7 @@ class MemberNotifierTests(SynchronousTestCase):
 
     def test_with_many_each_observer_has_its_turn_and_there_is_a_pause(self) -> None:
         """Call one observer a turn, then pause; report changes of that time once, after the pause."""
-        pause_s = TELL_PAUSE_PER_MEMBER_S * MANY
+        pause_s = PAUSE_PER_MEMBER_S * MANY
         self.telling.changed()
         for told in ("a", "ab", "abc"):
             self.clock.turn()

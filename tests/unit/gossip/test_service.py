@@ -23,12 +23,13 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import Happening, QueryRequest
 from onevalue.common.membership import IMembership
 from onevalue.common.types import Address, Incarnation, SequenceNumber
+from onevalue.gossip.driver import FAULT_PAUSE_S
 from onevalue.gossip.joining import SETTLING_TIME_MAX_S
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import MemberJoin
 from onevalue.gossip.serf.join_addresses import Dialler
 from onevalue.gossip.serf.members import missing_member
-from onevalue.gossip.service import FAULT_PAUSE_S, LEAVE_TIME_MAX_S, GossipService
+from onevalue.gossip.service import LEAVE_TIME_MAX_S, GossipService
 from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.transport import ACCEPT_QUEUE_MAX, INBOUND_STREAMS_MAX, UDP_BUFFER, Sockets, Udp
 from onevalue.gossip.wire.encryption import Envelope
@@ -188,8 +189,8 @@ class RefusedTests(GossipTestCase):
 
     def test_the_core_hears_whether_a_host_has_refused(self) -> None:
         """Report a refusal only if the host refused the connection, not if the connection was cut."""
-        self.gossip.stream_ended(1, Failure(ConnectionRefusedError()))
-        self.gossip.stream_ended(2, Failure(ConnectionAborted()))
+        self.gossip._driver.stream_ended(1, Failure(ConnectionRefusedError()))
+        self.gossip._driver.stream_ended(2, Failure(ConnectionAborted()))
         assert self.serf.refusals == [True, False]
 
     def test_whoever_looks_on_is_told_what_the_core_tells(self) -> None:
@@ -382,7 +383,7 @@ class StopTests(GossipTestCase):
         stopped = self.gossip.stopService()
         self.assertNoResult(stopped)
         other = NodeState("n2", bytes([10, 0, 0, 2]), OTHER[1], b"", Incarnation(1), NodeStatus.ALIVE, VSN)
-        self.gossip.stream_ended(asked[0].request_id, PushPull(join=True, nodes=(other,), user_state=b""))
+        self.gossip._driver.stream_ended(asked[0].request_id, PushPull(join=True, nodes=(other,), user_state=b""))
         for _ in range(80):
             self.reactor.advance(0.1)
         self.check_stopped(stopped)

@@ -74,7 +74,9 @@ class OwnAddressTests(SynchronousTestCase):
     def hear_of(self, engine: GossipService, host: str) -> None:
         """Have a packet say that there is a member."""
         addr = bytes(map(int, host.split(".")))
-        engine.datagram_received(encode_message(Alive(Incarnation(1), "n2", addr, PORT, b"", VSN)), (host, PORT))
+        engine._driver.datagram_received(
+            encode_message(Alive(Incarnation(1), "n2", addr, PORT, b"", VSN)), (host, PORT)
+        )
 
     def look(self) -> None:
         """Let the time of one look pass."""

@@ -130,7 +130,7 @@ class RecordTests(StreamTestCase):
         gone.lose()
         self.hear_event("deploy")
         assert self.told(client) == []
-        assert self.gossip.serf_side._observers == {}
+        assert not self.gossip.serf_side._observers
         self.stream("*", client)
         self.hear_event("again", 6)
         assert self.told(client) == ["user:again"]

@@ -1,0 +1,49 @@
+"""Collections of pending Deferreds."""
+
+from typing import Any, Generic, TypeVar
+
+from twisted.internet.defer import Deferred
+
+T = TypeVar("T")
+
+
+class InFlight:
+    """Operations that their owner cancels when it stops. Each is dropped as soon as it has a result."""
+
+    def __init__(self) -> None:
+        self._pending: dict[Deferred[Any], None] = {}
+
+    def __len__(self) -> int:
+        return len(self._pending)
+
+    def add(self, deferred: Deferred[T]) -> Deferred[T]:
+        """Track a Deferred, and return it."""
+
+        def drop(result: Any) -> Any:
+            self._pending.pop(deferred, None)
+            return result
+
+        self._pending[deferred] = None
+        return deferred.addBoth(drop)
+
+    def cancel(self) -> list[Deferred[Any]]:
+        """Cancel all operations, and return their Deferreds."""
+        pending = list(self._pending)
+        for deferred in pending:
+            deferred.cancel()
+        return pending
+
+
+class Waiters(InFlight, Generic[T]):
+    """Callers that wait for the same event. Each has its own Deferred, and may cancel it."""
+
+    def wait(self) -> Deferred[T]:
+        """Return a Deferred for the next `fire`."""
+        return self.add(Deferred())
+
+    def fire(self, result: T) -> None:
+        """Fire all current waiters."""
+        waiters, self._pending = self._pending, {}
+        for waiter in waiters:
+            if not waiter.called:  # an earlier callback may have cancelled it
+                waiter.callback(result)
