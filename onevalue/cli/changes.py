@@ -7,7 +7,7 @@ from typing import TextIO
 from onevalue.cli.text import Style, indented, styled
 from onevalue.cli.verb import json_text, printable, shortened, utc
 from onevalue.client.answers import Reading
-from onevalue.document.paths import PartError, Path, changed_paths, part_of, path_of, path_text, text_at
+from onevalue.document.paths import ABSENT, Path, changed_paths, find, path_of, path_text, text_at
 from onevalue.document.values import Value, is_same
 from onevalue.store.reports import step_between
 from onevalue.store.state import State
@@ -43,10 +43,7 @@ def _change(path: Path, old: str | None, new: str | None) -> str:
 
 
 def _brief_at(path: Path, value: Value) -> str | None:
-    try:
-        return brief(part_of(value, path))
-    except PartError:
-        return None
+    return None if (found := find(value, path)) is ABSENT else brief(found)
 
 
 def brief(value: Value) -> str:

@@ -20,18 +20,23 @@ from onevalue.cli.text import indented
 from onevalue.cli.value import part_in
 from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, add_path
 from onevalue.cli.writing import (
-    ATTEMPTS_MAX,
     Write,
     add_message_option,
-    carry_out,
-    is_still_confirmed,
+    carry_out_confirmed,
     replacement,
     warn_of_rollout,
 )
 from onevalue.client.answers import Reading, reading_of
-from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
-from onevalue.document.paths import MergeConflictError, PartError, Path, merged, part_of, path_text, with_part
+from onevalue.document.paths import (
+    MergeConflictError,
+    Path,
+    find,
+    merged,
+    part_of,
+    path_text,
+    with_part,
+)
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import diff as diff_of
 from onevalue.store.crdt.registers import overlay
@@ -87,7 +92,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 value = _edited(file, value, path, err)
             if answer == "y":
                 try:
-                    _write_beside_others(write, base, nodes, out, err, as_json=options.json)
+                    carry_out_confirmed(write, base, _rebased, nodes, out, err, as_json=options.json)
                 except ConditionFailedError as error:
                     newer = reading_of(error.document.get("current"))
                     value, base = _merged(base.value, value, newer, err), newer
@@ -101,18 +106,11 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _write_beside_others(write: Write, base: Reading, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool) -> None:
-    """Write a confirmed change on top of other people's changes to other keys. Raise as `carry_out`."""
-    for attempts_left in reversed(range(ATTEMPTS_MAX)):
-        try:
-            return carry_out(write, base, nodes, out, err, as_json=as_json)
-        except ConditionFailedError as error:
-            newer, confirmed = reading_of(error.document.get("current")), diff_of(base.value, write.makes)
-            value = overlay(newer.value, confirmed)
-            if not (attempts_left and is_still_confirmed(base, write.makes, newer, value)):
-                raise
-            write, base = replacement(value, newer, write.message, force=write.force), newer
-    return None
+def _rebased(write: Write, base: Reading, error: ConditionFailedError) -> tuple[Write, Reading]:
+    """Return the same change on top of the state that made the write fail, and that state."""
+    newer = reading_of(error.document.get("current"))
+    value = overlay(newer.value, diff_of(base.value, write.makes))
+    return replacement(value, newer, write.message, force=write.force), newer
 
 
 @contextmanager
@@ -164,15 +162,8 @@ def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
             return merged(base, ours, theirs)
         except MergeConflictError as conflict:
             err.write(f"Both of you changed {path_text(conflict.path)}. Below stands yours; edit again to change it.\n")
-            theirs = with_part(theirs, conflict.path, _part(ours, base, conflict.path))
-
-
-def _part(ours: Value, base: Value, path: Path) -> Value:
-    """Return the part that makes `merged` keep ours: ours or, if we have removed the part, the one of `base`."""
-    try:
-        return part_of(ours, path)
-    except PartError:
-        return part_of(base, path)
+            # If we removed the key, pretend that they left it alone.
+            theirs = with_part(theirs, conflict.path, find(ours, conflict.path, find(base, conflict.path, None)))
 
 
 EDIT = Verb(add_edit_options, edit)

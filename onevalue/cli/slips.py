@@ -12,24 +12,22 @@ from onevalue.cli.assignments import Assignment
 from onevalue.cli.typed import FILE_MARK, SET
 from onevalue.cli.verb import CommandError, json_text, printable, shortened
 from onevalue.document.non_json_literals import SPELLINGS, SWITCHES, as_written
-from onevalue.document.paths import PartError, Path, part_of, path_text
+from onevalue.document.paths import ABSENT, Path, find, path_text
 from onevalue.document.values import Value
 
 ALIKE_MIN = 0.8
 """How much two names must be alike, from 0 to 1, if one may be the other misspelt."""
 
-_NOTHING = object()  # null may be a part
-
 
 def refuse_slips(assignments: Sequence[Assignment], value: Value) -> None:
     """Raise CommandError if an assignment would not do what it says. Nothing is written then."""
     for path, new, typed in assignments:
-        old = _part(value, path)
-        if old is _NOTHING and (meant := _existing(value, path)) is not None:
+        old = find(value, path)
+        if old is ABSENT and (meant := _existing(value, path)) is not None:
             what = f"{path_text(path)} is not there, but {path_text(meant)} is. To change that: {_line(meant, typed)}"
             raise CommandError(printable(what))
-        if old is _NOTHING and (bare := _without_operator(value, path)) != path:
-            right = _applied(path[-1][-1:], _part(value, bare), new)
+        if old is ABSENT and (bare := _without_operator(value, path)) != path:
+            right = _applied(path[-1][-1:], find(value, bare), new)
             raise CommandError(f"a part is set with = alone: {_line(bare, typed if right is None else right)}")
         if isinstance(new, float) and (written := as_written(typed)) and not _is_number(old):
             text, number = _line(path, json_text(typed)), _line(path, written)
@@ -45,12 +43,12 @@ def slips_in(assignments: Sequence[Assignment], value: Value, *, new_parts: bool
         new_parts: name all parts that are new, as nobody has been shown them.
     """
     for path, new, typed in assignments:
-        old = _part(value, path)
+        old = find(value, path)
         name = printable(path_text(path)) if path else "it"
         yield from _changed_kind(path, name, old, new, json_text(new) if typed.startswith(FILE_MARK) else typed)
         if (gone := _null_member(new, path)) is not None:
             yield f"{printable(path_text(gone))} is not there, as null removes a part"
-        if old is _NOTHING and new is not None and ((meant := _misspelt(value, path, typed)) or new_parts):
+        if old is ABSENT and new is not None and ((meant := _misspelt(value, path, typed)) or new_parts):
             yield f"{name} is new{meant}"
 
 
@@ -78,13 +76,6 @@ def _line(path: Path, json: str, *, without: Path = ()) -> str:
     return f"{SET} {shlex.quote(f'{path_text(path)}={json}' if path else json)}{removal}"
 
 
-def _part(value: Value, path: Path) -> object:
-    try:
-        return part_of(value, path)
-    except PartError:
-        return _NOTHING
-
-
 def _is_number(value: object) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
@@ -103,13 +94,13 @@ def _existing(value: Value, path: Path) -> Path | None:
 
     A name may have dots, as `checkout.v2` has. A path may be a JSON pointer, or one of JSONPath.
     """
-    return next((each for each in _readings(path) if each and _part(value, each) is not _NOTHING), None)
+    return next((each for each in _readings(path) if each and find(value, each) is not ABSENT), None)
 
 
 def _without_operator(value: Value, path: Path) -> Path:
     """Return the path that somebody means who writes `.a:=1`, `.a: 1` or `.a+=1`; else the same path."""
     bare = (*path[:-1], path[-1].rstrip(":+-"))
-    return bare if path[-1].endswith(":") or _part(value, bare) is not _NOTHING else path
+    return bare if path[-1].endswith(":") or find(value, bare) is not ABSENT else path
 
 
 def _applied(operator: str, old: object, new: Value) -> str | None:
@@ -144,7 +135,7 @@ def _alike(value: Value, path: Path) -> tuple[Path, Path] | None:
     from difflib import get_close_matches  # noqa: PLC0415  # few parts are new
 
     for count, name in enumerate(path):
-        holder = _part(value, path[:count])
+        holder = find(value, path[:count])
         if not isinstance(holder, dict):
             return None
         if name not in holder:
@@ -157,4 +148,4 @@ def _alike(value: Value, path: Path) -> tuple[Path, Path] | None:
 def part_meant(value: Value, path: Path) -> Path | None:
     """Return the part that is there, and that somebody means who writes this path; None if none looks like it."""
     found, _ = _alike(value, path) or (path, path)
-    return _existing(value, path) or (None if _part(value, found) is _NOTHING else found)
+    return _existing(value, path) or (None if find(value, found) is ABSENT else found)

@@ -15,7 +15,6 @@ from onevalue.common.escaping import harmless
 class Style(StrEnum):
     """Looks of a text, as parameters of the escape sequence SGR (ECMA-48)."""
 
-    STRONG = "1"
     FAINT = "2"
     BAD = "31"
     GOOD = "32"

@@ -4,6 +4,7 @@ import argparse
 import shlex
 import sys
 from dataclasses import replace
+from functools import partial
 from typing import TextIO
 
 from onevalue.cli.asking import ask
@@ -13,11 +14,9 @@ from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.temporary import timer_lines
 from onevalue.cli.verb import CommandError, Exit, Verb, json_text, tag_or_generation, utc
 from onevalue.cli.writing import (
-    ATTEMPTS_MAX,
     Write,
     add_message_option,
-    carry_out,
-    is_still_confirmed,
+    carry_out_confirmed,
     replacement,
     warn_of_rollout,
 )
@@ -81,15 +80,12 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     again = f"onevalue undo {undone.tag}" if has_tag else "onevalue undo"
     if not options.yes:
         _confirm(again, err)
-    for attempts_left in reversed(range(ATTEMPTS_MAX)):
-        try:
-            carry_out(write, current, nodes, out, err, as_json=options.json)
-            break
-        except ConditionFailedError as error:
-            if not (attempts_left and (renewed := _renewed(nodes, proposal, write))):
-                why = f"someone else has just written, so nothing was undone. Look again: {again}"
-                raise ConditionFailedError(why, error.status, error.document) from None
-            write, current = renewed
+    try:
+        rebase = partial(_rebased, nodes, proposal)
+        carry_out_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
+    except ConditionFailedError as error:
+        why = f"someone else has just written, so nothing was undone. Look again: {again}"
+        raise ConditionFailedError(why, error.status, error.document) from None
     return Exit.DONE
 
 
@@ -100,15 +96,15 @@ def _confirm(command: str, err: TextIO) -> None:
         raise CommandError("nothing was written")
 
 
-def _renewed(nodes: Nodes, confirmed: Document, write: Write) -> tuple[Write, Reading] | None:
-    """Return the same undo on top of the newest state, and that state; None if its effect would be different."""
+def _rebased(nodes: Nodes, confirmed: Document, write: Write, *_: object) -> tuple[Write, Reading] | None:
+    """Return the same undo on top of the newest state, and that state; None if its TTLs would differ."""
     tag = reading_of(confirmed.get("undoes")).tag
     try:
         proposal = _proposal(nodes, tag)
     except RefusedError:
         return None
-    old, new, value = reading_of(confirmed.get("current")), reading_of(proposal.get("current")), proposal["value"]
-    if not is_still_confirmed(old, write.makes, new, value) or _timers(proposal) != _timers(confirmed):
+    new, value = reading_of(proposal.get("current")), proposal["value"]
+    if _timers(proposal) != _timers(confirmed):
         return None
     return replace(write, sent={"tag": tag} if "timers" in proposal else value, makes=value, if_match=new.tag), new
 

@@ -17,7 +17,7 @@ from pathlib import Path as FilePath
 from typing import TextIO, TypeVar
 
 from onevalue.client.failover import TAG
-from onevalue.common.escaping import harmless
+from onevalue.common.escaping import ellipsized, harmless
 from onevalue.common.limits import ACK_WORDS, ACKS_MAX
 from onevalue.common.option_text import SECONDS, in_units
 from onevalue.document.paths import PartError, Path, path_of
@@ -99,7 +99,7 @@ def cell(value: object) -> str:
 
 def shortened(text: str, length_max: int = CELL_SHOWN_MAX) -> str:
     """Return the text, cut to this many characters."""
-    return text if len(text) <= length_max else text[: length_max - 3] + "..."
+    return ellipsized(text, length_max)
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:

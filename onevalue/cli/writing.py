@@ -6,6 +6,7 @@ import os
 import socket
 import sys
 from argparse import ArgumentTypeError
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TextIO
@@ -22,7 +23,7 @@ from onevalue.client.answers import Reading, reading, reading_of
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
 from onevalue.client.write_request import wants_others, write_request
-from onevalue.common.errors import ClientError, RemoteProtocolError, UnconfirmedError
+from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.paths import differences
 from onevalue.document.values import Value, canonical, is_same
@@ -137,15 +138,6 @@ def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
         raise CommandError("nothing was written")
 
 
-def is_still_confirmed(old: Reading, confirmed: Value, new: Reading, wanted: Value) -> bool:
-    """Return whether turning `new` into `wanted` is the very change that the user has confirmed for `old`."""
-    stages = [each.state.stage and (each.state.stage.id or each.tag) for each in (old, new)]
-    effects = [
-        dict(differences(base.value, value, in_lists=False)) for base, value in ((old, confirmed), (new, wanted))
-    ]
-    return stages[0] == stages[1] and effects[0] == effects[1]
-
-
 def replacement(value: Value, present: Reading, message: str | None = None, *, force: bool = False) -> Write:
     """Return the write that puts `value` in place of this state, and of no other."""
     return Write(value, value, if_match=present.tag, message=message, force=force)
@@ -185,6 +177,38 @@ def carry_out(
     if notice:
         err.write(f"onevalue: {notice}\n")
     tell_cautions(written.value, "written", err, written.document, old)
+
+
+def carry_out_confirmed(
+    write: Write,
+    base: Reading,
+    rebase: Callable[[Write, Reading, ConditionFailedError], tuple[Write, Reading] | None],
+    nodes: Nodes,
+    out: TextIO,
+    err: TextIO,
+    *,
+    as_json: bool,
+) -> None:
+    """Carry out a write that the user has confirmed for `base`, and retry it after other people's writes.
+
+    `rebase` returns the write for a newer state, and that state; None if there is no such write. The retry happens only
+    if it makes the very change that was confirmed. Raise as `carry_out`.
+    """
+    for attempts_left in reversed(range(ATTEMPTS_MAX)):
+        try:
+            return carry_out(write, base, nodes, out, err, as_json=as_json)
+        except ConditionFailedError as error:
+            retry = rebase(write, base, error) if attempts_left else None
+            if retry is None or _effect(write, base) != _effect(*retry):
+                raise
+            write, base = retry
+    return None
+
+
+def _effect(write: Write, base: Reading) -> object:
+    """Return what a write changes in `base`, and the rollout that it meets."""
+    rollout = base.state.stage and (base.state.stage.id or base.tag)
+    return rollout, dict(differences(base.value, write.makes, in_lists=False))
 
 
 def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:

@@ -35,17 +35,15 @@ from onevalue.client import failover
 from onevalue.client.answers import ANSWER_SIZE_MAX, Answer, Place, Reading, reading, refusal
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
 from onevalue.client.watched_value import Watched
-from onevalue.client.write_request import text_of, wants_others, write_request
+from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import (
     RemoteProtocolError,
     UnreachableError,
 )
 from onevalue.common.http_client import QuietPool, Url, read_body
-from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.common.types import Rng
 from onevalue.document.values import Value
-from onevalue.store.state import State
 
 TIMEOUT_S = 10.0
 """Seconds that a node has for its answer. Time that the request asks for (`ack`) comes on top."""
@@ -117,30 +115,11 @@ class Client:
         author: str | None = None,
         message: str | None = None,
     ) -> Deferred[Reading]:
-        """Write the value. The Deferred fires with the new state when that is on a node's disk.
+        """Write the value. The Deferred fires with the new state once that is on a node's disk.
 
-        Args:
-            value: any JSON value.
-            if_match: write only if the present state has this tag.
-            ack: wait until this many members have the value on their disks: a number, "majority" or "all". The node
-                that writes counts.
-            timeout_s: seconds to wait for those members; None for 5.
-            author: who or what writes, of at most 64 bytes. The comment of the token counts instead, if it has one.
-            message: why, of at most 200 bytes.
-
-        Fails with:
-            ConditionFailedError: the present state has another tag. Nothing was written.
-            OvertakenError: written, but another write at the same moment won.
-            UnconfirmedError: written, but too few members confirmed the write in time.
-            OutcomeOpenError: the node may have written or not.
-            UnreachableError: no node took the write. Nothing was written.
-            RefusedError: a node refused. Nothing was written.
-            RemoteProtocolError: the answer of a node is invalid. The node may have written.
-            UnfitValueError: the value is no JSON, such as NaN, or a dict whose keys are no strings. Nothing was sent.
+        The arguments and errors are those of `onevalue.Nodes.set`.
         """
-        proposed = failover.proposed_state(if_match, value)
-        credit = {"author": author, "message": message}
-        return self._own(self._write("PUT", value, proposed, if_match, ack, timeout_s or ACK_TIMEOUT_S, credit))
+        return self._own(self._write("PUT", value, if_match, ack, timeout_s, author, message))
 
     def patch(
         self,
@@ -158,8 +137,7 @@ class Client:
 
         Args and errors are those of `set`. RefusedError also means that the value is no object.
         """
-        credit = {"author": author, "message": message}
-        return self._own(self._write("PATCH", dict(changes), None, if_match, ack, timeout_s or ACK_TIMEOUT_S, credit))
+        return self._own(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
     def watch(self) -> Watched:
         """Keep the value in memory, until `stop` of the result or of this client is called."""
@@ -180,28 +158,9 @@ class Client:
         answer = await self._carry_out(failover.read(self._urls), Request("GET", "/v1/value"), self._timeout_s)
         return self._place.read(reading(answer))
 
-    async def _write(
-        self,
-        method: str,
-        value: Value,
-        proposed: State | None,
-        if_match: str | None,
-        ack: int | str | None,
-        ack_s: float,
-        credit: Mapping[str, Any],
-    ) -> Reading:
-        request = write_request(
-            method,
-            text_of(value),
-            if_match=if_match,
-            ack=ack,
-            ack_s=ack_s,
-            author=credit["author"],
-            message=credit["message"],
-        )
-        plan = failover.write(self._urls, proposed, confirmed=wants_others(ack))
-        time_s = self._timeout_s + (0.0 if ack is None else ack_s)
-        return reading(await self._carry_out(plan, request, time_s))
+    async def _write(self, *arguments: Any) -> Reading:
+        plan, request, more_s = plan_write(self._urls, *arguments)
+        return reading(await self._carry_out(plan, request, self._timeout_s + more_s))
 
     def _own(self, work: Coroutine[Deferred[Any], Any, _T]) -> Deferred[_T]:
         """Begin the work, and return its Deferred. The caller may cancel the Deferred, and so may `stop`."""

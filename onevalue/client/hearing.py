@@ -1,14 +1,15 @@
-"""Hear the nodes without Twisted: the event stream of one node, and of the next when that falls silent."""
+"""Follow the nodes without Twisted: one node's event stream, and the next node's when that one fails."""
 
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from http.client import HTTPException
+from typing import Protocol
 
-from onevalue.client.answers import Answer, Reading, refusal
+from onevalue.client.answers import Answer, Place, Reading, refusal
 from onevalue.client.event_stream import Following, JitteredBackoff
 from onevalue.client.http import reason_of
-from onevalue.client.nodes import Nodes
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.types import Rng
 
@@ -16,6 +17,19 @@ EVENTS = "/v1/watch"
 
 AFTER_FILES = "/v1/watch?files=true"
 """The same for programs that read the files of the node. Older nodes ignore the parameter, and tell at once."""
+
+
+class Streams(Protocol):
+    """What a watch needs of `Nodes`, which depends on this module."""
+
+    urls: Sequence[str]
+    timeout_s: float
+    place: Place
+
+    def stream(
+        self, url: str, path: str, headers: Mapping[str, str]
+    ) -> AbstractContextManager[Answer | Iterator[bytes]]:
+        """Open a stream from one node."""
 
 
 @dataclass(frozen=True)
@@ -36,7 +50,7 @@ class Silence:
 
 
 def hear(
-    nodes: Nodes, following: Following, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
+    nodes: Streams, following: Following, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
 ) -> Iterator[Heard | Silence]:
     """Yield what the nodes send, without end.
 

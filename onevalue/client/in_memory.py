@@ -11,8 +11,7 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 from onevalue.client.answers import Reading
 from onevalue.client.event_stream import Following
-from onevalue.client.hearing import Heard, Silence, hear
-from onevalue.client.nodes import Nodes
+from onevalue.client.hearing import Heard, Silence, Streams, hear
 from onevalue.common.errors import UnreachableError
 from onevalue.common.signals import Signal
 from onevalue.document.values import Value
@@ -37,7 +36,7 @@ class Watched:
         trouble: why no node is heard now; None if one is, or if the first attempt has not ended.
     """
 
-    def __init__(self, nodes: Nodes, default: Value = None) -> None:
+    def __init__(self, nodes: Streams, default: Value = None) -> None:
         self.trouble: str | None = None
         self._nodes = nodes
         self._default = default

@@ -22,8 +22,7 @@ from onevalue.client import http as wire
 from onevalue.client.answers import Answer, Place, Reading, reading
 from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.failover import Outcome, Plan, Request
-from onevalue.client.write_request import text_of, wants_others, write_request
-from onevalue.common.limits import ACK_TIMEOUT_S
+from onevalue.client.write_request import plan_write
 from onevalue.common.option_text import bare, items
 from onevalue.document.values import Value, canonical
 from onevalue.store.state import State
@@ -117,13 +116,8 @@ class Nodes:
             RemoteProtocolError: the answer of a node is invalid. The node may have written.
             UnfitValueError: the value is no JSON, such as NaN, or a dict whose keys are no strings. Nothing was sent.
         """
-        ack_s = timeout_s or ACK_TIMEOUT_S
-        request = write_request(
-            "PUT", text_of(value), if_match=if_match, ack=ack, ack_s=ack_s, author=author, message=message
-        )
-        proposed = failover.proposed_state(if_match, value)
-        more_s = 0.0 if ack is None else ack_s
-        return reading(self.write(request, proposed, more_s, confirmed=wants_others(ack)))
+        plan = plan_write(self.urls, "PUT", value, if_match, ack, timeout_s, author, message)
+        return reading(self._carry_out(*plan)[1])
 
     def patch(
         self,
@@ -141,11 +135,8 @@ class Nodes:
 
         Args and errors are those of `set`. RefusedError also means that the value is no object.
         """
-        ack_s = timeout_s or ACK_TIMEOUT_S
-        request = write_request(
-            "PATCH", text_of(dict(changes)), if_match=if_match, ack=ack, ack_s=ack_s, author=author, message=message
-        )
-        return reading(self.write(request, more_s=0.0 if ack is None else ack_s, confirmed=wants_others(ack)))
+        plan = plan_write(self.urls, "PATCH", dict(changes), if_match, ack, timeout_s, author, message)
+        return reading(self._carry_out(*plan)[1])
 
     def watch(self, default: Value = None) -> "Watched":
         """Return the value in memory, which a thread keeps up to date from the first use on.

@@ -1,8 +1,10 @@
 """The request that writes the value, and the JSON in it. All clients send the same."""
 
+from collections.abc import Sequence
 from urllib.parse import urlencode
 
-from onevalue.client.failover import Request
+from onevalue.client import failover
+from onevalue.client.failover import Plan, Request
 from onevalue.common.errors import RemoteProtocolError, UnfitValueError
 from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.values import Value, canonical, parse_json
@@ -44,6 +46,24 @@ def write_request(  # noqa: PLR0913  # one for each thing that a write can say
     method, _, path = route.partition(" ")
     path = f"{path or '/v1/value'}?{urlencode(asked)}".removesuffix("?")
     return Request(method, path, body, {"Content-Type": "application/json", **headers}, has_ttl=for_s is not None)
+
+
+def plan_write(
+    urls: Sequence[str],
+    method: str,
+    value: Value,
+    if_match: str | None,
+    ack: int | str | None,
+    timeout_s: float | None,
+    author: str | None,
+    message: str | None,
+) -> tuple[Plan, Request, float]:
+    """Return the failover plan and request for a client's `set` or `patch`, and the extra seconds that `ack` needs."""
+    ack_s = timeout_s or ACK_TIMEOUT_S
+    body = text_of(value)
+    request = write_request(method, body, if_match=if_match, ack=ack, ack_s=ack_s, author=author, message=message)
+    proposed = failover.proposed_state(if_match, value) if method == "PUT" else None
+    return failover.write(urls, proposed, confirmed=wants_others(ack)), request, 0.0 if ack is None else ack_s
 
 
 def wants_others(ack: int | str | None) -> bool:

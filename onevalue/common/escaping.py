@@ -18,3 +18,8 @@ def harmless(text: str) -> str:
 def blanked(text: str) -> str:
     """Return the text with a blank in place of each such character, so that it keeps its length."""
     return _CODED.sub(" ", text)
+
+
+def ellipsized(text: str, length_max: int) -> str:
+    """Return at most `length_max` characters, which end in dots if the string was longer."""
+    return text if len(text) <= length_max else f"{text[: length_max - 3]}..."

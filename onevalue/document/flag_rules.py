@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 from typing import TypeGuard
 
+from onevalue.common.escaping import ellipsized
 from onevalue.document.values import Value, canonical
 
 SHOWN_LENGTH_MAX = 40
@@ -123,15 +124,11 @@ class Rules:
 
 def shown(name: Value) -> str:
     """Return a name without quotes, and what is none as JSON, cut to SHOWN_LENGTH_MAX."""
-    return _cut(name) if isinstance(name, str) and name.isprintable() and name else _json(name)
+    return ellipsized(name, SHOWN_LENGTH_MAX) if isinstance(name, str) and name.isprintable() and name else _json(name)
 
 
 def _json(value: Value) -> str:
-    return _cut(canonical(value).decode())
-
-
-def _cut(text: str) -> str:
-    return text if len(text) <= SHOWN_LENGTH_MAX else f"{text[: SHOWN_LENGTH_MAX - 3]}..."
+    return ellipsized(canonical(value).decode(), SHOWN_LENGTH_MAX)
 
 
 def _arguments(given: Value) -> list[Value]:

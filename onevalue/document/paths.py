@@ -9,13 +9,16 @@ import re
 from collections.abc import Iterator, Mapping
 from math import ceil
 from shlex import quote
-from typing import TypeAlias
+from typing import Any, Final, TypeAlias
 
 from onevalue.common.errors import OneValueError
 from onevalue.document.values import Value, canonical, is_same
 
 Path: TypeAlias = tuple[str, ...]
 """Names of members, or indices of elements as texts, from the outermost in."""
+
+ABSENT: Final[Any] = object()
+"""Stands for the value of a key that does not exist, since null is a value."""
 
 _Object: TypeAlias = dict[str, Value]
 
@@ -89,21 +92,26 @@ def path_of_pointer(text: str) -> Path:
     return tuple(name.replace("~1", "/").replace("~0", "~") for name in text.split("/")[1:])
 
 
-def part_of(value: Value, path: Path) -> Value:
-    """Return the part of a value at `path`.
-
-    Raises:
-        PartError: there is none. The message names the first step that fails.
-    """
-    for count, name in enumerate(path, 1):
+def find(value: Value, path: Path, default: Any = ABSENT) -> Any:
+    """Return what is at `path`, or `default`. Unlike `registers.value_at`, this also descends into lists."""
+    for name in path:
         match value:
             case dict() if name in value:
                 value = value[name]
             case list() if _INDEX.fullmatch(name) and int(name) < len(value):
                 value = value[int(name)]
             case _:
-                raise PartError(f"the value has no {path_text(path[:count])}")
+                return default
     return value
+
+
+def part_of(value: Value, path: Path) -> Value:
+    """Return what is at `path`. Raise PartError, which names the first missing step, if there is nothing."""
+    found: Value = find(value, path)
+    if found is ABSENT:
+        end = next(end for end in range(1, len(path) + 1) if find(value, path[:end]) is ABSENT)
+        raise PartError(f"the value has no {path_text(path[:end])}")
+    return found
 
 
 def with_part(value: Value, path: Path, part: Value) -> Value:
@@ -128,13 +136,12 @@ def with_part(value: Value, path: Path, part: Value) -> Value:
 
 def with_part_of(value: Value, path: Path, other: Value) -> Value:
     """Return the value with the part at `path` as another value has it; without it, if that has none."""
-    try:
-        part = part_of(other, path)
-    except PartError:
+    part: Value = find(other, path)
+    if part is ABSENT:
         return patched(value, patch_at(path, None))
     if not path:
         return part
-    above = with_part_of(value, path[:-1], other) if not _is_object(value, path[:-1]) else value
+    above = value if isinstance(find(value, path[:-1]), dict) else with_part_of(value, path[:-1], other)
     return with_part(above, path, part)
 
 
@@ -143,13 +150,6 @@ def with_json(value: Value, path: Path, text: bytes) -> Value:
     if not text:
         return patched(value, patch_at(path, None)) if path else value
     return with_part_of(value, path, patch_at(path, json.loads(text)))
-
-
-def _is_object(value: Value, path: Path) -> bool:
-    try:
-        return isinstance(part_of(value, path), dict)
-    except PartError:
-        return False
 
 
 def patch_at(path: Path, value: Value) -> Value:
@@ -186,10 +186,8 @@ def merged(base: Value, ours: Value, theirs: Value) -> Value:
 
 def text_at(path: Path, value: Value) -> bytes | None:
     """Return the JSON of a part of a value; None if there is no such part."""
-    try:
-        return canonical(part_of(value, path))
-    except PartError:
-        return None
+    found = find(value, path)
+    return None if found is ABSENT else canonical(found)
 
 
 def changed_paths(old: Value, new: Value) -> Iterator[Path]:

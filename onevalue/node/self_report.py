@@ -15,8 +15,14 @@ from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
 from onevalue.common.services import RepeatingService
 from onevalue.common.types import host_port
-from onevalue.document.paths import PartError, Path, changed_paths, command_for, part_of, path_text
-from onevalue.document.values import Value, canonical
+from onevalue.document.paths import (
+    Path,
+    changed_paths,
+    command_for,
+    path_text,
+    text_at,
+)
+from onevalue.document.values import Value
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import default_name
@@ -228,10 +234,7 @@ def _writer_of(state: State) -> str:
 
 
 def _part_text(value: Value, path: Path) -> str:
-    try:
-        return canonical(part_of(value, path)).decode()
-    except PartError:
-        return "nothing"
+    return (text_at(path, value) or b"nothing").decode()
 
 
 class DebugLine(RepeatingService):

@@ -15,11 +15,9 @@ from onevalue.common.errors import OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.paths import (
     MergeConflictError,
-    PartError,
-    Path,
     changed_paths,
+    find,
     merged,
-    part_of,
     path_text,
     text_at,
     with_json,
@@ -292,15 +290,7 @@ def _with_shared_objects(before: Value, written: Value, current: Value) -> Value
 def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:
     """Return the earlier values of the parts that a write has changed and that stand as it left them, by path."""
     stands = [path for path in changed_paths(before, written) if text_at(path, current) == text_at(path, written)]
-    return {path_text(path): _part(before, path) for path in stands}
-
-
-def _part(value: Value, path: Path) -> Value:
-    """Return a part of a value; None if it is not there."""
-    try:
-        return part_of(value, path)
-    except PartError:
-        return None
+    return {path_text(path): find(before, path, None) for path in stands}
 
 
 def _text(state: State) -> bytes:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from onevalue.common.errors import ConfigError, RemoteProtocolError
+from onevalue.common.escaping import ellipsized
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.document.paths import Path, path_text
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json, tag_of
@@ -101,7 +102,9 @@ class Schema:
             self._parts = jsonschema_rs.validator_map_for(_without_lists_of_faults(document), **settings)
         from onevalue.document.schema_keywords import idle_words  # noqa: PLC0415  # few nodes have a schema
 
-        self.warnings = [f"{path or 'the schema'}: {_cut(each, FAULT_LENGTH_MAX)}" for each in idle_words(document)]
+        self.warnings = [
+            f"{path or 'the schema'}: {ellipsized(each, FAULT_LENGTH_MAX)}" for each in idle_words(document)
+        ]
         title = document.get("title") if isinstance(document, dict) else None
         self.facts = {"path": path, "title": title if isinstance(title, str) else None, "hash": tag_of(text)}
 
@@ -115,7 +118,7 @@ class Schema:
         return ("" if stage is None else "the value before the rollout: ") + self._refusal_of(plain(value))
 
     def _refusal_of(self, value: Value) -> str:
-        return f"{_cut(self._why(value), FAULT_LENGTH_MAX)} (schema). onevalue set --force writes it all the same"
+        return f"{ellipsized(self._why(value), FAULT_LENGTH_MAX)} (schema). onevalue set --force writes it all the same"
 
     def _why(self, value: Value) -> str:
         """Return what is wrong in a value that does not fit.
@@ -216,7 +219,7 @@ def _fault_of_schema(error: "ValidationError") -> str:
 
         return f"is no JSON Schema: {path_text(path)}: {no_type(error.instance)}"
     if error.message.startswith("Unknown meta-schema"):
-        draft = _cut(error.message.partition(": ")[2].partition(". Custom")[0], FAULT_LENGTH_MAX)
+        draft = ellipsized(error.message.partition(": ")[2].partition(". Custom")[0], FAULT_LENGTH_MAX)
         return f"is of a draft that nodes do not know, by its $schema: {draft}. {_DRAFT}"
     if error.kind.name == "$ref":
         return f"has a reference to what is not in this file: {error.message.partition(' is not present')[0]}"
@@ -224,7 +227,7 @@ def _fault_of_schema(error: "ValidationError") -> str:
         pattern = f"{path_text(path)}: {_shown(error.instance)}"
         return f"has a pattern that nodes do not take, in {pattern}. Look-around and \\1 could hold up a node"
     hint = _HINTS.get((path[-1] if path else "", error.kind.name), "")
-    return f"is no JSON Schema: {_cut(_sentence(path, error), FAULT_LENGTH_MAX)}{hint}"
+    return f"is no JSON Schema: {ellipsized(_sentence(path, error), FAULT_LENGTH_MAX)}{hint}"
 
 
 def _limit(name: str, limit: object) -> str:
@@ -232,14 +235,10 @@ def _limit(name: str, limit: object) -> str:
         case "type", [*types]:
             return " or ".join(map(str, types))
         case "enum", [*options]:
-            return _cut(" or ".join(map(_shown, options)), SHOWN_LENGTH_MAX)
+            return ellipsized(" or ".join(map(_shown, options)), SHOWN_LENGTH_MAX)
         case _:
             return limit if isinstance(limit, str) and name != "const" else _shown(limit)
 
 
 def _shown(value: object) -> str:
-    return _cut(canonical(value).decode(), SHOWN_LENGTH_MAX)  # type: ignore[arg-type]  # the library has it from JSON
-
-
-def _cut(text: str, length_max: int) -> str:
-    return text if len(text) <= length_max else f"{text[: length_max - 3]}..."
+    return ellipsized(canonical(value).decode(), SHOWN_LENGTH_MAX)  # type: ignore[arg-type]  # the library has it from JSON

@@ -11,7 +11,7 @@ from contextlib import suppress
 from math import inf
 from typing import NamedTuple
 
-from onevalue.document.paths import PartError, Path, part_of
+from onevalue.document.paths import Path, find
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import is_within, leaves, register_of
 from onevalue.store.crdt.stamps import Stamp
@@ -65,7 +65,7 @@ def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection
         # In a two-level context, the stamp of an expiry is older than its state.
         if time <= stamp.time:
             before = _value_before(connection, number)
-            off = frozenset(path for path in paths if _is_true(before, path))
+            off = frozenset(path for path in paths if find(before, path) is True)
             result[stamp] = TurnedOff(off, message_of(stamp.generation, tag) if off else "")
     return result
 
@@ -89,10 +89,3 @@ def _messages(connection: sqlite3.Connection) -> Callable[[int, str], str]:
         return "".join(from_blob(message) for (message,) in connection.execute(query, (generation, tag)))
 
     return message_of
-
-
-def _is_true(value: Value, path: Path) -> bool:
-    try:
-        return part_of(value, path) is True
-    except PartError:
-        return False

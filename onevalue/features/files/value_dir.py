@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from onevalue.common.data_directory import sync_folder
-from onevalue.document.values import Value, canonical
+from onevalue.document.values import bare_text
 from onevalue.features.files.value_file import (
     InTheWayError,
     Mark,
@@ -81,14 +81,10 @@ def files_of(state: State) -> dict[str, bytes]:
         UnfitStateError: somebody has written a value that is no object.
     """
     if isinstance(state.value, dict):
-        return {name: _content(member) for name, member in state.value.items() if _NAME.fullmatch(name)}
+        return {name: bare_text(member) for name, member in state.value.items() if _NAME.fullmatch(name)}
     if state.generation == 0:  # nobody has written yet: programs find a folder that they can watch
         return {}
     raise UnfitStateError("the value is no object, so it has no members")
-
-
-def _content(member: Value) -> bytes:
-    return member.encode() if isinstance(member, str) else canonical(member)
 
 
 def replace_files(folder: Path, files: Mapping[str, bytes]) -> None:

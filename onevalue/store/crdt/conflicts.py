@@ -5,10 +5,9 @@ The functions compare permanent documents. Callers pass states whose overrides a
 
 from collections.abc import Iterable, Iterator
 
-from onevalue.document.paths import Path
+from onevalue.document.paths import ABSENT, Path
 from onevalue.store.crdt.causal import CONFLICT_SIZE_MAX, CausalContext
 from onevalue.store.crdt.registers import (
-    ABSENT,
     EMPTY_OBJECT,
     OBJECT,
     changed_registers,

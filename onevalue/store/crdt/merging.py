@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import Any
 
 from onevalue.common.types import Generation
-from onevalue.document.paths import Path
+from onevalue.document.paths import ABSENT, Path
 from onevalue.document.values import Value
 from onevalue.store.crdt.attribution import credited_to_newest
 from onevalue.store.crdt.causal import CausalContext
@@ -24,7 +24,6 @@ from onevalue.store.crdt.conflicts import conflicts_of, may_have_lost_unlisted, 
 from onevalue.store.crdt.overrides import Layers, merge_overrides
 from onevalue.store.crdt.rebasing import has_ended, with_surviving_rollout
 from onevalue.store.crdt.registers import (
-    ABSENT,
     OBJECT,
     TWO_LEVELS,
     changed_registers,

@@ -9,11 +9,10 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple, Self
 
 from onevalue.common.errors import ConflictError, TooLargeError
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import ABSENT, Path, path_text
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical
 from onevalue.store.crdt.causal import OVERRIDES_SIZE_MAX, overrides_to_json
 from onevalue.store.crdt.registers import (
-    ABSENT,
     EMPTY_OBJECT,
     Patch,
     asserted,

@@ -6,15 +6,12 @@ invalid. In a two-level context (causal.py) everything at the second level is at
 
 import json
 from collections.abc import Container, Iterable, Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, TypeAlias
 
-from onevalue.document.paths import Path, with_json
+from onevalue.document.paths import ABSENT, Path, with_json
 from onevalue.document.values import Value, canonical, is_same
 
 TWO_LEVELS = 2
-
-ABSENT: Final[Any] = object()
-"""In place of the value of a key that does not exist."""
 
 OBJECT = b"{...}"
 """In place of the JSON of an object whose keys are registers of their own."""
@@ -29,7 +26,7 @@ Unlike a merge patch, it can set null.
 
 
 def value_at(document: Any, path: Path) -> Any:
-    """Return the value of a key, also inside a flag; ABSENT if there is none."""
+    """Return the value of a key, also inside a flag but not inside a list; ABSENT if there is none."""
     for name in path:
         if not isinstance(document, dict) or name not in document:
             return ABSENT
