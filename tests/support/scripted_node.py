@@ -14,10 +14,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, cast
 
+from twisted.internet.address import IPv4Address
 from twisted.internet.error import ConnectionLost, ConnectionRefusedError  # noqa: A004  # Twisted's own
+from twisted.internet.interfaces import IReactorPluggableNameResolver, IResolutionReceiver
 from twisted.internet.protocol import Protocol
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
+from zope.interface import implementer
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -83,12 +86,23 @@ class Peer(StringTransport):
             self.client.connectionLost(Failure(ConnectionLost()))
 
 
+class Loopback:
+    """Resolves every name at once. The MemoryReactor of older releases of Twisted would use a thread."""
+
+    def resolveHostName(self, receiver: IResolutionReceiver, _host: str, portNumber: int = 0, **_: object) -> None:
+        """See IHostnameResolver."""
+        receiver.addressResolved(IPv4Address("TCP", "127.0.0.1", portNumber))
+        receiver.resolutionComplete()
+
+
+@implementer(IReactorPluggableNameResolver)
 class Net(MemoryReactorClock):
     """A reactor whose time the test moves, and whose connections it accepts, refuses, answers and cuts."""
 
     def __init__(self) -> None:
         super().__init__()
         self.taken = 0
+        self.nameResolver = cast("Any", Loopback())
 
     @property
     def attempts(self) -> list[int]:
