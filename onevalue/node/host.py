@@ -30,7 +30,8 @@ from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, call_member
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.signing import Signer
-from onevalue.store.journal.journal import Journal, memory_journal, open_journal
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.opening import memory_journal, open_journal
 from onevalue.web.security import Access, names_of_this_host
 from onevalue.web.server.factory import connections_admitted
 from onevalue.web.service import WebService

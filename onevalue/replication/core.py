@@ -2,7 +2,7 @@
 
 A value spreads in three ways:
 
-1. Rumour: a new state leaves the node that wrote it at once, as a Serf user event (`rumours`).
+1. Rumour: a new state leaves the node that wrote it at once, as a Serf user event (`dissemination`).
 2. Anti-entropy: every 2 s the node exchanges states with random members over HTTP (`peers`).
 3. Join: a node that starts asks the others for their state before it takes writes (`bootstrap`).
 
@@ -15,34 +15,24 @@ from dataclasses import replace
 from math import inf
 
 from onevalue.common.deadlines import earliest
-from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.members import EVENT_NAME, Member, UserEvent
+from onevalue.common.members import Member, UserEvent
 from onevalue.common.signals import Signal
-from onevalue.common.types import Generation, Rng
+from onevalue.common.types import Rng
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication.acknowledgements import Confirmed, Confirming
-from onevalue.replication.admission import refuse_pulled, refuse_pushed
+from onevalue.replication.admission import refuse_pulled
 from onevalue.replication.bootstrap import Learning
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.comparing import Comparing, mark_of
-from onevalue.replication.delta_bases import Bases
-from onevalue.replication.fetching import Fetching, Missed
+from onevalue.replication.dissemination import Dissemination
+from onevalue.replication.fetching import Missed
 from onevalue.replication.original_program import TieWatch
-from onevalue.replication.patches import IncomingPatches, Outcome, Patched
 from onevalue.replication.peers import Contact, Contacts, Holdings
 from onevalue.replication.pending_exchanges import Agenda
-from onevalue.replication.rumours import Announced, OutgoingRumour, Rumour, Told, decode_event
+from onevalue.replication.rumours import Rumour
 from onevalue.replication.sync_messages import NO_TAG, Exchange, PushOutcome, Statement, stating
-from onevalue.store.state import ERA_SIZE, State, context_of, with_context
+from onevalue.store.state import State, context_of
 from onevalue.store.store import Change, Source, Store
-
-PULLS_AFTER_REFUSAL = 2
-"""Number of members that are asked for their state after a push was refused. If the cluster really is that far ahead,
-their answers show it.
-"""
-
-PULL_PAUSE_S = 1.0
-"""Shortest time between two such rounds of questions, so that a flood of bad pushes does not become a flood of ours."""
 
 COUNTERS = (
     *("states_refused", "events_malformed", "events_sent", "exchanges", "compared", "failures", "fetches"),
@@ -87,21 +77,27 @@ class Spread:
         self.counters = dict.fromkeys(COUNTERS, 0)
         self._store = store
         self._settings = settings
-        self._rng = rng
-        self._members: Sequence[Member] = ()
         self._contacts = Contacts(name, settings, rng)
         self._ready: Signal[[]] = Signal(store.on_error)
         self._learning = Learning(settings, self._ready.send)
         self._ties = TieWatch(settings.tie_patience_s)
-        self._fetching = Fetching(rng)
         self._confirming = Confirming(rng, store.writer)
         self._holdings = Holdings()
         self._agenda = Agenda(self._contacts)
-        self._next_pull = 0.0
         self._comparing = Comparing()
-        self._bases = Bases(name, store.start, store.current)
-        self._outgoing = OutgoingRumour(name, settings, rng, self._bases, self._cluster)
-        self._patches = IncomingPatches(store, self._bases)
+        self._push = Dissemination(
+            name=name,
+            store=store,
+            settings=settings,
+            rng=rng,
+            cluster=self._cluster,
+            contacts=self._contacts,
+            agenda=self._agenda,
+            counters=self.counters,
+            wake=lambda: self.wake(),  # noqa: PLW0108  # the owner replaces these three later
+            on_whole=lambda state: self.tell_whole(state),  # noqa: PLW0108
+            on_refused=lambda sender, reason: self.tell_refused(sender, reason),  # noqa: PLW0108
+        )
         store.observe(self._changed)
 
     # State of this node ---------------------------------------------------------------------------------------------
@@ -140,7 +136,7 @@ class Spread:
     @property
     def missed(self) -> Missed | None:
         """The newer state that this node has heard of and has not got; None if there is none."""
-        return self._fetching.missed
+        return self._push.fetching.missed
 
     # What this node says --------------------------------------------------------------------------------------------
 
@@ -181,11 +177,11 @@ class Spread:
 
     def contact_of(self, name: str) -> Contact | None:
         """Return how to reach a member that runs OneValue; None if there is none of this name."""
-        return next((contact for contact in self._contacts.tagged() if contact.name == name), None)
+        return self._contacts.tagged_named(name)
 
     def is_present(self, name: str) -> bool:
         """Return whether a member is alive or leaving."""
-        return any(member.name == name and member.is_present for member in self._members)
+        return self._push.is_present(name)
 
     # Inputs ---------------------------------------------------------------------------------------------------------
 
@@ -206,7 +202,7 @@ class Spread:
     def members_changed(self, members: Sequence[Member], now: float) -> None:
         """Take the new list of members, sorted by name. A node that was alone asks the first other one at once."""
         was_alone = not self._contacts.tagged()
-        self._members = members
+        self._push.members = members
         self._contacts.update(members)
         self._holdings.keep([contact.name for contact in self._contacts.tagged()])
         if was_alone and not self.learning:
@@ -220,11 +216,11 @@ class Spread:
         if refused := self._cluster.refuse_message(statement.name, statement.cluster):
             return PushOutcome(changed=False, refused=refused)
         if statement.state is not None:
-            outcome = self._receive_push(statement.state, now)
+            outcome = self._push.receive_push(statement.state, now)
         else:
-            outcome = PushOutcome(changed=False, refused=self._refuse(statement.generation, statement.name, now))
+            outcome = PushOutcome(changed=False, refused=self._push.refuse(statement.generation, statement.name, now))
             if outcome.refused is None:
-                self._hear_of(statement.tag, [statement.name], Source.NOTIFY, now)
+                self._push.fetch(statement.tag, [statement.name], Source.NOTIFY, now)
         self.on_statement(statement)
         return outcome
 
@@ -232,31 +228,15 @@ class Spread:
         """Take a state that was pushed in the original program's form. It does not prove the name of the sender."""
         if self._store.current.is_strict:
             return PushOutcome(changed=False, refused="voters decide the writes of this cluster")
-        outcome = self._receive_push(state, now)
+        outcome = self._push.receive_push(state, now)
         if self._store.current.is_integer:  # an original takes integers only, so no new generation could end a tie
             self._ties.original_pushed(state, self._store.current, now)
         self.wake()
         return outcome
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
-        """Take the newest of these value events: one that came by gossip, or all those of a push/pull."""
-        admitted = [(news, event) for event in events if (news := self._admitted(event, now)) is not None]
-        states = [(news, event) for news, event in admitted if isinstance(news, Told)]
-        tags = [(news, event) for news, event in admitted if isinstance(news, Announced)]
-        # DEPARTURE (newest-only): Serf relays all events; here one that has been overtaken is dropped.
-        if states:
-            told, event = max(states, key=lambda pair: pair[0].state.order)
-            if self._take_told(told, now, is_fresh=event.relay_wanted):
-                self._relay(event)
-        for news, event in admitted:
-            if isinstance(news, Patched):
-                self._take_patch(news, event, now)
-        self._patches.retry()
-        if tags:
-            tags.sort(key=lambda pair: pair[0].generation)
-            announced, event = tags[-1]
-            if self._hear_of(announced.tag, [announced.holder], Source.EVENT, now):
-                self._relay(event)
+        """Handle one event that arrived by gossip, or all those of a push/pull."""
+        self._push.receive_events(events, now)
 
     def answered(self, exchange: Exchange, statement: Statement | None, now: float) -> None:
         """Take a member's answer. None: the member answered as the original program does, with 200 and no state."""
@@ -349,12 +329,12 @@ class Spread:
     def handle_timer(self, now: float) -> None:
         """Decide all that is due at `now`. The caller collects the outputs afterwards; `wake` is not called."""
         self._settle(now)
-        if (late := self._fetching.overdue(now)) is not None:
-            self._take_whole(late)
+        if (late := self._push.fetching.overdue(now)) is not None:
+            self._push.take_whole(late)
         self._confirming.expire(now)
         for contact in self._confirming.whom_to_ask(self._agenda.idle(), self._store.current.generation, now):
             self._agenda.want(contact, Source.ANTI_ENTROPY, confirm=True)
-        fetch = self._fetching.whom_to_ask(self._agenda.idle(), now)
+        fetch = self._push.fetching.whom_to_ask(self._agenda.idle(), now)
         if fetch is not None:
             self.counters["fetches"] += 1
             self._agenda.want(*fetch)
@@ -365,7 +345,7 @@ class Spread:
         """Return when to call `handle_timer` next, in seconds of `now`; None if there is nothing to wait for."""
         question = self._learning.next_question(self._agenda.idle(), self._agenda.questions) if self.learning else None
         tie = None if self.learning else self._ties.deadline
-        parts = self._learning, self._outgoing, self._fetching, self._confirming
+        parts = self._learning, self._push.outgoing, self._push.fetching, self._confirming
         return earliest(question, tie, *(part.deadline for part in parts))
 
     def exchanges_to_start(self) -> list[Exchange]:
@@ -376,8 +356,8 @@ class Spread:
 
     def rumours_to_send(self, now: float) -> list[Rumour]:
         """Return the value events to send now."""
-        rumours = self._outgoing.to_send(self._store.current, self._members, now)
-        self.counters["events_sent"] = self._outgoing.sent
+        rumours = self._push.outgoing.to_send(self._store.current, self._push.members, now)
+        self.counters["events_sent"] = self._push.outgoing.sent
         return rumours
 
     def writes_to_make(self, now: float) -> list[State]:
@@ -393,103 +373,6 @@ class Spread:
     def _completed(self, statement: Statement) -> Statement:
         return self.annotate(replace(statement, cluster=self._cluster.token))
 
-    def _take_told(self, told: Told, now: float, *, is_fresh: bool) -> bool:
-        """Take the state of an event. Return whether it is the newest, or brings news: then others should have it.
-
-        A state without its past counts as containing all earlier writes, and so takes back changes on every host. Take
-        one only if the past may never come, and not from an event that is not fresh: that is of a meeting after a cut.
-        """
-        state, current = told.state, self._store.current
-        if told.basis is not None and not state.is_strict:
-            derived = self._bases.derived(state, told.basis)
-            if derived is None and state <= current:
-                return state == current  # of two nodes, the one with the smaller state asks
-            if derived is None:
-                value = state if is_fresh and self._contacts.needs_http_port(told.holder) else None
-                if value is not None and self.is_present(told.holder) and not self.contact_of(told.holder):
-                    self._take_whole(value)  # the holder takes no calls
-                    return True
-                few = bool(told.basis.on)  # otherwise the past follows from no base, and all nodes ask
-                return self._hear_of(state.tag, [told.holder], Source.EVENT, now, value, at_once=few)
-            state = derived
-        return self._store.merge(state, Source.EVENT) or state == self._store.current
-
-    def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
-        """Apply a patch or schedule a fetch. Relay it either way: other nodes may hold a base that this one lacks."""
-        outcome = self._patches.receive(patched)
-        is_newest = outcome is Outcome.NEWEST
-        if outcome in {Outcome.KEPT, Outcome.WRONG}:
-            current, count, kept = self._store.current, len(self._members), outcome is Outcome.KEPT
-            holders = [patched.holder]
-            is_newest = self._fetching.heard(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
-        if event.relay_wanted:
-            self._outgoing.relay_patch(event.raw, self._members, is_newest=is_newest)
-        self.wake()
-
-    def _take_whole(self, state: State) -> None:
-        """Take a state without its past: the larger value wins, as in older versions."""
-        if self._store.merge(state, Source.EVENT):
-            self.tell_whole(state)
-
-    def _admitted(self, event: UserEvent, now: float) -> Told | Patched | Announced | None:
-        """Return what a value event carries; None if the event is another one, malformed or refused."""
-        if event.name != EVENT_NAME:
-            return None
-        try:
-            news = decode_event(event.payload, self._cluster)
-        except RemoteProtocolError:
-            self.counters["events_malformed"] += 1
-            return None
-        return news if self._refuse(news.generation, news.holder, now) is None else None
-
-    def _receive_push(self, state: State, now: float) -> PushOutcome:
-        refused = self._refuse(state.generation, state.origin, now)
-        changed = refused is None and self._store.merge(state, Source.NOTIFY)
-        self._patches.retry()
-        return PushOutcome(changed, refused)
-
-    def _refuse(self, generation: Generation, sender: str, now: float) -> str | None:
-        """Return why a pushed state of this generation is refused; None if it may be merged.
-
-        After a refusal, ask some members which generation the cluster has.
-        """
-        refused = refuse_pushed(generation, self._store.current.generation)
-        if refused is None:
-            return None
-        self.counters["states_refused"] += 1
-        era = self._store.current.era
-        if generation // ERA_SIZE != era + 1 + era % 2:  # else the next strict era has begun, and we ask for its state
-            self.tell_refused(sender, refused)
-        if now >= self._next_pull:
-            self._next_pull = now + PULL_PAUSE_S
-            idle = self._agenda.idle()  # no originals: they cannot tell their state
-            for contact in self._rng.sample(idle, min(PULLS_AFTER_REFUSAL, len(idle))):
-                self._agenda.want(contact, Source.ANTI_ENTROPY)
-            self.wake()
-        return refused
-
-    def _hear_of(
-        self,
-        tag: str,
-        holders: Sequence[str],
-        source: Source,
-        now: float,
-        value: State | None = None,
-        *,
-        at_once: bool = False,
-    ) -> bool:
-        """Fetch the state with this tag from its holders. Return False if the state is not newer than all known."""
-        current, count = self._store.current, len(self._members)
-        news = self._fetching.heard(tag, holders, source, current, count, now, value, at_once=at_once)
-        if news:
-            self.wake()
-        return news
-
-    def _relay(self, event: UserEvent) -> None:
-        if event.relay_wanted:
-            self._outgoing.relay(event.raw, self._members)
-            self.wake()
-
     def _learn(self, exchange: Exchange, statement: Statement, now: float) -> None:
         """Take the state that a member answered with, and note what the member holds."""
         contact = exchange.contact
@@ -498,9 +381,9 @@ class Spread:
         self._holdings.answered(contact.name, statement.tag, exchange.our_tag)
         if statement.state is not None:
             self._store.merge(statement.state, source)
-            self._patches.retry()
+            self._push.patches.retry()
         else:
-            self._hear_of(statement.tag, [contact.name], source, now)
+            self._push.fetch(statement.tag, [contact.name], source, now)
         self.on_statement(statement)
         self._learning.answered(contact, learning=statement.learning, now=now)
         # By now another node, or this one, may have the member's address: its disk must not count as the member's.
@@ -512,7 +395,7 @@ class Spread:
 
     def _over(self, contact: Contact, tag: str | None, now: float) -> None:
         """Go on after an exchange. `tag` names the state that the member holds; None if that is not known."""
-        self._fetching.ended(contact.name, tag, now)
+        self._push.fetching.ended(contact.name, tag, now)
         self._confirming.ended(contact.name, now)
         self._settle(now)
         self.wake()
@@ -526,14 +409,5 @@ class Spread:
                 self._agenda.ask(contact)
 
     def _changed(self, change: Change) -> None:
-        self._fetching.holds_now(change.new)
+        self._push.changed(change)
         self._confirming.holds_now(change.new)
-        self._bases.note(with_context(change.got), change.new)
-        if change.source in {Source.SET, Source.VOTE}:
-            self._outgoing.written(change.got)
-            self.wake()
-        elif change.is_merge and change.old.origin == self.name and change.source is not Source.EVENT:
-            self._outgoing.written(change.new)  # two sides of a cut have met: one node of the smaller one tells all
-            self.wake()
-        elif not self._outgoing.waits:
-            self._bases.share(change.new)

@@ -112,6 +112,11 @@ class Contacts:
         """Return the members that run OneValue."""
         return list(self._own)
 
+    def tagged_named(self, name: str) -> Contact | None:
+        """Return the member of this name if it runs OneValue and can be called."""
+        contact = self._contacts.get(name)
+        return None if contact is None or contact.original else contact
+
     def any_plain(self) -> bool:
         """Return whether some member may be an original program. Those never answer with their state."""
         return bool(self._plain)

@@ -39,7 +39,8 @@ from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import Endpoint, HttpAnswer, Link, Network
 from onevalue.store.journal.identity import Home
-from onevalue.store.journal.journal import Journal, memory_journal
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.opening import memory_journal
 from onevalue.store.state import State
 from onevalue.tap import service_tree
 from onevalue.web.extension import calls_of

@@ -1,40 +1,69 @@
-"""The row of writes that wait for the disk, with its bounds."""
+"""Group commit: writes wait until the disk is free, and all that wait share one transaction."""
 
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
+from twisted.logger import Logger
+from twisted.python.failure import Failure
 
-from onevalue.common.errors import NotDurableError
+from onevalue.common.deferreds import Waiters
+from onevalue.common.errors import (
+    ConflictError,
+    ExhaustedError,
+    InDoubtError,
+    JournalError,
+    NotDurableError,
+    NotReadyError,
+    SchemaError,
+    WriteRefusedError,
+)
 from onevalue.document.paths import Path
 from onevalue.store.crdt.local_writes import PERMANENT, Intent
+from onevalue.store.crdt.merging import leads_to
+from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
-from onevalue.store.store import Condition
+from onevalue.store.store import Condition, Source, Store
 
 WAITING_WRITES_MAX = 4096
 """Writes that may wait for the disk."""
 
 WAITING_SIZE_MAX = 8 * 1024 * 1024
-"""Bytes of canonical JSON of all waiting writes. In memory a value of nested arrays takes over twenty times as much."""
+"""Bytes of canonical JSON of all waiting writes. In memory, nested arrays take over twenty times as much."""
+
+VALIDATION_TIME_MAX_S = 0.005
+"""Seconds after which no further write joins a commit: changing a large value is slow, and reads wait meanwhile."""
+
+ACKNOWLEDGED = "acknowledged"
+
+RESULTS: dict[type[WriteRefusedError], str] = {
+    ConflictError: "conflict",
+    SchemaError: "schema",
+    NotReadyError: "not_ready",
+    NotDurableError: "not_durable",
+    InDoubtError: "in_doubt",
+    ExhaustedError: "exhausted",
+}
+"""The metric labels of refused writes."""
 
 
 @dataclass(eq=False, slots=True)
 class WaitingWrite:
-    """A write of a client that waits for the disk.
+    """A client's write in the queue.
 
     Attributes:
-        make: return what to write in place of a state. Only the value of the draft counts.
-        condition: a demand on that state.
+        make: returns the draft that replaces a state. Only the draft's value is used.
+        condition: a requirement on that state.
         author: who writes.
         message: why.
-        force: write also what the schema refuses.
-        size: bytes that count for WAITING_SIZE_MAX.
+        force: write even if the schema refuses the value.
+        size: bytes that count towards WAITING_SIZE_MAX.
         intent: its named keys and TTL.
-        attempts: how often it may still be made anew if a write of another node supersedes it.
+        attempts: retries left, for when another node's write supersedes it.
         dismisses: the path at or below which it dismisses conflicts; None for an ordinary write.
         made: the state of an earlier attempt.
-        done: fires when it has ended.
+        done: fires with the result.
     """
 
     make: Callable[[State], State]
@@ -50,30 +79,141 @@ class WaitingWrite:
     done: Deferred[State] = field(default_factory=Deferred)
 
 
-class WaitingWrites:
-    """Writes in the order in which they came."""
+class WriteQueue:
+    """Commits writes in arrival order, makes them visible, and then acknowledges them.
 
-    def __init__(self) -> None:
+    Args:
+        store: the value.
+        journal: makes states durable.
+        clock: returns the reactor's seconds.
+        soon: calls a function in the next reactor turn, so that all writes of one turn share a commit.
+        validate: returns the state that a write makes of the one before, or raises why it is refused.
+
+    Attributes:
+        results: number of writes since the start, by result: ACKNOWLEDGED or one of RESULTS.
+    """
+
+    _log = Logger()
+
+    def __init__(
+        self,
+        store: Store,
+        journal: Journal,
+        clock: Callable[[], float],
+        soon: Callable[[Callable[[], object]], object],
+        validate: Callable[[WaitingWrite, State], State],
+    ) -> None:
+        self.results = dict.fromkeys([ACKNOWLEDGED, *RESULTS.values()], 0)
+        self._store = store
+        self._journal = journal
+        self._clock = clock
+        self._soon = soon
+        self._validate = validate
         self._writes: deque[WaitingWrite] = deque()
         self._size = 0
+        self._busy = False  # a commit is running, or starts in the next turn
+        self._idle: Waiters[None] = Waiters()
+        journal.observe_trouble(self._refuse_during_stall)
 
-    def __len__(self) -> int:
-        return len(self._writes)
-
-    def demand_room(self, write: WaitingWrite) -> None:
-        """Raise NotDurableError if there is no room for one more."""
+    def submit(self, write: WaitingWrite) -> None:
+        """Queue a write. Raise NotDurableError if the queue is full."""
         if len(self._writes) >= WAITING_WRITES_MAX:
             raise NotDurableError(f"{WAITING_WRITES_MAX} writes wait for the disk already")
         if self._size + write.size > WAITING_SIZE_MAX:
             raise NotDurableError(f"{self._size} bytes of writes wait for the disk already")
+        self._push(write)
+        if not self._busy:
+            self._busy = True
+            self._soon(self._begin_commit)
 
-    def append(self, write: WaitingWrite) -> None:
-        """Put a write behind all others."""
+    def when_idle(self) -> Deferred[None]:
+        """Return a Deferred that fires when no write is in progress."""
+        return self._idle.wait() if self._busy else succeed(None)
+
+    def fail(self, write: WaitingWrite, error: Exception) -> None:
+        """Refuse a write, unless an earlier attempt is already on disk."""
+        if write.made is not None:
+            self._acknowledge(write, write.made)
+            return
+        if isinstance(error, WriteRefusedError):
+            self.results[RESULTS[type(error)]] += 1
+        write.done.errback(error)
+
+    def _push(self, write: WaitingWrite) -> None:
         self._writes.append(write)
         self._size += write.size
 
-    def take_first(self) -> WaitingWrite:
-        """Remove the first write, and return it."""
-        write = self._writes.popleft()
-        self._size -= write.size
-        return write
+    def _pop(self) -> WaitingWrite:
+        self._size -= self._writes[0].size
+        return self._writes.popleft()
+
+    def _begin_commit(self) -> None:
+        Deferred.fromCoroutine(self._commit()).addErrback(self._log_bug)
+
+    async def _commit(self) -> None:
+        """Make the waiting writes durable in one transaction, then continue with those that arrived meanwhile."""
+        batch, failure = self._next_batch(), None
+        if made := [outcome for _, outcome in batch if isinstance(outcome, State)]:
+            try:
+                await self._journal.commit(made)
+                self._store.merge(made[-1], Source.SET)
+            except JournalError as error:
+                failure = error
+            except Exception as error:  # noqa: BLE001  # a bug must not block all later writes
+                self._log_bug(Failure(error))
+                failure = JournalError("internal error; see the node's log", in_doubt=True)
+        # Refusals are sent only now, when the state that caused them is visible.
+        depends_on_commit = False
+        for write, outcome in batch:
+            depends_on_commit |= isinstance(outcome, State)
+            self._finish(write, outcome, failure if depends_on_commit else None)
+        if failure is not None:
+            self._fail_all(str(failure))
+        if self._writes:
+            # Clients that just got their response may write again, and share the next commit if the reactor reads
+            # first. A call scheduled from a thread's result runs before that read, so wait one more turn.
+            self._soon(lambda: self._soon(self._begin_commit))
+        else:
+            self._busy = False
+            self._idle.fire(None)
+
+    def _next_batch(self) -> list[tuple[WaitingWrite, State | Exception]]:
+        """Validate waiting writes in order, each against the state that the one before produces."""
+        batch: list[tuple[WaitingWrite, State | Exception]] = []
+        newest, until = self._store.current, self._clock() + VALIDATION_TIME_MAX_S
+        while self._writes and not (batch and self._clock() > until):
+            write = self._pop()
+            try:
+                newest = self._validate(write, newest)
+                batch.append((write, newest))
+            except Exception as error:  # noqa: BLE001  # whatever a client's change raises is reported to that client
+                batch.append((write, error))
+        return batch
+
+    def _finish(self, write: WaitingWrite, outcome: State | Exception, failure: JournalError | None) -> None:
+        """Report a write's result, or retry a change that an older release's whole value has overwritten."""
+        if isinstance(outcome, Exception):
+            # After a failed commit, the state that the write was validated against never existed.
+            self.fail(write, outcome if failure is None else NotDurableError(str(failure)))
+        elif failure is not None:
+            self.fail(write, InDoubtError(str(failure)) if failure.in_doubt else NotDurableError(str(failure)))
+        elif write.attempts and not leads_to(outcome, self._store.writer, self._store.current):
+            write.attempts, write.made = write.attempts - 1, outcome
+            self._push(write)
+        else:
+            self._acknowledge(write, outcome)
+
+    def _refuse_during_stall(self) -> None:
+        if self._journal.refusal is not None:
+            self._fail_all(self._journal.refusal)
+
+    def _fail_all(self, why: str) -> None:
+        for write in [self._pop() for _ in range(len(self._writes))]:
+            self.fail(write, NotDurableError(why))
+
+    def _acknowledge(self, write: WaitingWrite, state: State) -> None:
+        self.results[ACKNOWLEDGED] += 1
+        write.done.callback(state)
+
+    def _log_bug(self, failure: Failure) -> None:
+        self._log.failure("internal error while committing writes", failure=failure)

@@ -51,6 +51,7 @@ PURE = (
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
     *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "comparing", "patches", "cluster_name")),
+    "replication.dissemination",
     "replication.unrelated",
     *(f"health.{name}" for name in ("node_status", "hosts", "checks")),
     *(f"gossip.{name}" for name in ("settings", "wire", "swim", "serf")),

@@ -10,7 +10,7 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.replication.feature_calls import MemberCalls
-from onevalue.store.journal.journal import memory_journal, open_journal
+from onevalue.store.journal.opening import memory_journal, open_journal
 
 PATH = "/strict/tasks"
 """Where nodes take the calls of each other."""

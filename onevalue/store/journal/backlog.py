@@ -1,8 +1,9 @@
 """What the journal writes with its next transaction, though nobody waits for it."""
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, fields, replace
 
-from onevalue.store.journal.records import HistoryEntry, LamportClocks, Peer
+from onevalue.store.journal.records import HistoryEntry, LamportClocks, Peer, Transaction
 
 DECIDED_MAX = 256
 """Own writes of a strict cluster that may wait for the history. Of more, only the newest are written."""
@@ -35,12 +36,9 @@ class Backlog:
 
     def over(self, older: "Backlog") -> "Backlog":
         """Return the newer of each kind, and the decided writes of both."""
-        return Backlog(
-            learnt=older.learnt if self.learnt is None else self.learnt,
-            peers=older.peers if self.peers is None else self.peers,
-            clocks=older.clocks if self.clocks is None else self.clocks,
-            decided=(*older.decided, *self.decided)[-DECIDED_MAX:],
-            home=older.home if self.home is None else self.home,
-            countdown=older.countdown if self.countdown is None else self.countdown,
-            enforced=older.enforced if self.enforced is None else self.enforced,
-        )
+        newer = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
+        return replace(older, **newer | {"decided": (*older.decided, *self.decided)[-DECIDED_MAX:]})
+
+    def transaction(self, entries: Sequence[HistoryEntry], vote: str | None, *, replaces: bool) -> Transaction:
+        """Return the transaction for this backlog. `entries` must include its states."""
+        return Transaction(entries, self.peers, self.clocks, vote, self.home, replaces, self.countdown, self.enforced)

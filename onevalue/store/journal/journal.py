@@ -1,16 +1,13 @@
 """The journal is the durable copy of the value, with its history, the known peers and the Lamport clocks.
 
-How a write becomes durable: the writer calls `Journal.commit`, `Journal._write` puts all that waits into one
-transaction, and a thread (storage.py) runs `sqlite_file.write` and `sqlite_file.commit`.
-
-Nobody waits for the rest: learnt states, peers and clocks form a backlog that goes with the next transaction.
+The writer calls `Journal.commit`, `Journal._write` puts everything pending into one transaction, and a thread
+(storage.py) runs it. Nobody waits for learned states, peers and clocks: they form a backlog that joins the next
+transaction.
 """
 
-import os
 import sqlite3
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
@@ -20,7 +17,6 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.backoff import Backoff
-from onevalue.common.data_directory import lock_folder
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
@@ -35,36 +31,31 @@ from onevalue.store.journal.durable_waiters import DurableWaiters
 from onevalue.store.journal.history_reads import HistoryReadings
 from onevalue.store.journal.records import (
     EMPTY,
-    HISTORY_MAX_DEFAULT,
     PEERS_MAX,
     Contents,
     HistoryEntry,
     LamportClocks,
     Peer,
-    Transaction,
 )
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
-from onevalue.store.journal.storage import RESTART, FileStorage, GoneError, MemoryStorage, Storage
+from onevalue.store.journal.storage import RESTART, GoneError, Storage
 from onevalue.store.state import State
 from onevalue.store.store import Source
 
 T = TypeVar("T")
-
-MEMORY_HISTORY_MAX = 100
-"""Accepted states that a journal in memory keeps: 13 MB at most."""
 
 LAZY_S = 1.0
 """Delay before peers and clocks are written alone. They change often, and losing the last second does no harm."""
 
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
-"""Pause after a failed transaction: first RETRY_MIN_S, then doubled up to RETRY_MAX_S. Writes do not wait for it."""
+"""Bounds of the backoff after a failed transaction. Clients' writes do not wait for it."""
 
 STALL_S = 10.0
-"""After this time a transaction has stalled: all that wait behind it fail, and so does all that comes."""
+"""A transaction that takes this long has stalled: pending and new requests fail."""
 
 DURABLE_TIME_MAX_S = 2 * STALL_S
-"""The longest wait of `when_durable`: the transaction under way and the next one end or stall within this time."""
+"""The longest wait of `when_durable`: the transaction in progress and the next one end or stall within this time."""
 
 CLOSE_TIMEOUT_S = 2.0
 """How long `close` waits for the disk."""
@@ -73,44 +64,13 @@ _REPAIR = "Free space, make it writable or repair the disk; it tries again"
 _NO_ANSWER = f"the disk has not answered for {STALL_S:g} s. Repair it; the node waits for it"
 
 
-def open_journal(folder: Path, reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> "Journal":
-    """Open the journal in `folder`, and make folder and file if there are none.
-
-    This function blocks, at the start of the program. It leaves no thread and no open connection, so that twistd may
-    fork afterwards.
-
-    Args:
-        folder: used by this process alone until the journal is closed.
-        reactor: IReactorCore, IReactorTime and IReactorFromThreads in one; need not run yet.
-        history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
-
-    Raises:
-        JournalError: folder or file cannot be used. The message says what to do, and the file is as it was.
-    """
-    folder = folder.absolute()  # a daemon changes its working directory
-    lock = lock_folder(folder)
-    path = folder / sqlite_file.FILE_NAME
-    try:
-        contents = sqlite_file.open_file(path)
-    except BaseException:
-        os.close(lock)
-        raise
-    storage = FileStorage(path, reactor, history_max)
-    return Journal(storage, reactor, path=path, contents=contents, release=partial(os.close, lock))
-
-
-def memory_journal(reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> "Journal":
-    """Return the journal of a throw-away node (--no-journal). It ends with the process."""
-    return Journal(MemoryStorage(min(history_max, MEMORY_HISTORY_MAX)), reactor)
-
-
 class Journal:
-    """Writes all that waits in one transaction after the other. Call all methods in the reactor's thread.
+    """Runs one transaction at a time, each with everything pending. Call all methods in the reactor's thread.
 
     Args:
         storage: writes and reads the database.
         reactor: time and delayed calls.
-        path: the file, for people; None: the journal ends with the process.
+        path: the file, for messages; None for a journal in memory.
         contents: what the database holds.
         release: called once, when nothing will be written any more.
 
@@ -147,13 +107,13 @@ class Journal:
         self._states: Sequence[State] = ()  # own writes for the next transaction; `_next_commit` fires when they are in
         self._next_commit: Deferred[None] | None = None
         self._backlog = Backlog()
-        self._under_way: Deferred[None] | None = None  # `_next_commit` of the transaction under way
-        self._vote = ""  # for the next transaction; `_vote_waits` fires when it is in
-        self._vote_waits: Deferred[None] | None = None
+        self._in_progress: Deferred[None] | None = None  # `_next_commit` of the transaction in progress
+        self._vote = ""  # for the next transaction; `_vote_waiter` fires when it is in
+        self._vote_waiter: Deferred[None] | None = None
         self._waiters = DurableWaiters(reactor, DURABLE_TIME_MAX_S, self._name)
-        self._busy = False  # transactions are under way
-        self._is_time = False  # write what is in the backlog, or see whether the disk works again
-        self._timer: IDelayedCall | None = None  # sets `_is_time`
+        self._busy = False  # transactions are in progress
+        self._is_due = False  # write what is in the backlog, or see whether the disk works again
+        self._timer: IDelayedCall | None = None  # sets `_is_due`
         self._stalled = self._closed = False
         self._closing = False
         self._closers: Waiters[None] = Waiters()
@@ -187,7 +147,7 @@ class Journal:
             return fail(JournalError(self.refusal))
         self._states, self._next_commit = states, Deferred()
         committed = self._next_commit
-        self._go_on()
+        self._flush()
         return committed
 
     def save_vote(self, vote: str) -> Deferred[None]:
@@ -195,12 +155,12 @@ class Journal:
 
         Call it again only when the result has fired. After a failure a power cut may bring the new vote back.
         """
-        assert self._vote_waits is None, "one vote at a time"
+        assert self._vote_waiter is None, "one vote at a time"
         if self.refusal is not None:
             return fail(JournalError(self.refusal))
-        self._vote, self._vote_waits = vote, Deferred()
-        saved = self._vote_waits
-        self._go_on()
+        self._vote, self._vote_waiter = vote, Deferred()
+        saved = self._vote_waiter
+        self._flush()
         return saved
 
     def learn(self, state: State, source: Source) -> None:
@@ -229,7 +189,7 @@ class Journal:
         self._add(Backlog(clocks=clocks))
 
     def save_home(self, home: str) -> None:
-        """Replace the marks of who uses the journal, with the next transaction."""
+        """Replace the data directory's identity, with the next transaction."""
         self._backlog = Backlog(home=home).over(self._backlog)
 
     def save_countdown(self, countdown: str) -> None:
@@ -241,7 +201,7 @@ class Journal:
         self._add(Backlog(enforced=name))
 
     def doubt(self) -> None:
-        """Let the next state that somebody has written replace the one in the journal, however small it is."""
+        """Let the next written state replace the one in the journal, however small it is."""
         self._written, self._replaces = None, True
 
     def trust(self, state: State) -> None:
@@ -292,7 +252,7 @@ class Journal:
         self._trouble_changed.connect(observer)
 
     def close(self) -> Deferred[None]:
-        """Write all that waits, then release file and folder. The result fires after about CLOSE_TIMEOUT_S at most.
+        """Flush, then release the file and directory. The result fires after about CLOSE_TIMEOUT_S at most.
 
         From the call on, `commit`, `history` and `when_durable` fail, and the other methods have no effect. Further
         calls of `close` do no harm.
@@ -303,7 +263,7 @@ class Journal:
         if not self._closing:
             self._closing = True
             self._close_timer = self._reactor.callLater(CLOSE_TIMEOUT_S, self._abandon)
-            self._go_on()
+            self._flush()
         return closer
 
     # Transactions ---------------------------------------------------------------------------------------------------
@@ -311,9 +271,9 @@ class Journal:
     def _add(self, newer: Backlog) -> None:
         if not self._closing:
             self._backlog = newer.over(self._backlog)
-            self._go_on()
+            self._flush()
 
-    def _go_on(self) -> None:
+    def _flush(self) -> None:
         if not self._busy:
             Deferred.fromCoroutine(self._write_all()).addErrback(self._log_bug)
 
@@ -326,34 +286,34 @@ class Journal:
         if self._closing:
             await self._disconnect()
         elif (self._backlog or self._backoff.delay_s) and self._timer is None:
-            self._timer = self._reactor.callLater(self._backoff.delay_s or LAZY_S, self._time_has_come)
+            self._timer = self._reactor.callLater(self._backoff.delay_s or LAZY_S, self._timer_fired)
 
     @property
     def _is_urgent(self) -> bool:
         """Whether to begin a transaction now. After a failure only own writes do not wait for the pause."""
         learnt = bool(self._backlog.learnt or self._backlog.decided) and not self._backoff.delay_s
-        waited_for = self._next_commit is not None or self._vote_waits is not None
-        return waited_for or learnt or self._is_time or (self._closing and bool(self._backlog))
+        waited_for = self._next_commit is not None or self._vote_waiter is not None
+        return waited_for or learnt or self._is_due or (self._closing and bool(self._backlog))
 
-    def _time_has_come(self) -> None:
-        self._is_time = True
-        self._go_on()
+    def _timer_fired(self) -> None:
+        self._is_due = True
+        self._flush()
 
     async def _write(self) -> None:
-        """Write all that waits in one transaction, and report its end.
+        """Write everything pending in one transaction, and report its end.
 
         A transaction without anything in it shows whether the disk works again.
         """
         cancel(self._timer)
-        self._timer, self._is_time = None, False
+        self._timer, self._is_due = None, False
         entries = [HistoryEntry(state, Source.SET) for state in self._states]
-        self._under_way, self._states, self._next_commit = self._next_commit, (), None
+        self._in_progress, self._states, self._next_commit = self._next_commit, (), None
         backlog, self._backlog = self._backlog, Backlog()
         if entries and backlog.learnt is not None and entries[-1].state < backlog.learnt.state:
-            # It came after the writes were judged, so it may lack them. After a crash it would stand in their place.
+            # It arrived after the writes were validated, so it may lack them, and would replace them after a crash.
             # The writer merges both when this transaction has ended.
             backlog, self._backlog = replace(backlog, learnt=None), Backlog(learnt=backlog.learnt)
-        voted, self._vote_waits = self._vote_waits, None
+        voted, self._vote_waiter = self._vote_waiter, None
         learnt = () if backlog.learnt is None else (backlog.learnt,)
         # In order: a learnt state may fall between two own writes, and then all three are history.
         entries = sorted([*entries, *backlog.decided, *learnt], key=lambda entry: entry.state)
@@ -361,20 +321,10 @@ class Journal:
         stall = self._reactor.callLater(STALL_S, self._stall)
         error: JournalError | None = None
         try:
-            entries = self._attributed(entries)
+            entries = _attributed(self._written, entries)
             vote = None if voted is None else self._vote
-            transaction = Transaction(
-                entries,
-                backlog.peers,
-                backlog.clocks,
-                vote,
-                backlog.home,
-                self._replaces,
-                backlog.countdown,
-                backlog.enforced,
-            )
-            await self._storage.write(transaction)
-        except Exception as reason:  # noqa: BLE001  # a fault of ours must not stop the journal either
+            await self._storage.write(backlog.transaction(entries, vote, replaces=self._replaces))
+        except Exception as reason:  # noqa: BLE001  # a bug must not stop the journal either
             self._stalled = False
             error = self._failed(reason, backlog)
         else:
@@ -384,16 +334,6 @@ class Journal:
         cancel(stall)
         self._end_commit(error)
         _end(voted, error)
-
-    def _attributed(self, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
-        """Return the entries with the changes of others: of writes that this node has missed, or of another side."""
-        before = [self._written, *(entry.state for entry in entries)]
-        return [
-            entry
-            if entry.state == older  # from `explain`: the history has it, with its changes
-            else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
-            for older, entry in zip(before, entries, strict=False)
-        ]
 
     def _succeeded(self, entries: Sequence[HistoryEntry]) -> None:
         for entry in entries:
@@ -422,19 +362,19 @@ class Journal:
 
     def _end_commit(self, error: JournalError | None) -> None:
         """Report the end of the transaction to the writer."""
-        committed, self._under_way = self._under_way, None
+        committed, self._in_progress = self._in_progress, None
         _end(committed, error)  # None: there were no own writes, or `_abandon` was earlier
 
     def _refuse_waiting(self, trouble: str) -> None:
-        """Fail all that wait for the next transaction."""
+        """Fail everyone who waits for the next transaction."""
         self._waiters.fail_all(trouble)
         committed, self._next_commit, self._states = self._next_commit, None, ()
-        voted, self._vote_waits = self._vote_waits, None
+        voted, self._vote_waiter = self._vote_waiter, None
         _end(committed, JournalError(trouble))
         _end(voted, JournalError(trouble))
 
     def _stall(self) -> None:
-        """Fail all that wait, except the own writes of the transaction under way: their outcome is open."""
+        """Fail all waiters except the writes of the transaction in progress, whose outcome is unknown."""
         self._stalled = True
         trouble = f"{self._name}: {_NO_ANSWER}"
         self._set_trouble(trouble)
@@ -451,13 +391,13 @@ class Journal:
             self._log.error("The journal cannot write. {trouble}", trouble=trouble)
         self._trouble_changed.send()
 
-    # The end --------------------------------------------------------------------------------------------------------
+    # Closing --------------------------------------------------------------------------------------------------------
 
     async def _disconnect(self) -> None:
-        """Refuse all that waits; when the thread has closed the file, release the folder."""
+        """Refuse everything pending; when the thread has closed the file, release the directory."""
         self._refuse_waiting(f"{self._name}: the journal is closed")
         await self._storage.close()
-        if not self._closed:  # else `_abandon` was earlier, and the end of the process releases the folder
+        if not self._closed:  # else `_abandon` was earlier, and the end of the process releases the directory
             self._release()
             self._end()
 
@@ -477,10 +417,20 @@ class Journal:
         self._closers.fire(None)
 
     def _log_bug(self, failure: Failure) -> None:
-        self._log.failure("A fault in the journal", failure=failure)
+        self._log.failure("internal error in the journal", failure=failure)
+
+
+def _attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
+    """Add to each entry who else changed which key: in writes that this node missed, or across a partition."""
+    return [
+        entry
+        if entry.state == older  # from `explain`: the history already has it, with its changes
+        else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
+        for older, entry in zip([written, *(entry.state for entry in entries)], entries, strict=False)
+    ]
 
 
 def _end(waits: Deferred[None] | None, error: JournalError | None) -> None:
-    """Tell one who waits for a transaction how it has ended."""
+    """Report a transaction's result to its waiter, if there is one."""
     if waits is not None:
         waits.callback(None) if error is None else waits.errback(error)

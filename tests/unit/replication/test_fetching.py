@@ -253,7 +253,7 @@ class EventTests(SynchronousTestCase):
         assert asked == ["b", "m00007", "m00003"]
         for each in members(40):
             node.spread.receive_statement(Node(each.name, initial=large(4)).spread.statement(), node.now)
-        wanted = node.spread._fetching._wanted
+        wanted = node.spread._push.fetching._wanted
         assert wanted is not None
         assert wanted.holders == [each.name for each in members(HOLDERS_MAX)]
 

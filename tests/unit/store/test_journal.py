@@ -21,14 +21,8 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.journal.durable_waiters import DURABLE_WAITERS_MAX
 from onevalue.store.journal.history_reads import HISTORY_READS_MAX
-from onevalue.store.journal.journal import (
-    LAZY_S,
-    MEMORY_HISTORY_MAX,
-    STALL_S,
-    Journal,
-    memory_journal,
-    open_journal,
-)
+from onevalue.store.journal.journal import LAZY_S, STALL_S, Journal
+from onevalue.store.journal.opening import MEMORY_HISTORY_MAX, memory_journal, open_journal
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer
 from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context

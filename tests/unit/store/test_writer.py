@@ -26,11 +26,9 @@ from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import MemoryStorage, Storage
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition, Source, Store
-from onevalue.store.write_queue import WAITING_SIZE_MAX, WAITING_WRITES_MAX
+from onevalue.store.write_queue import ACKNOWLEDGED, VALIDATION_TIME_MAX_S, WAITING_SIZE_MAX, WAITING_WRITES_MAX
 from onevalue.store.writer import (
-    ACKNOWLEDGED,
     CHANGE_ATTEMPTS_MAX,
-    JUDGING_TIME_MAX_S,
     Writer,
 )
 from tests.support.fakes import at_once
@@ -278,7 +276,7 @@ class WriterTests(WriterRig):
         """Reads get their turn between them."""
 
         def slow(value: Value) -> Value:
-            self.clock.rightNow += JUDGING_TIME_MAX_S  # the time moves on while this computes
+            self.clock.rightNow += VALIDATION_TIME_MAX_S  # the time moves on while this computes
             return value
 
         self.writer.write(0)

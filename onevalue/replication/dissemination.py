@@ -1,0 +1,196 @@
+"""Rumour mongering: announce this node's writes, and handle the states, patches and tags that other nodes push."""
+
+from collections.abc import Callable, Sequence
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.common.members import EVENT_NAME, Member, UserEvent
+from onevalue.common.types import Generation, Rng
+from onevalue.gossip.settings import SpreadSettings
+from onevalue.replication.admission import refuse_pushed
+from onevalue.replication.cluster_name import ClusterName
+from onevalue.replication.delta_bases import Bases
+from onevalue.replication.fetching import Fetching
+from onevalue.replication.patches import IncomingPatches, Outcome, Patched
+from onevalue.replication.peers import Contacts
+from onevalue.replication.pending_exchanges import Agenda
+from onevalue.replication.rumours import Announced, OutgoingRumour, Told, decode_event
+from onevalue.replication.sync_messages import PushOutcome
+from onevalue.store.state import ERA_SIZE, State, with_context
+from onevalue.store.store import Change, Source, Store
+
+PULLS_AFTER_REFUSAL = 2
+"""Members queried after a push was refused. If the cluster really is that far ahead, their responses show it."""
+
+PULL_PAUSE_S = 1.0
+"""Minimum time between two such rounds, so that a flood of bad pushes does not cause a flood of queries."""
+
+
+class Dissemination:
+    """The push half of `Spread`, which documents the arguments.
+
+    Attributes:
+        members: all members, sorted by name.
+        fetching: states that were announced but not yet received.
+        outgoing: events to send or relay.
+        patches: patches that wait for their base.
+    """
+
+    def __init__(  # noqa: PLR0913  # the parts that it shares with `Spread`
+        self,
+        *,
+        name: str,
+        store: Store,
+        settings: SpreadSettings,
+        rng: Rng,
+        cluster: ClusterName,
+        contacts: Contacts,
+        agenda: Agenda,
+        counters: dict[str, int],
+        wake: Callable[[], None],
+        on_whole: Callable[[State], None],
+        on_refused: Callable[[str, str], None],
+    ) -> None:
+        self._name, self._store, self._rng, self._cluster = name, store, rng, cluster
+        self._contacts, self._agenda, self._counters = contacts, agenda, counters
+        self._wake, self._on_whole, self._on_refused = wake, on_whole, on_refused
+        self._next_pull = 0.0
+        self._bases = Bases(name, store.start, store.current)
+        self.members: Sequence[Member] = ()
+        self.fetching = Fetching(rng)
+        self.outgoing = OutgoingRumour(name, settings, rng, self._bases, cluster)
+        self.patches = IncomingPatches(store, self._bases)
+
+    def is_present(self, name: str) -> bool:
+        """Return whether a member is alive or leaving."""
+        return any(member.name == name and member.is_present for member in self.members)
+
+    def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
+        """Take the newest of these value events: one that came by gossip, or all those of a push/pull."""
+        admitted = [(news, event) for event in events if (news := self._admitted(event, now)) is not None]
+        states = [(news, event) for news, event in admitted if isinstance(news, Told)]
+        tags = [(news, event) for news, event in admitted if isinstance(news, Announced)]
+        # DEPARTURE (newest-only): Serf relays all events; here one that has been overtaken is dropped.
+        if states:
+            newest, event = max(states, key=lambda pair: pair[0].state.order)
+            if self._take_state(newest, now, is_fresh=event.relay_wanted):
+                self._relay(event)
+        for news, event in admitted:
+            if isinstance(news, Patched):
+                self._take_patch(news, event, now)
+        self.patches.retry()
+        if tags:
+            tags.sort(key=lambda pair: pair[0].generation)
+            announced, event = tags[-1]
+            if self.fetch(announced.tag, [announced.holder], Source.EVENT, now):
+                self._relay(event)
+
+    def changed(self, change: Change) -> None:
+        """Announce an own write, or the merge after a partition."""
+        self.fetching.holds_now(change.new)
+        self._bases.note(with_context(change.got), change.new)
+        if change.source in {Source.SET, Source.VOTE}:
+            self.outgoing.written(change.got)
+            self._wake()
+        elif change.is_merge and change.old.origin == self._name and change.source is not Source.EVENT:
+            self.outgoing.written(change.new)  # a partition has healed: one node of the losing side announces it
+            self._wake()
+        elif not self.outgoing.waits:
+            self._bases.share(change.new)
+
+    def _take_state(self, news: Told, now: float, *, is_fresh: bool) -> bool:
+        """Merge the state of an event. Return whether to relay it: it is the newest, or it changed ours.
+
+        A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
+        Accept one only if its context may never arrive, and never from an event replayed after a partition.
+        """
+        state, current = news.state, self._store.current
+        if news.basis is not None and not state.is_strict:
+            derived = self._bases.derived(state, news.basis)
+            if derived is None and state <= current:
+                return state == current  # of two nodes, the one with the smaller state asks
+            if derived is None:
+                value = state if is_fresh and self._contacts.needs_http_port(news.holder) else None
+                if value is not None and self.is_present(news.holder) and not self._contacts.tagged_named(news.holder):
+                    self.take_whole(value)  # the holder cannot be called
+                    return True
+                few = bool(news.basis.on)  # otherwise no base yields the context, and all nodes fetch it
+                return self.fetch(state.tag, [news.holder], Source.EVENT, now, value, at_once=few)
+            state = derived
+        return self._store.merge(state, Source.EVENT) or state == self._store.current
+
+    def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
+        """Apply a patch or schedule a fetch. Relay it either way: other nodes may hold a base that this one lacks."""
+        outcome = self.patches.receive(patched)
+        is_newest = outcome is Outcome.NEWEST
+        if outcome in {Outcome.KEPT, Outcome.WRONG}:
+            current, count, kept = self._store.current, len(self.members), outcome is Outcome.KEPT
+            holders = [patched.holder]
+            is_newest = self.fetching.heard(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
+        if event.relay_wanted:
+            self.outgoing.relay_patch(event.raw, self.members, is_newest=is_newest)
+        self._wake()
+
+    def take_whole(self, state: State) -> None:
+        """Merge a state without a causal context: the larger value wins, as in older releases."""
+        if self._store.merge(state, Source.EVENT):
+            self._on_whole(state)
+
+    def _admitted(self, event: UserEvent, now: float) -> Told | Patched | Announced | None:
+        """Return what a value event carries; None if the event is another one, malformed or refused."""
+        if event.name != EVENT_NAME:
+            return None
+        try:
+            news = decode_event(event.payload, self._cluster)
+        except RemoteProtocolError:
+            self._counters["events_malformed"] += 1
+            return None
+        return news if self.refuse(news.generation, news.holder, now) is None else None
+
+    def receive_push(self, state: State, now: float) -> PushOutcome:
+        """Merge a state that another node pushed over HTTP, unless its generation is implausible."""
+        refused = self.refuse(state.generation, state.origin, now)
+        changed = refused is None and self._store.merge(state, Source.NOTIFY)
+        self.patches.retry()
+        return PushOutcome(changed, refused)
+
+    def refuse(self, generation: Generation, sender: str, now: float) -> str | None:
+        """Return why a pushed state of this generation is refused; None if it may be merged.
+
+        After a refusal, ask some members which generation the cluster has.
+        """
+        refused = refuse_pushed(generation, self._store.current.generation)
+        if refused is None:
+            return None
+        self._counters["states_refused"] += 1
+        era = self._store.current.era
+        if generation // ERA_SIZE != era + 1 + era % 2:  # else the next strict era has begun, and we ask for its state
+            self._on_refused(sender, refused)
+        if now >= self._next_pull:
+            self._next_pull = now + PULL_PAUSE_S
+            idle = self._agenda.idle()  # no originals: they cannot report their state
+            for contact in self._rng.sample(idle, min(PULLS_AFTER_REFUSAL, len(idle))):
+                self._agenda.want(contact, Source.ANTI_ENTROPY)
+            self._wake()
+        return refused
+
+    def fetch(
+        self,
+        tag: str,
+        holders: Sequence[str],
+        source: Source,
+        now: float,
+        value: State | None = None,
+        *,
+        at_once: bool = False,
+    ) -> bool:
+        """Fetch the state with this tag from its holders. Return False if the state is not newer than all known."""
+        current, count = self._store.current, len(self.members)
+        news = self.fetching.heard(tag, holders, source, current, count, now, value, at_once=at_once)
+        if news:
+            self._wake()
+        return news
+
+    def _relay(self, event: UserEvent) -> None:
+        if event.relay_wanted:
+            self.outgoing.relay(event.raw, self.members)
+            self._wake()

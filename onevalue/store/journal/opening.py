@@ -1,0 +1,47 @@
+"""Create a `Journal`, on disk or in memory."""
+
+import os
+from functools import partial
+from pathlib import Path
+
+from onevalue.common.data_directory import lock_folder
+from onevalue.common.types import Reactor
+from onevalue.store.journal import sqlite_file
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import (
+    HISTORY_MAX_DEFAULT,
+)
+from onevalue.store.journal.storage import FileStorage, MemoryStorage
+
+MEMORY_HISTORY_MAX = 100
+"""Accepted states that a journal in memory keeps: 13 MB at most."""
+
+
+def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
+    """Open the journal in `directory`, and create the directory and file if necessary.
+
+    This blocks, so call it at startup. It leaves no thread and no open connection, so twistd may fork afterwards.
+
+    Args:
+        directory: used by this process alone until the journal is closed.
+        reactor: IReactorCore, IReactorTime and IReactorFromThreads in one; need not run yet.
+        history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
+
+    Raises:
+        JournalError: the directory or file is unusable. The message says what to do, and the file is unchanged.
+    """
+    directory = directory.absolute()  # a daemon changes its working directory
+    lock = lock_folder(directory)
+    path = directory / sqlite_file.FILE_NAME
+    try:
+        contents = sqlite_file.open_file(path)
+    except BaseException:
+        os.close(lock)
+        raise
+    storage = FileStorage(path, reactor, history_max)
+    return Journal(storage, reactor, path=path, contents=contents, release=partial(os.close, lock))
+
+
+def memory_journal(reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
+    """Return the journal of a throw-away node (--no-journal). It ends with the process."""
+    return Journal(MemoryStorage(min(history_max, MEMORY_HISTORY_MAX)), reactor)
