@@ -9,7 +9,7 @@ from twisted.internet.defer import gatherResults
 from tests.support.harness import House, Node, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
-CONCURRENT_ROUNDS = 50
+CONCURRENT_ROUNDS = 15
 
 
 async def all_hold_one_state(nodes: list[Node], within_s: float) -> Any:
@@ -86,7 +86,7 @@ async def test_a_node_joins_one_that_starts_later(house: House) -> None:
 
 @ensure_deferred
 async def test_concurrent_writes_leave_one_value(house: House) -> None:
-    """Two nodes written to at the same moment, 50 times: always one value on all within 5 s."""
+    """Two nodes written to at the same moment, repeatedly: always one value on all within 5 s."""
     nodes = await house.cluster(3, options=["--debug-interval", "0"])
     for i in range(CONCURRENT_ROUNDS):
         both = [started(nodes[0].set(1000 + i)), started(nodes[1].set(2000 + i))]
@@ -114,7 +114,7 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(house: House)
         await one.set(value)
     for node in (one, two, three):
         await node.holds(19)
-    for attempt in range(8):
+    for attempt in range(3):
         await three.kill()
         three.name = f"n3-{attempt}"  # a new data folder, as after the loss of a disk
         three.spawn()

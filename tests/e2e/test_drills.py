@@ -35,11 +35,13 @@ def test_a_node_that_is_killed_comes_back_with_all_that_it_acknowledged() -> Non
     assert broken_by("kill") == []
 
 
+@pytest.mark.extended
 def test_a_node_that_stood_still_catches_up_and_accuses_nobody() -> None:
     """SIGSTOP and SIGCONT: it alone is called failed, and holds within seconds what was written meanwhile."""
     assert broken_by("stop") == []
 
 
+@pytest.mark.extended
 def test_a_node_whose_disk_is_full_mends_itself_when_there_is_room() -> None:
     """It refuses own writes with 503 and the reason, hears of those of others, and takes writes again untouched."""
     assert broken_by("full") == []
@@ -56,6 +58,7 @@ def test_a_jump_of_the_wall_clock_changes_only_the_time_of_writes() -> None:
     assert broken_by("clock") == []
 
 
+@pytest.mark.extended
 def test_a_cluster_never_hears_of_a_node_whose_port_was_taken() -> None:
     """Whichever port it is: one line of its log, exit status 1, and no trace in the list of members."""
     assert broken_by("port") == []

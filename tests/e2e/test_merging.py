@@ -1,12 +1,12 @@
 """Changes on two sides of a cut, or at the same moment: all of them stand, and what is lost is named on every host."""
 
 import json
-import sys
 
 import pytest
 
+from tests.support.command_process import printed
 from tests.support.harness import House
-from tests.support.namespaces import Host, HostNode, Network, run
+from tests.support.namespaces import Host, HostNode, Network
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 FIRST = {"checkout": True, "percent": 10, "release": "v1.4"}
@@ -44,8 +44,7 @@ class Fleet:
 
     async def command(self, at: int, *words: str) -> str:
         """Return what `onevalue` prints on a host, by its number."""
-        node = self.nodes[at - 1]
-        return await run(*node.prefix, sys.executable, "-m", "onevalue", *words, "--url", node.url)
+        return await printed(self.nodes[at - 1], self.house, *words)
 
     async def cut(self, at: int) -> None:
         """Cut one host off."""

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.e2e import test_page
-from tests.e2e.test_versions import before  # noqa: F401  # a fixture
+from tests.e2e.test_versions import LATEST_IN_CI, before  # noqa: F401  # a fixture
 from tests.support.browser import Browser
 from tests.support.harness import House
 from tests.support.waiting import ensure_deferred, eventually
@@ -12,6 +12,7 @@ pytestmark = test_page.pytestmark
 
 
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
+@pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
 async def test_a_page_that_was_open_says_that_it_is_old(house: House, browser: Browser, before: str) -> None:  # noqa: F811
     """It goes on to show the value until somebody loads it again, and then it is the new page."""

@@ -47,7 +47,8 @@ while not served:  # a browser also opens connections on which it asks for nothi
 
 @ensure_deferred
 @pytest.mark.parametrize(
-    ("name", "told", "value"), [("evil.example", "421 .*; 421 ", "42"), (None, "200 42; 200 ", "666")]
+    ("name", "told", "value"),
+    [("evil.example", "421 .*; 421 ", "42"), pytest.param(None, "200 42; 200 ", "666", marks=pytest.mark.extended)],
 )
 async def test_a_page_uses_a_node_by_its_address_alone(
     house: House, network: Network, tmp_path: Path, name: str | None, told: str, value: str

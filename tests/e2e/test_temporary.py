@@ -1,22 +1,15 @@
 """`onevalue set --for` with real nodes: expiry, extension, undo, wrong clocks and upgrades."""
 
 import json
-import sys
 import time
 
 import pytest
-from twisted.internet.utils import getProcessOutputAndValue
 
 from tests.drills.scenes.clock import faked_clock, why_no_clock
+from tests.support.command_process import printed, run
 from tests.support.harness import House, Node
-from tests.support.namespaces import ENVIRON, run
 from tests.support.releases import code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
-
-
-async def command(node: Node, *words: str) -> str:
-    """Return what `onevalue` prints of a node."""
-    return await run(sys.executable, "-m", "onevalue", *words, "--url", node.url)
 
 
 @ensure_deferred
@@ -30,13 +23,12 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
 
     async def write(node: Node, *words: str) -> str:
         """Run a command, wait until all nodes have its result, and return its standard error."""
-        arguments = ["-m", "onevalue", *words, "--url", node.url]
-        out, err, status = await getProcessOutputAndValue(sys.executable, arguments, env=ENVIRON)
+        status, out, err = await run(node, house, *words)
         assert status == 0, err
         await at_once(
-            *(each.call("GET", f"/v1/value?min_generation={int(out.split(b'-')[0])}&wait=4") for each in nodes)
+            *(each.call("GET", f"/v1/value?min_generation={int(out.split('-')[0])}&wait=4") for each in nodes)
         )
-        return str(err.decode())
+        return err
 
     async def is_pending(*paths: str) -> None:
         for node in nodes:
@@ -55,7 +47,7 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
     await write(three, "undo", "--yes")
     assert await write(two, "set", '.flags.sale.description="new"') == ""
     await is_pending(".checkout", ".search", ".log.level.app", ".flags.sale.state")
-    assert '.log.level.app goes back to "info" at 20' in await command(two, "status")
+    assert '.log.level.app goes back to "info" at 20' in await printed(two, house, "status")
 
     patch = {
         "checkout": False,
@@ -75,9 +67,9 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
 async def test_another_host_takes_it_back(house: House) -> None:
     """The one where it was made is killed at once, and starts again much later."""
     one, two, three = await house.cluster(3)
-    await command(one, "set", '{"debug": false}')
+    await printed(one, house, "set", '{"debug": false}')
     await two.holds('{"debug":false}')
-    await command(one, "set", ".debug=true", "--for", "1s")
+    await printed(one, house, "set", ".debug=true", "--for", "1s")
     await at_once(*(node.holds('{"debug":true}') for node in (two, three)))
     await one.kill()
     await at_once(*(node.holds('{"debug":false}', 40.0) for node in (two, three)))

@@ -8,6 +8,8 @@ from tests.support.harness import House, Node, free_address
 from tests.support.releases import RELEASES, WITHOUT_ROLLOUTS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
+LATEST_IN_CI = [*(pytest.param(each, marks=pytest.mark.extended) for each in RELEASES[:-1]), RELEASES[-1]]
+
 
 @pytest.fixture(params=RELEASES)
 def before(request: pytest.FixtureRequest) -> str:
@@ -121,6 +123,7 @@ async def test_each_version_opens_the_data_folder_of_the_other(house: House, bef
     assert [(each["value"], each.get("message")) for each in history] == [(9, None), (8, "INC-412"), (7, None)]
 
 
+@pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
 async def test_the_way_back_keeps_a_merged_value(house: House, before: str) -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import onevalue
 from tests.support.harness import House, Node
-from tests.support.processes import Process
+from tests.support.processes import Forked, Process, forker
 
 ROOT = Path(onevalue.__file__).parents[1]
 COMMAND_TIME_MAX_S = 30.0
@@ -19,7 +19,7 @@ class Command(Process):
     """A run of `onevalue`, with standard output and standard error apart. `prefix` may run it on another host."""
 
     def __init__(self, url: str, folder: Path, *arguments: str, stdin: bytes = b"", prefix: Sequence[str] = ()) -> None:
-        environ = {"PATH": os.environ["PATH"], "HOME": str(folder), "PYTHONPATH": str(ROOT), "ONEVALUE_URL": url}
+        environ = _environ(url, folder)
         self.errors = ""
         super().__init__("onevalue", [*prefix, sys.executable, "-m", "onevalue.cli.main", *arguments], environ, folder)
         if stdin:
@@ -38,7 +38,21 @@ class Command(Process):
 
 async def run(node: Node | str, house: House, *arguments: str, stdin: bytes = b"") -> tuple[int, str, str]:
     """Run the command at a node. Return exit status, standard output and standard error."""
-    url = node if isinstance(node, str) else node.url
-    command = Command(url, house.folder, *arguments, stdin=stdin)
+    url, namespace = (node, None) if isinstance(node, str) else (node.url, node.namespace)
+    started = forker("onevalue").fork(
+        ["onevalue", *arguments], _environ(url, house.folder), house.folder, namespace, stdin
+    )
+    command = Forked("onevalue", *started)
     status = await command.ended(COMMAND_TIME_MAX_S)
     return status, command.output, command.errors
+
+
+async def printed(node: Node, house: House, *arguments: str) -> str:
+    """Return the standard output of a command, which must succeed."""
+    status, output, errors = await run(node, house, *arguments)
+    assert status == 0, f"exit status {status}: {errors}"
+    return output
+
+
+def _environ(url: str, home: Path) -> dict[str, str]:
+    return {"PATH": os.environ["PATH"], "HOME": str(home), "PYTHONPATH": str(ROOT), "ONEVALUE_URL": url}

@@ -20,7 +20,7 @@ from twisted.web.client import Agent, HTTPConnectionPool
 from onevalue.node.config import REDIS_PORT_DEFAULT
 from tests.drills import nodes as drilling
 from tests.support.every_option import every_option
-from tests.support.processes import OUTPUT_SHOWN, ForkedNode, Process, Program, forker
+from tests.support.processes import OUTPUT_SHOWN, Forked, Process, Program, forker
 from tests.support.waiting import PATIENCE, eventually, reactor
 
 HTTP_PORT = 8080
@@ -104,6 +104,12 @@ class Node:
         """The output of all its runs."""
         return self.earlier_output + (self.process.output if self.process else "")
 
+    @property
+    def namespace(self) -> str | None:
+        """The path of its network namespace, if the prefix only enters one."""
+        is_nsenter = len(self.prefix) == 2 and self.prefix[1].startswith(NAMESPACE_OPTION)
+        return self.prefix[1].removeprefix(NAMESPACE_OPTION) if is_nsenter else None
+
     def command(self) -> list[str]:
         """Return the command that starts the node."""
         journal = ["--data-dir", str(self.folder / self.name)] if self.keep else ["--no-journal"]
@@ -117,12 +123,9 @@ class Node:
         tree = {name: os.environ[name] for name in ("PATH", "PYTHONPATH") if name in os.environ}  # the one under test
         options = every_option(self.folder, self.name, self.host, self.without)
         environ = {**tree, "HOME": str(self.folder), **options, **self.environ}
-        command = self.command()
-        namespace = None
-        if len(self.prefix) == 2 and self.prefix[1].startswith(NAMESPACE_OPTION):
-            namespace, command = self.prefix[1].removeprefix(NAMESPACE_OPTION), command[2:]
+        command = self.command()[2 if self.namespace else 0 :]
         if self.forked and command[0] == TWISTD and not self.environ:
-            self.process = ForkedNode(self.name, *forker().fork(command, environ, self.folder, namespace))
+            self.process = Forked(self.name, *forker("twistd").fork(command, environ, self.folder, self.namespace))
         else:
             self.process = Process(self.name, self.command(), environ, self.folder)
         return self.process
@@ -198,7 +201,7 @@ async def run_twistd(folder: Path, *arguments: str) -> tuple[int, str]:
     """Return the exit status and output of `twistd onevalue` with these arguments."""
     command = [TWISTD, "--nodaemon", "--pidfile=", "onevalue", *arguments]
     environ = {"PATH": os.environ["PATH"], "HOME": str(folder)}
-    process = ForkedNode("twistd", *forker().fork(command, environ, folder, None))
+    process = Forked("twistd", *forker("twistd").fork(command, environ, folder))
     return await process.ended(START_WITHIN_S), process.output
 
 

@@ -1,12 +1,11 @@
-"""A process that has imported the modules of a node, and forks one node after another.
+"""A fork server for the end-to-end tests: it imports `twistd` or `onevalue` once, and forks for each run.
 
-Python takes 0.7 s of processor time to import them, and the end-to-end tests start hundreds of nodes. A forked node
-runs the code of `twistd` as a new process does. Tests that measure, and nodes that need variables of the environment,
-start the usual way.
+The imports cost a second of CPU time for a node and a quarter for a command, and the tests start hundreds of each. A
+forked process runs the same code as a new one, but skips the interpreter's shutdown. Tests that measure, and nodes that
+need other environment variables, start new processes.
 
-`Forker` is the side of the tests. It sends a line for each node with the arguments of `_become`, of which the last is a
-path. The output of the node goes to that file, and the exit status to a second one beside it. Both lie in a
-folder of `Forker`, since the folder of a node may be on a disk that is full.
+`Forker` is the client. A run's standard streams and exit status are files in a directory of the `Forker`, because the
+working directory may be on a full disk.
 """
 
 import gc
@@ -17,47 +16,63 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import asdict, dataclass
 from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from types import ModuleType
-from typing import Any
-
-from twisted.application.service import IServiceMaker
-from twisted.plugin import getPlugins
+from typing import NoReturn
 
 from tests.drills.network import enter
 
-LINE_SIZE_MAX = 100_000
-STATUS_SUFFIX = ".status"
+LINE_SIZE_MAX = 200_000
+STATUS_SUFFIX, INPUT_SUFFIX, ERRORS_SUFFIX = ".status", ".input", ".errors"
+
+
+@dataclass
+class Order:
+    """One run. Its files are `output` and that path with the suffixes above."""
+
+    command: list[str]
+    environ: dict[str, str]
+    directory: str
+    namespace: str | None
+    output: str
 
 
 class Forker:
-    """The process that forks nodes. It ends with the tests."""
+    """A fork server for `program`, "twistd" or "onevalue". It ends with the tests."""
 
-    def __init__(self) -> None:
+    def __init__(self, program: str) -> None:
         self._folder = TemporaryDirectory(prefix="onevalue-nodes-")
         self._forked = 0
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         with theirs:
-            command = [sys.executable, "-m", "tests.support.prepared", str(theirs.fileno())]
+            command = [sys.executable, "-m", "tests.support.prepared", program, str(theirs.fileno())]
             self._process = subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=Path(__file__).parents[2])
 
     def fork(
-        self, command: Sequence[str], environ: Mapping[str, str], folder: Path, namespace: str | None
+        self,
+        command: Sequence[str],
+        environ: Mapping[str, str],
+        folder: Path,
+        namespace: str | None = None,
+        stdin: bytes = b"",
     ) -> tuple[int, Path]:
-        """Start a node with the command line of `twistd`. Return its process id, and the file with its output."""
+        """Start a run, in the network namespace at this path if one is given. Return its pid and its output file."""
         self._forked += 1
         output = Path(self._folder.name, str(self._forked))
         output.touch()
-        self._socket.send(json.dumps([list(command), dict(environ), str(folder), namespace, str(output)]).encode())
+        output.with_suffix(INPUT_SUFFIX).write_bytes(stdin)
+        order = Order(list(command), dict(environ), str(folder), namespace, str(output))
+        self._socket.send(json.dumps(asdict(order)).encode())
         return int(self._socket.recv(LINE_SIZE_MAX)), output
 
 
-def serve(requests: socket.socket) -> None:
-    """Fork a node for each request. Return in each node, and at the end of the tests raise SystemExit."""
+def serve(requests: socket.socket) -> Order:
+    """Fork for each request, and return the request in the child. Raise SystemExit at the end of the tests."""
     outputs: dict[int, str] = {}
     wake, woken = socket.socketpair()
     wake.setblocking(False)
@@ -74,16 +89,15 @@ def serve(requests: socket.socket) -> None:
                 for left in outputs:
                     os.kill(left, signal.SIGKILL)
                 sys.exit()
-            order = json.loads(request)
+            order = Order(**json.loads(request))
             pid = os.fork()
             if not pid:
                 signal.set_wakeup_fd(-1)
                 signal.signal(signal.SIGCHLD, signal.SIG_DFL)
                 for each in (requests, wake, woken):
                     each.close()
-                _become(*order)
-                return
-            outputs[pid] = order[-1]
+                return order
+            outputs[pid] = order.output
             requests.send(str(pid).encode())
 
 
@@ -98,19 +112,21 @@ def _note_ends(outputs: dict[int, str]) -> None:
             partial.replace(path)
 
 
-def _become(command: list[str], environ: dict[str, str], folder: str, namespace: str | None, output: str) -> None:
+def _become(order: Order, errors_suffix: str) -> None:
     """Take over what a new process would have been given."""
-    if namespace is not None:
-        enter(namespace)
-    nothing, written = os.open(os.devnull, os.O_RDONLY), os.open(output, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-    for source, target in ((nothing, 0), (written, 1), (written, 2)):
-        os.dup2(source, target)
-    os.close(nothing)
-    os.close(written)
+    if order.namespace is not None:
+        enter(order.namespace)
+    appending = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+    for target, (suffix, flags) in enumerate(
+        [(INPUT_SUFFIX, os.O_RDONLY), ("", appending), (errors_suffix, appending)]
+    ):
+        opened = os.open(order.output + suffix, flags)
+        os.dup2(opened, target)
+        os.close(opened)
     os.environ.clear()
-    os.environ.update(environ)
-    os.chdir(folder)
-    sys.argv = command
+    os.environ.update(order.environ)
+    os.chdir(order.directory)
+    sys.argv = order.command
 
 
 REACTOR = "twisted.internet.reactor"
@@ -128,18 +144,38 @@ MODULES = (
 )
 
 
-def main() -> Any:
-    """Import what a node needs, and run `twistd` in each process that is forked."""
+def _load_twistd() -> Callable[[], None]:
     # Klein imports the reactor, for a method that nobody calls here. Each node needs one that it has made itself.
     sys.modules[REACTOR] = ModuleType(REACTOR)
     for name in MODULES:
         import_module(name)
-    list(getPlugins(IServiceMaker))  # twistd imports every plugin to build its list of commands
     del sys.modules[REACTOR]
-    gc.freeze()  # a collection in a node would copy every page that it shares with this process
-    serve(socket.socket(fileno=int(sys.argv[1])))
-    return import_module("twisted.scripts.twistd").run()
+    return sys.modules["twisted.scripts.twistd"].run
+
+
+def _load_command() -> Callable[[], int]:
+    for name in ("cluster", "history", "status", "undo", "value"):
+        import_module(f"onevalue.cli.{name}")
+    return import_module("onevalue.cli.main").main
+
+
+def main() -> NoReturn:
+    """Import the program, and run it in each child. The standard error of a node goes to its output."""
+    is_node = sys.argv[1] == "twistd"
+    run = _load_twistd() if is_node else _load_command()
+    gc.freeze()  # a collection in a child would copy every page that it shares with this process
+    _become(serve(socket.socket(fileno=int(sys.argv[2]))), "" if is_node else ERRORS_SUFFIX)
+    try:
+        status = run()
+    except SystemExit as stop:
+        status = stop.code
+    if not isinstance(status, int | None):
+        sys.stderr.write(f"{status}\n")
+        status = 1
+    sys.stdout.flush()
+    sys.stderr.flush()
+    os._exit(status or 0)
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
-from tests.support.prepared import STATUS_SUFFIX, Forker
+from tests.support.prepared import ERRORS_SUFFIX, STATUS_SUFFIX, Forker
 from tests.support.waiting import HopelessError, eventually, reactor
 
 ENV = "/usr/bin/env"
@@ -98,8 +98,8 @@ class Process(Program, ProcessProtocol):
         self.status = value.exitCode if value.exitCode is not None else -value.signal
 
 
-class ForkedNode(Program):
-    """A node that a prepared process has forked."""
+class Forked(Program):
+    """A child of a fork server."""
 
     def __init__(self, name: str, pid: int, output: Path) -> None:
         self.name = name
@@ -113,10 +113,15 @@ class ForkedNode(Program):
         return self._output.read_text(encoding="utf-8", errors="replace")
 
     @property
+    def errors(self) -> str:
+        """The standard error of a command."""
+        return self._output.with_suffix(ERRORS_SUFFIX).read_text(encoding="utf-8", errors="replace")
+
+    @property
     def status(self) -> int | None:
         """See Program."""
         return int(self._status.read_text(encoding="ascii")) if self._status.exists() else None
 
 
 forker = cache(Forker)
-"""Return the process that forks nodes for this process. The first call starts it."""
+"""Return the fork server of a program. The first call starts it."""
