@@ -11,8 +11,8 @@ from typing import NamedTuple
 from tools.bench.processes import HTTP_PORT, TIMEOUT_S, Server
 
 CONNECTIONS = 32
-ROUNDS = 5
-DURATION_S = 2
+ROUNDS = 7
+DURATION_S = 1
 
 COUNTER = "<n>"
 """In a body, this is replaced with a number that differs for each request."""
@@ -57,7 +57,7 @@ class Load:
     body: bytes = b""
     trace: bool = False
 
-    def run(self, duration_s: int) -> Result | None:
+    def run(self) -> Result | None:
         """Send requests on all connections, each as soon as the previous response has arrived."""
         if self.server is None:
             return None
@@ -65,7 +65,7 @@ class Load:
         with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
             script.write(SCRIPT.format(method=self.method, body=self.body.decode(), trace=trace, counter=COUNTER))
             script.flush()
-            command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{duration_s}s", "--timeout=10s", "-s", script.name, url]
+            command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{DURATION_S}s", "--timeout=10s", "-s", script.name, url]
             before_s = self.server.cpu_s()
             output = subprocess.check_output(command, text=True, timeout=TIMEOUT_S)
             cpu_s = self.server.cpu_s() - before_s
@@ -78,7 +78,7 @@ class Load:
 
 def measure(loads: Sequence[Load], *, quick: bool) -> list[Result | None]:
     """Return the medians of each load. The loads alternate, so a machine that slows down affects all of them."""
-    rounds = [[load.run(1 if quick else DURATION_S) for load in loads] for _ in range(1 if quick else ROUNDS)]
+    rounds = [[load.run() for load in loads] for _ in range(1 if quick else ROUNDS)]
     return [
         None if None in runs else Result(*map(statistics.median, zip(*runs, strict=True)))
         for runs in zip(*rounds, strict=True)
