@@ -1,10 +1,9 @@
 """Serve repeated reads from the response cache, without parsing or routing them.
 
-Lookups happen only at a request boundary, on plain TCP, after all earlier requests have been answered. Whole requests
-are compared byte by byte, so there is no second parser that could disagree with Twisted's.
+Lookups happen only at a request boundary, after all earlier requests have been answered. Whole requests are compared
+byte by byte, so there is no second parser that could disagree with Twisted's.
 """
 
-from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.web.server import Request
 
 from onevalue.common.scheduler import CACHED_TIME_S, HALF_TURN_S
@@ -25,31 +24,26 @@ class CachingChannel(LimitedChannel):
     one piece and was answered synchronously.
     """
 
-    _host: str | None = None  # the local address; None if this connection does not use the cache
-    _at_boundary = False  # all requests are answered, and the parser has seen no byte of the next one
+    _host: str  # the local IP address; empty for a Unix socket
+    _at_boundary = True  # all requests are answered, and the parser has seen no byte of the next one
     _missed: bytes | None = None  # the current request, if it arrived in one piece
     _written: list[bytes]  # the response to `_missed` so far
 
     def connectionMade(self) -> None:
-        """Enable the cache on plain TCP."""
+        """Note the local address, which is part of the cache key."""
         super().connectionMade()
-        address = self.getHost()
-        if isinstance(address, IPv4Address | IPv6Address) and not self.isSecure():
-            self._host = address.host
-            self._at_boundary = True
+        self._host = getattr(self.getHost(), "host", "")
 
     def dataReceived(self, data: bytes) -> None:
         """Handle any number of requests, or part of one. Empty `data` resumes buffered requests."""
-        if self._host is None:
-            self._parse(data)
-        elif self._at_boundary and self.phase is _IDLE and (not data or data.startswith(_READS)):
-            self._begin(self._host, data)
+        if self._at_boundary and self.phase is _IDLE and (not data or data.startswith(_READS)):
+            self._begin(data)
         elif self.phase is Phase.RECEIVING:
             self._continue(data)
         else:
             self._parse(data)
 
-    def _begin(self, host: str, data: bytes) -> None:
+    def _begin(self, data: bytes) -> None:
         """Handle input that starts at a request boundary. The fast path is one whole request that is cached."""
         turn = self.site.turn
         if turn.spent_s >= HALF_TURN_S:
@@ -58,9 +52,9 @@ class CachingChannel(LimitedChannel):
                 self.wait_for_turn()
         if self._buffer or self.paused:
             data, self._buffer = self._buffer + data, b""
-        response = None if self.paused else self.site.response_cache.lookup(host, data)
+        response = None if self.paused else self.site.response_cache.lookup(self._host, data)
         if response is None:
-            self._split(host, data)
+            self._split(data)
         else:
             self._write_cached(response)
 
@@ -77,7 +71,7 @@ class CachingChannel(LimitedChannel):
         else:
             self._parse(rest)
 
-    def _split(self, host: str, data: bytes) -> None:
+    def _split(self, data: bytes) -> None:
         """Handle pipelined reads while each is answered synchronously, the client reads, and the turn has time left."""
         turn, start, end = self.site.turn, 0, data.find(_BLANK_LINE)
         while (
@@ -88,7 +82,7 @@ class CachingChannel(LimitedChannel):
             piece = data[start : end + len(_BLANK_LINE)]
             start += len(piece)
             end = data.find(_BLANK_LINE, start)
-            response = self.site.response_cache.lookup(host, piece)
+            response = self.site.response_cache.lookup(self._host, piece)
             if response is None:
                 self._missed, self._written = piece, []
                 self._parse(piece)
@@ -122,8 +116,8 @@ class CachingChannel(LimitedChannel):
 
     def requestDone(self, request: Request) -> None:
         """Add the response to the cache if it is cacheable."""
-        self._at_boundary = self._host is not None and not self._buffer and not any(self._dataBuffer)
-        if self._host is not None and self._missed is not None and self._at_boundary and self._is_cacheable(request):
+        self._at_boundary = not self._buffer and not any(self._dataBuffer)
+        if self._missed is not None and self._at_boundary and self._is_cacheable(request):
             self.site.response_cache.add(self._host, self._missed, b"".join(self._written))
         self._missed = None
         super().requestDone(request)  # last, because it starts the next pipelined request

@@ -350,17 +350,17 @@ class RememberingTests(SynchronousTestCase):
         self.open(wire)
         assert (self.count, len(self.table)) == (0, 2)
 
-    def test_only_plain_tcp_is_answered_so(self) -> None:
-        """Do not use the cache on TLS and local sockets."""
+    def test_tls_and_unix_sockets_use_the_cache(self) -> None:
         secure, local = SecureWire(self.node.clock, "10.0.0.9"), Wire(self.node.clock, "10.0.0.9")
         directlyProvides(secure, ISSLTransport)
         local.hostAddr = UNIXAddress(b"/run/x")
         for wire in (secure, local):
             self.open(wire)
-            assert (self.count, len(self.table)) == (0, 0)
+            self.node.send(wire, GET)
+        assert (self.count, len(self.table)) == (2, 2)
 
     def open(self, wire: Wire) -> None:
-        """Read the value twice on this wire, then drop the answers."""
+        """Read the value on a new connection over this wire."""
         wire.channel = self.node.site.buildProtocol(wire.peer)
         assert wire.channel is not None
         wire.channel.makeConnection(wire)
