@@ -18,23 +18,9 @@ from onevalue.common.members import (
     MemberFilter,
     QueryRequest,
     QueryResult,
-    Status,
     UserEvent,
 )
 from onevalue.common.metrics import Histogram
-
-__all__ = [
-    "EngineFigures",
-    "Happening",
-    "IEngine",
-    "IMembership",
-    "KeyResult",
-    "Member",
-    "QueryRequest",
-    "QueryResult",
-    "Status",
-    "UserEvent",
-]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

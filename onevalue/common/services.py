@@ -1,4 +1,4 @@
-"""Bases of Twisted services: that listen, whose clients stay, and that look at something again and again."""
+"""Base classes of services that listen on a port, keep clients connected, or run periodically."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -28,6 +28,8 @@ STOP_GRACE_S = 1.0
 
 class ListeningService(Service):
     """Base of services that clients connect to. A subclass sets the three attributes without a value.
+
+    Unlike `StreamServerEndpointService`, which only logs the error, it fails to start if it cannot listen.
 
     Args:
         endpoint: where to listen.
@@ -181,13 +183,13 @@ class ClientsService(ListeningService, ServerFactory):
 
 
 class RepeatingService(Service):
-    """Base of services that look at something again and again. A subclass implements `_look`.
+    """Base of periodic services. A subclass implements `_tick`, and may change `_interval_s`.
 
-    An exception in `_look` is logged, and the next look comes.
+    Unlike `TimerService`, it waits one interval before the first tick, and continues after an exception.
 
     Args:
         reactor: delayed calls.
-        interval_s: time from the end of one look to the next; 0: there is none.
+        interval_s: time from the end of one tick to the next; 0 disables the service.
     """
 
     _log = Logger()
@@ -199,25 +201,22 @@ class RepeatingService(Service):
         self._due_s = 0.0
 
     def startService(self) -> None:
-        """Look for the first time after one interval."""
+        """Schedule the first tick."""
         super().startService()
         self._wait()
 
     def stopService(self) -> None:
-        """Look no more."""
+        """Cancel the next tick."""
         super().stopService()
-        if self._call is not None:
-            self._call.cancel()
-            self._call = None
+        cancel(self._call)
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         raise NotImplementedError
 
     def _turn(self) -> None:
-        self._call = None
         try:
-            self._look()
-        except Exception:  # noqa: BLE001  # the next look must come
+            self._tick()
+        except Exception:  # noqa: BLE001  # the next tick must run
             self._log.failure("the {name} failed, and goes on", Failure(), name=self.name)
         self._wait()
 

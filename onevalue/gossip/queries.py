@@ -20,9 +20,9 @@ from onevalue.common.members import KeyResult, QueryRequest, QueryResult
 from onevalue.common.types import Reactor
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
+from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.keys import KeyAction, add_answer
 from onevalue.gossip.serf.own_queries import Question
-from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 KEEPING_TIME_MAX_S = 10.0

@@ -17,10 +17,10 @@ from onevalue.gossip.joining import Errors, Joiner
 from onevalue.gossip.queries import Inquiries, QueryNews
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
+from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import Question
-from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, decode_serf
 
 __all__ = ["Heard", "Joined", "QueryNews", "SerfSide"]

@@ -30,6 +30,7 @@ from onevalue.common.members import (
 )
 from onevalue.common.membership import EngineFigures, IEngine
 from onevalue.common.observers import MemberNotifier, Observed, Observers
+from onevalue.common.signals import Signal
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.absence import absent, short
 from onevalue.gossip.driver import Driver
@@ -121,7 +122,7 @@ class GossipService(Observed, Service):
             inquiries=self._inquiries,
             on_error=self._lines.observer_failed,
         )
-        self._engine_observers: list[Callable[[events.SerfEvent], None]] = [self.serf_side.hear]
+        self._core_events: Signal[[events.SerfEvent]] = Signal(self._lines.observer_failed)
         self._notifier = MemberNotifier(reactor, lambda: serf.remembered, self._observers.members)
         self.observe_members(self._update_dialler)
         self._newest_value_event = b""
@@ -290,8 +291,8 @@ class GossipService(Observed, Service):
         return figures_of(self._serf)
 
     def observe_engine(self, observer: Callable[[events.SerfEvent], None]) -> None:
-        """Call `observer` with each event of the core, before the service acts on the event. It must not raise."""
-        self._engine_observers.append(observer)
+        """Call `observer` with each event of the core, before the service acts on it."""
+        self._core_events.connect(observer)
 
     # Called by the driver -------------------------------------------------------------------------------------------
 
@@ -321,8 +322,8 @@ class GossipService(Observed, Service):
         return True
 
     def _handle_event(self, event: events.SerfEvent) -> None:
-        for observer in self._engine_observers:
-            observer(event)
+        self.serf_side.hear(event)
+        self._core_events.send(event)
         match event:
             case events.UserEvents(received):  # first, since a value may be among them
                 self._observers.events.send(received)

@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.common.scheduler import Worker
+from onevalue.common.scheduler import Worker, cancel
 from onevalue.common.types import Reactor
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
@@ -118,8 +118,7 @@ class MessageReader(Protocol):
 
     def _leave(self) -> None:
         """Count this stream no more, and stop its clock."""
-        if self._deadline is not None and self._deadline.active():
-            self._deadline.cancel()
+        cancel(self._deadline)
         if self in self._open_streams:
             self._open_streams.remove(self)
 

@@ -46,7 +46,7 @@ class LagProbe(RepeatingService):
         """Return what was measured so far."""
         return LagFigures(self._lag_s, self._peaks[0][1] if self._peaks else 0.0, self._stalls, self._lags)
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         now = self._reactor.seconds()
         lag_s = max(0.0, now - self._due_s)
         self._lag_s = lag_s

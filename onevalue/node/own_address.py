@@ -91,7 +91,7 @@ class OwnAddress(RepeatingService):
     def _is_alone(self) -> bool:
         return not any(each.is_present and each.name != self._side.name for each in self._side.members())
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         self._look_for_bind()
         self._follow_routes()
         if self._name:

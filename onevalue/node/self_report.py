@@ -247,7 +247,7 @@ class DebugLine(RepeatingService):
         self._store = store
         self._membership = membership
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         members = self._membership.members()
         first = members[:MEMBERS_SHOWN_MAX]
         words = [f"{shown(m.name)}@{host_port(m.address, m.port)}={m.status.value}" for m in first]

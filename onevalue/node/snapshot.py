@@ -11,8 +11,8 @@ from itertools import islice
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.addresses import split_host_port
-from onevalue.common.members import HTTP_TAG, UNREACHABLE
-from onevalue.common.membership import IMembership, Member, Status
+from onevalue.common.members import HTTP_TAG, UNREACHABLE, Member, Status
+from onevalue.common.membership import IMembership
 from onevalue.common.services import RepeatingService
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port
 from onevalue.gossip.serf.members import SerfMember, missing_member
@@ -60,7 +60,7 @@ class Snapshotter(RepeatingService):
 
         Call this after the node has left: its next join must have a later Lamport time than its leave.
         """
-        self._look()
+        self._tick()
 
     def _learnt(self, change: Change) -> None:
         if change.source is not Source.SET:
@@ -92,7 +92,7 @@ class Snapshotter(RepeatingService):
         known = "" if peer is None else peer.http  # a node beside a Serf agent removes its tag when it stops
         return Peer(member.name, member.address, member.port, member.tags.get(HTTP_TAG, known))
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         clocks = self._membership.clocks()
         if clocks != self._clocks:
             self._clocks = clocks

@@ -132,7 +132,7 @@ class Notices(RepeatingService):
             if self._is_ready and not self._is_stopping:
                 self._tell("READY=1")
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         """Send what has changed."""
         if self._is_stopping:
             return

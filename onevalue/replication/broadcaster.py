@@ -19,6 +19,7 @@ from onevalue.common.deferreds import InFlight
 from onevalue.common.errors import ConflictError, RemoteProtocolError, UndecipherableError, WriteRefusedError
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
+from onevalue.common.scheduler import cancel
 from onevalue.replication import Rumour, Spread
 from onevalue.replication.peers import Contact
 from onevalue.replication.sync_messages import Exchange, Statement
@@ -105,8 +106,7 @@ class Broadcaster(Service):
         if self._rounds.running:
             self._rounds.stop()
         for call in (self._pumping, self._timer):
-            if call is not None and call.active():
-                call.cancel()
+            cancel(call)
         return DeferredList(self._under_way.cancel(), consumeErrors=True).addCallback(lambda _: None)
 
     def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
@@ -142,8 +142,7 @@ class Broadcaster(Service):
 
     def _pump(self) -> None:
         """Carry out all that `Spread` has decided, and wait for its next deadline."""
-        if self._pumping is not None and self._pumping.active():
-            self._pumping.cancel()
+        cancel(self._pumping)
         self._pumping = None
         now, faultless = self._reactor.seconds(), True
         try:
@@ -162,8 +161,7 @@ class Broadcaster(Service):
 
     def _arm(self, deadline: float | None) -> None:
         """Replace the delayed call by one for this deadline."""
-        if self._timer is not None and self._timer.active():
-            self._timer.cancel()
+        cancel(self._timer)
         if deadline is not None and self.running:
             wait_s = max(TIMER_PAUSE_MIN_S, deadline - self._reactor.seconds())
             self._timer = self._reactor.callLater(wait_s, self._pump)

@@ -8,17 +8,8 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from onevalue.common.membership import (
-    EngineFigures,
-    Happening,
-    IMembership,
-    KeyResult,
-    Member,
-    QueryRequest,
-    QueryResult,
-    Status,
-    UserEvent,
-)
+from onevalue.common.members import Happening, KeyResult, Member, QueryRequest, QueryResult, Status, UserEvent
+from onevalue.common.membership import EngineFigures, IMembership
 from onevalue.common.observers import Observed, Observers
 from onevalue.common.signals import reraise
 

@@ -14,9 +14,9 @@ from itertools import count
 from onevalue.common.errors import BusyError, LocalProtocolError
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.serf import events
+from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.filters import FILTERS_MAX, Expression
 from onevalue.gossip.serf.members import SerfMember
-from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.serf_tools import Heard, SerfSide
 from onevalue.gossip.wire.serf_messages import UserEventMessage
 

@@ -99,14 +99,14 @@ class CountdownSaver(RepeatingService):
         """Save at once if nothing was ever saved, so that no later start resumes a timer by the wall clock."""
         super().startService()
         if not self._saved:
-            self._look()
+            self._tick()
 
     def stopService(self) -> None:
         """Save for the last time."""
         super().stopService()
-        self._look()
+        self._tick()
 
-    def _look(self) -> None:
+    def _tick(self) -> None:
         if (encoded := self._countdown.encoded()) != self._saved:
             self._saved = encoded
             self._journal.save_countdown(encoded)

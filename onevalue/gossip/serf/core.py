@@ -24,7 +24,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Address, LamportTime, Rng
 from onevalue.gossip.serf.common import Broadcasts, Common
 from onevalue.gossip.serf.coordinates import CoordinateClient
-from onevalue.gossip.serf.events import LeaveDone, SerfEvent
+from onevalue.gossip.serf.events import LeaveDone, ReceivedQuery, SerfEvent
 from onevalue.gossip.serf.incoming import Intake, apply_swim_event
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.lamport import Clocks
@@ -33,7 +33,6 @@ from onevalue.gossip.serf.members import Roster, SerfMember
 from onevalue.gossip.serf.names import Names
 from onevalue.gossip.serf.own_queries import Question
 from onevalue.gossip.serf.queries import Queries
-from onevalue.gossip.serf.query_answers import ReceivedQuery
 from onevalue.gossip.serf.reconnect import Healing, Joins
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.swim.core import Swim

@@ -16,8 +16,8 @@ from typing import Final
 
 from onevalue.common.errors import KeyChangeError, RemoteProtocolError
 from onevalue.common.key_text import encode_key
-from onevalue.gossip.serf.events import KeyOutcome, KeyringChange, SerfEvent
-from onevalue.gossip.serf.query_answers import Answering, ReceivedQuery
+from onevalue.gossip.serf.events import KeyOutcome, KeyringChange, ReceivedQuery, SerfEvent
+from onevalue.gossip.serf.query_answers import Answering
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.gossip.wire.internal_queries import (
     KeyResponse,

@@ -12,6 +12,7 @@ from onevalue.common.members import PRESENT, Status
 from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.filters import matches
 from onevalue.gossip.serf.keys import KeyAction, KeyRequests
 from onevalue.gossip.serf.lamport import Admission, LamportClock, LamportRing
@@ -25,7 +26,7 @@ from onevalue.gossip.serf.own_queries import (
     Question,
     is_internal,
 )
-from onevalue.gossip.serf.query_answers import Answering, ReceivedQuery
+from onevalue.gossip.serf.query_answers import Answering
 from onevalue.gossip.swim.timers import Backlog, Work
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.internal_queries import (

@@ -13,8 +13,6 @@ from onevalue.gossip.serf.own_queries import ACK_WANTED, IS_ACK, QUERY_TIME_MAX_
 from onevalue.gossip.swim.members import is_addr, to_address
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, encode_serf
 
-__all__ = ["Answering", "ReceivedQuery"]
-
 RELAYS_PER_ANSWER_MAX: Final = 8
 """Members that relay an answer, even if the query has a larger relay factor.
 

@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.membership import Member, Status
+from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.node.self_report import MEMBERS_SHOWN_MAX, DebugLine
 from onevalue.store.state import State

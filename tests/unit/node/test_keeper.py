@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.membership import Status
+from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.node.snapshot import CLOCKS_INTERVAL_S, Snapshotter
 from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer

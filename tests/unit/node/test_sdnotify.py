@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.membership import Status
+from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.node.reloading import Reloader
 from onevalue.node.systemd import READY_LOOK_S, READY_TIME_MAX_S, STATUS_LOOK_S, Manager, Notices, take_manager

@@ -22,7 +22,7 @@ from zope.interface.verify import verifyObject
 
 from onevalue import daemon
 from onevalue.common.errors import JournalError
-from onevalue.common.membership import Status
+from onevalue.common.members import Status
 from onevalue.gossip.service import GossipService
 from onevalue.node.config import NodeConfig
 from onevalue.node.options import Options

@@ -6,7 +6,8 @@ from functools import partial
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from onevalue.common.membership import IMembership, Status
+from onevalue.common.members import Status
+from onevalue.common.membership import IMembership
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State

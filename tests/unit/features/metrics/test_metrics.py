@@ -15,7 +15,8 @@ from twisted.internet.interfaces import IReactorThreads
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import alsoProvides
 
-from onevalue.common.membership import EngineFigures, Status
+from onevalue.common.members import Status
+from onevalue.common.membership import EngineFigures
 from onevalue.common.metrics import Histogram
 from onevalue.common.types import Generation
 from onevalue.features.metrics.exposition import OwnProcess
