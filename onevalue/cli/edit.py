@@ -14,10 +14,10 @@ from typing import TextIO
 from onevalue.cli.asking import ask
 from onevalue.cli.cautions import tell_cautions
 from onevalue.cli.changes import changes, credit, diff
+from onevalue.cli.get import part_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.sources import value_from
 from onevalue.cli.text import indented
-from onevalue.cli.value import part_in
 from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, add_path
 from onevalue.cli.writing import (
     Write,

@@ -34,8 +34,8 @@ RUN = "run"
 
 VERBS: dict[str, tuple[str, str, str]] = {
     RUN: ("onevalue.run", "run", "start a node on this host"),
-    "get": ("onevalue.cli.value", "GET", "print the value, or a part of it"),
-    "set": ("onevalue.cli.value", "SET", "write the value, or a part of it"),
+    "get": ("onevalue.cli.get", "GET", "print the value, or a part of it"),
+    "set": ("onevalue.cli.set", "SET", "write the value, or a part of it"),
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
     "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
     "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "give a new value to some hosts first"),

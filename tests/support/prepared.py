@@ -154,7 +154,7 @@ def _load_twistd() -> Callable[[], None]:
 
 
 def _load_command() -> Callable[[], int]:
-    for name in ("cluster", "history", "status", "undo", "value"):
+    for name in ("cluster", "history", "status", "undo", "get", "set"):
         import_module(f"onevalue.cli.{name}")
     return import_module("onevalue.cli.main").main
 

@@ -125,7 +125,7 @@ class CautionTests(CommandTestCase):
     def test_flags_are_not_loaded_in_vain(self) -> None:
         """`onevalue get`, and writes of other values, load no judge of flags."""
         program = (
-            "import sys, onevalue.cli.value; from io import StringIO\n"
+            "import sys, onevalue.cli.set; from io import StringIO\n"
             "from onevalue.cli.cautions import tell_cautions; tell_cautions(43, 'written', StringIO())\n"
             "sys.exit('onevalue.document.flag_documents' in sys.modules)"
         )
