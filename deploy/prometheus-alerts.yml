@@ -1,4 +1,4 @@
-# Alerts for a cluster that Prometheus scrapes at /metrics as one job. docs/operating.md says what each means and what to
+# Alerts for a cluster that Prometheus scrapes at /metrics as one job. docs/monitoring.md says what each means and what to
 # do. "page" wakes somebody: the value is, or may soon be, wrong somewhere. "ticket" can wait until the morning.
 groups:
   - name: onevalue

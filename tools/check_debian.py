@@ -259,7 +259,7 @@ def check_repository(before: Path, today: Path) -> None:
     put(root, "etc/hosts", "127.0.0.1 localhost apt.example\n")
     (root / "srv/onevalue").mkdir()
     create_key, publish, subscribe = documented_blocks("systemd.md", "Unattended upgrades")
-    roll_back, _ = documented_blocks("operating.md", "Rollback")
+    roll_back, _ = documented_blocks("upgrading.md", "Rollback")
     with booted(root) as host:
 
         def shell(script: str) -> None:

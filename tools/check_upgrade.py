@@ -1,4 +1,4 @@
-"""`make package`: upgrade the release before as docs/operating.md says. It then runs today's code with its old value.
+"""`make package`: upgrade the release before as docs/upgrading.md says. It then runs today's code with its old value.
 
 The documented rollback restores the old version. The new wheel alone upgrades too, as older scripts install it.
 """
@@ -23,8 +23,8 @@ START_TIME_MAX_S = 60.0
 
 
 def documented(heading: str, environment: Path) -> list[list[str]]:
-    """Return the pip commands in a section of docs/operating.md, with this environment in place of /opt/onevalue."""
-    found = re.findall(r"/opt/onevalue/bin/(pip .*)", "".join(documented_blocks("operating.md", heading)))
+    """Return the pip commands in a section of docs/upgrading.md, with this environment in place of /opt/onevalue."""
+    found = re.findall(r"/opt/onevalue/bin/(pip .*)", "".join(documented_blocks("upgrading.md", heading)))
     return [command.replace("/opt/onevalue", str(environment)).split() for command in found]
 
 
@@ -90,13 +90,13 @@ def main() -> None:
         found = with_node(python, folder, "get")
         expected = (today.name.split("-")[1], '"as it was"\n')
         if found != expected:
-            sys.exit(f"upgraded as docs/operating.md says, a node has {found}, not {expected}")
+            sys.exit(f"upgraded as docs/upgrading.md says, a node has {found}, not {expected}")
 
         old_version = before.name.split("-")[1]
         for command in documented("Rollback", folder / "env"):
             run(python, *(word.replace("VERSION", old_version) for word in command), cwd=source)
         if (found := with_node(python, folder, "get")) != (old_version, expected[1]):
-            sys.exit(f"rolled back to {old_version} as docs/operating.md says, a node has {found}")
+            sys.exit(f"rolled back to {old_version} as docs/upgrading.md says, a node has {found}")
 
         run(python, "pip", "install", "--quiet", "--upgrade", str(today), cwd=folder)
         if (said := run(python, "onevalue", "version", cwd=folder).split()[1]) != expected[0]:

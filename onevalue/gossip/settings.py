@@ -234,7 +234,7 @@ class SerfSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpreadSettings:
-    """How a value spreads (docs/internals.md, "Three ways")."""
+    """How a value spreads (docs/internals.md, "Replication")."""
 
     members_to_notify: int = 2
     """Number of random members with which each round of anti-entropy exchanges states, from 0 to 64.

@@ -109,7 +109,7 @@ class NodeConfig:
         "--advertise HOST[:PORT]: the address at which other nodes reach this one",
         advertised_address,
         ("", 0),
-        words="the address from which the node reaches `--join`, else [loopback](#where-a-node-listens)",
+        words="the address from which the node reaches `--join`, else [loopback](#listening-addresses)",
         also="ADVERTISE_ADDR",
         beside_agent=False,
     )
@@ -117,7 +117,7 @@ class NodeConfig:
         "--bind HOST[:PORT]: the address at which gossip listens, UDP and TCP",
         own_address,
         ("", 0),
-        words=f"[as `--join` and `--advertise` need it](#where-a-node-listens), port {GOSSIP_PORT_DEFAULT}",
+        words=f"[as `--join` and `--advertise` need it](#listening-addresses), port {GOSSIP_PORT_DEFAULT}",
         beside_agent=False,
     )
     label: bytes = option(
@@ -184,7 +184,7 @@ class NodeConfig:
     http: HttpPlace = option(
         "--http WHERE: the port of HTTP, an address such as `10.0.0.1:8080`, or a"
         " [strports description](https://docs.twisted.org/en/stable/core/howto/endpoints.html): `ssl:...` for"
-        " [TLS](access.md#tls), `systemd:...` for [a socket of systemd](systemd.md#http-on-a-socket-of-systemd)",
+        " [TLS](access.md#tls), `systemd:...` for [a socket of systemd](systemd.md#socket-activation)",
         read_http,
         read_http(str(HTTP_PORT_DEFAULT)),
         words=f"{HTTP_PORT_DEFAULT}, on the addresses of gossip",
@@ -203,7 +203,7 @@ class NodeConfig:
         words="the authorities of the platform",
     )
     host_names: tuple[str, ...] = option_list(
-        "--host-names NAME: more names of this host, a comma list, for [browsers](access.md#web-pages-and-host-names)",
+        "--host-names NAME: more names of this host, a comma list, for [browsers](access.md#host-names-and-cors)",
         host_name,
         HOST_NAMES_MAX,
     )
@@ -240,7 +240,7 @@ class NodeConfig:
     )
     schema: SchemaFile | None = option(
         "--schema FILE: a JSON Schema that the values of clients must fit"
-        " ([rollouts.md](rollouts.md#a-schema)). SIGHUP reads the file again",
+        " ([rollouts.md](rollouts.md#schema-validation)). SIGHUP reads the file again",
         schema_file,
         None,
         words="none: clients may write any value",
@@ -253,7 +253,7 @@ class NodeConfig:
     )
     value_dir: Path | None = option(
         "--value-dir FOLDER: a folder that always holds the members of the value as files, laid out as a mounted"
-        " ConfigMap ([value-file.md](value-file.md#a-folder-as-of-a-configmap))",
+        " ConfigMap ([value-file.md](value-file.md#configmap-style-directory))",
         check_folder,
         None,
         feature="files",

@@ -2,7 +2,7 @@
 
 `Store.merge` keeps the larger of two states, whatever their generations are. So one bad message with the largest
 generation would freeze the value: no write could go above it. These limits stand in front of `merge`
-(docs/internals.md, "What one value means").
+(docs/crdt.md).
 """
 
 from onevalue.common.types import Generation

@@ -1,6 +1,6 @@
 """A state: a value, its place in the order of all states, and who wrote it when and why.
 
-States are totally ordered (docs/internals.md, "What one value means"), and each has a tag as its name.
+States are totally ordered (docs/crdt.md), and each has a tag as its name.
 """
 
 import json

@@ -1,7 +1,7 @@
 """The store holds the one value of this node: it merges states, and tells its observers of each change.
 
 `merge` makes one state of two (merging.py). So nodes that saw the same states hold the same value, even if some were
-lost, repeated or reordered on the way (docs/internals.md, "What one value means"). Writes of this node's clients wait
+lost, repeated or reordered on the way (docs/crdt.md). Writes of this node's clients wait
 at the writer (writer.py) until they are durable, and are merged then as all others.
 """
 

@@ -1,4 +1,4 @@
-"""Prometheus finds the nodes by `GET /v1/targets`, with the lines that docs/operating.md shows."""
+"""Prometheus finds the nodes by `GET /v1/targets`, with the lines that docs/monitoring.md shows."""
 
 import json
 import shutil
@@ -26,7 +26,7 @@ async def test_prometheus_finds_all_nodes_by_one_of_them(house: House) -> None:
     one, two = await house.cluster(2)
     [example] = [
         block
-        for block in (ROOT / "docs" / "operating.md").read_text().split("```")
+        for block in (ROOT / "docs" / "monitoring.md").read_text().split("```")
         if block.startswith("yaml\n") and "http_sd_configs" in block
     ]
     file = house.folder / "prometheus.yml"

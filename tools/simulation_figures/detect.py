@@ -5,7 +5,7 @@ from pathlib import Path
 
 from onevalue.simulation.planning import Plan
 from tools.simulation_figures.lifeguard import MODES, settings
-from tools.simulation_figures.runs import Point, Results, Section, median, seeds_of, values, worst
+from tools.simulation_figures.runs import Point, Results, Section, median, values, worst
 from tools.simulation_figures.showing import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture
 
 REAL_SERF_S = {8: 6.0, 16: 7.1, 32: 9.1}
@@ -40,36 +40,19 @@ def detect_plan(point: Point) -> Plan:
 
 
 def detect_tables(results: Results) -> str:
-    """See Section."""
-    text = ""
-    plain = "with Lifeguard: first", "last", "worst last", "without: first", "last", "worst last"
-    for kind, told in KINDS.items():
-        rows = []
-        for nodes in DETECT_NODES:
-            row = detect_row(results, kind, nodes, 0.0)
-            if row is not None:
-                rows.append([str(nodes), *row, number(REAL_SERF_S.get(nodes), 2)])
-        text += f"\n{told}; no loss; s:\n\n{table(['nodes', 'seeds', *plain, 'real Serf'], rows)}"
-    for kind, told in KINDS.items():
-        rows = []
-        for loss in (0.0, *DETECT_LOSSES):
-            row = detect_row(results, kind, DETECT_LOSSES_AT, loss)
-            if row is not None:
-                rows.append([f"{100 * loss:g}%", *row])
-        text += f"\n{told}; {DETECT_LOSSES_AT} nodes; s:\n\n{table(['loss', 'seeds', *plain], rows)}"
-    return text[1:]
+    """Return the time until the last node knows, by size and by loss."""
+    rows = []
+    for nodes, loss in [*((each, 0.0) for each in DETECT_NODES), *((DETECT_LOSSES_AT, each) for each in DETECT_LOSSES)]:
+        cells = [detect_cell(results, Point(kind, nodes, loss, True)) for kind in KINDS]
+        rows.append([str(nodes), f"{100 * loss:g}%", *cells, number(None if loss else REAL_SERF_S.get(nodes), 2)])
+    head = ["nodes", "loss", "process killed", "host gone", "real Serf"]
+    return f"Seconds until the last node knows, median/worst:\n\n{table(head, rows)}"
 
 
-def detect_row(results: Results, kind: str, nodes: int, loss: float) -> list[str] | None:
-    """Return the cells of one row; None if nothing of it was run."""
-    points = [Point(kind, nodes, loss, lifeguard) for lifeguard in MODES]
-    if not any(point in results for point in points):
-        return None
-    row = [seeds_of(results, points)]
-    for point in points:
-        first, last = (values(results, point, name) for name in ("first_s", "last_s"))
-        row += [number(each) for each in ((median(first), median(last), worst(last)) if last else (None,) * 3)]
-    return row
+def detect_cell(results: Results, point: Point) -> str:
+    """Return the median and the worst time of a point, or a dash."""
+    times = values(results, point, "last_s") if point in results else []
+    return f"{number(median(times))}/{number(worst(times))}" if times else "-"
 
 
 def detect_draw(results: Results, path: Path) -> None:

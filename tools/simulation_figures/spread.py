@@ -7,15 +7,12 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.simulation.planning import Plan
 from tools.simulation_figures.runs import (
     HOP_MS,
-    LAN_LATENCY,
     Point,
     Results,
     Section,
     median,
     middles,
-    seeds_of,
     values,
-    worst,
     worsts,
 )
 from tools.simulation_figures.showing import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture, yes
@@ -61,31 +58,20 @@ def spread_points(results: Results, kind: str, loss: float) -> list[Point]:
 
 
 def spread_tables(results: Results) -> str:
-    """See Section."""
-    text = spread_targets(results)
-    head = ["nodes", "seeds", "floor", "slow floor", "half", "99%", "last", "worst last", "in hops"]
-    head += ["plain: half", "99%", "last", "worst last"]
-    for loss in LOSSES:
-        rows = []
-        for point in spread_points(results, "ours", loss):
-            plain = point._replace(kind="plain")
-            last = worst(values(results, point, "last_ms"))
-            row = [str(point.nodes), seeds_of(results, [point])]
-            row += [number(hops(point.nodes) * each) for each in (1000 * LAN_LATENCY.median_s, HOP_MS)]
-            row += [number(each) for each in spread_row(results, point)]
-            row += [number(None if last is None else last / HOP_MS)]
-            row += [number(each) for each in spread_row(results, plain)]
-            rows.append(row)
-        text += f"\n{100 * loss:g}% loss; times in ms:\n\n{table(head, rows)}" if rows else ""
-    return text
+    """Return the targets, and the median times for each size."""
+    rows = []
+    for point in spread_points(results, "ours", 0.0):
+        cells = [spread_cell(results, point._replace(loss=loss)) for loss in LOSSES]
+        rows.append([str(point.nodes), *cells, spread_cell(results, point._replace(kind="plain"))])
+    head = ["nodes", *(f"{100 * loss:g}% loss" for loss in LOSSES), "plain gossip"]
+    return f"{spread_targets(results)}\nMilliseconds until half/99%/all have the write:\n\n{table(head, rows)}"
 
 
-def spread_row(results: Results, point: Point) -> list[float | None]:
-    """Medians, and the worst last."""
+def spread_cell(results: Results, point: Point) -> str:
+    """Return the three medians of a point, or a dash."""
     if point not in results:
-        return [None] * 4
-    medians = [median(values(results, point, name)) for name in ("p50_ms", "p99_ms", "last_ms")]
-    return [*medians, worst(values(results, point, "last_ms"))]
+        return "-"
+    return "/".join(number(median(values(results, point, name))) for name in ("p50_ms", "p99_ms", "last_ms"))
 
 
 def spread_targets(results: Results) -> str:

@@ -151,7 +151,7 @@ class Queries:
     def receive(self, query: Query, raw: bytes, now: float) -> bool:
         """Handle a query; return False if it is not new.
 
-        A new query is gossiped on, even if its filters do not match this node (pitfall 23). Filters may be slow, so a
+        A new query is gossiped on, even if its filters do not match this node. Filters may be slow, so a
         query with filters may have to wait for others.
         """
         if self._ring.offer(query.ltime, query.query_id, _QUERY_SIZE) is not Admission.NEW:
@@ -198,7 +198,7 @@ class Queries:
             self.keys.receive(received, _KEY_ACTIONS[received.name], now)
         elif received.name == CONFLICT:
             self._vote(received, now)
-        elif not received.name.startswith(INTERNAL_PREFIX):  # of _serf_ping only the ack counts (pitfall 26)
+        elif not received.name.startswith(INTERNAL_PREFIX):  # of _serf_ping only the ack counts
             self._common.emit(events.QueryReceived(received))
 
     def _vote(self, received: ReceivedQuery, now: float) -> None:

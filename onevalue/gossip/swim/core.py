@@ -418,7 +418,7 @@ class Swim:
         return message.node == self._states.local_name
 
     def _receive_ping(self, message: Ping, source: Address, now: float) -> None:
-        """Send an ack, unless the ping is for a node of another name (pitfall 15)."""
+        """Send an ack, unless the ping is for a node of another name."""
         if message.node not in {"", self._states.local_name}:
             return
         self._heard_from(self._states.table.get(message.source_node), now)

@@ -79,7 +79,7 @@ def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) ->
 
 
 def as_message(entry: NodeState, local_name: str) -> Alive | Suspect | Dead:
-    """Return the message that an entry is merged as: a dead member only becomes suspect (pitfall 18)."""
+    """Return the message that an entry is merged as: a dead member only becomes suspect."""
     if entry.status is NodeStatus.ALIVE:
         return Alive(entry.incarnation, entry.name, entry.addr, entry.port, entry.meta, entry.vsn)
     if entry.status is NodeStatus.LEFT:

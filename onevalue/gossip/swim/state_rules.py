@@ -79,7 +79,7 @@ def _judge_alive_local(known: MemberRecord, news: Alive, *, own: bool) -> Judgem
 def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
     if len(vsn) < 3:
         # DEPARTURE (no-versions): memberlist accepts a node without versions, and then every push/pull that contains
-        # the node fails (pitfall 4). A known node keeps the versions that it had.
+        # the node fails. A known node keeps the versions that it had.
         return known is not None
     return 0 < vsn[0] <= vsn[1]
 

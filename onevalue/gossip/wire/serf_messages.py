@@ -201,7 +201,7 @@ def decode_serf(body: bytes) -> SerfMessage:
     """Return the message in a user message or user state. Bytes after the message are ignored.
 
     A query is refused too if it would crash an old agent, should this node send it on: one with an empty filter, or one
-    about keys without a payload (gossip-wire.md 8, pitfall 36).
+    about keys without a payload (gossip-wire.md 8).
 
     Raises:
         RemoteProtocolError: the bytes are no message, or a field is wrong; the text names the field.

@@ -73,7 +73,7 @@ class MembershipTests(SynchronousTestCase):
 
     @takes_long
     def test_a_node_that_starts_anew_with_incarnation_one_is_alive_again_for_all(self) -> None:
-        """Accept it whether the others knew it as failed, left or alive (pitfall 7)."""
+        """Accept it whether the others knew it as failed, left or alive."""
         for away_s, leaves in [(0.2, False), (20.0, False), (20.0, True)]:
             self._check_restart(away_s, leaves=leaves)
 

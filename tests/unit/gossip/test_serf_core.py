@@ -145,7 +145,7 @@ class IntentTests(SynchronousTestCase):
     """Join and leave intents that come as gossip."""
 
     def test_news_is_applied_and_sent_on_as_the_same_bytes_once(self) -> None:
-        """Keep unknown fields (pitfall 22)."""
+        """Keep unknown fields."""
         table: list[tuple[LeaveIntent | JoinIntent, Status]] = [
             (LeaveIntent(time_of(5), "n2"), Status.LEAVING),
             (JoinIntent(time_of(6), "n2"), Status.ALIVE),
@@ -403,7 +403,7 @@ class JoinTests(SynchronousTestCase):
         assert _gossiped(serf) == []
 
     def test_a_join_that_was_answered_ends_with_one_join_intent_above_the_peers_time(self) -> None:
-        """Apply the intent here and gossip it (gossip-wire.md 5.4, pitfall 6)."""
+        """Apply the intent here and gossip it (gossip-wire.md 5.4)."""
         serf, peer = make_serf(1), make_serf(2, clocks=Clocks(time_of(40), time_of(1), time_of(1)))
         for each in (serf, peer):
             each.start(0.0)

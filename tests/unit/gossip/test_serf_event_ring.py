@@ -111,7 +111,7 @@ class EventLogTests(SynchronousTestCase):
         self.log = EventLog(SerfSettings(), self.clock, time_of(0))
 
     def test_own_events_have_different_times_and_are_recorded(self) -> None:
-        """Keep two equal events apart (pitfall 21), and recognise an event that comes back."""
+        """Keep two equal events apart, and recognise an event that comes back."""
         messages = [decode_serf(self.log.stamp("deploy", b"1", coalesce=True)) for _ in range(2)]
         assert messages == [UserEventMessage(time_of(ltime), "deploy", b"1", coalesce=True) for ltime in (1, 2)]
         assert isinstance(messages[0], UserEventMessage)

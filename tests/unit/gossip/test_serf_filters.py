@@ -1,4 +1,4 @@
-"""Filters of queries (gossip-wire.md 5.9, pitfall 24)."""
+"""Filters of queries (gossip-wire.md 5.9)."""
 
 import pytest
 from hypothesis import given

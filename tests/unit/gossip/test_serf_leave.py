@@ -37,7 +37,7 @@ class TimelineTests(SynchronousTestCase):
         assert serf.members()[0].status is Status.LEFT
 
     def test_the_intent_goes_before_the_departure_and_both_are_gossiped_to_the_end(self) -> None:
-        """Send each the full number of times, then wait for a second (pitfall 5)."""
+        """Send each the full number of times, then wait for a second."""
         serf = make_serf(1)
         serf.start(0.0)
         for index in (2, 3, 4):

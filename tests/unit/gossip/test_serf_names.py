@@ -78,7 +78,7 @@ class DisputeTests(SynchronousTestCase):
             assert (known.gossip_address, known.status) == (("10.0.0.1", PORT), Status.ALIVE)
 
     def test_two_alone_both_go_on(self) -> None:
-        """Keep both nodes running, where Serf would end both (pitfall 27)."""
+        """Keep both nodes running, where Serf would end both."""
         net = SerfNet(1)
         net.serfs["second"] = make_serf(99, name="n1")
         net.add("second", net.serfs["second"], SECOND)

@@ -102,7 +102,7 @@ class AnswerTests(SynchronousTestCase):
         assert sent(serf) == []
 
     def test_filters_decide_who_answers_but_not_who_passes_on(self) -> None:
-        """Match names exactly and tags by expression; gossip every query on (pitfall 23)."""
+        """Match names exactly and tags by expression; gossip every query on."""
         for filters, fits in [
             ([encode_filter(NodeFilter(("n1", "n2")))], True),
             ([encode_filter(NodeFilter(("n2",)))], False),
@@ -162,7 +162,7 @@ class AnswerTests(SynchronousTestCase):
         assert event.received.deadline == 1.0 + QUERY_TIME_MAX_S
 
     def test_internal_names_are_never_told(self) -> None:
-        """Answer `_serf_ping` by its ack alone (pitfall 26), and unknown internal queries not at all."""
+        """Answer `_serf_ping` by its ack alone, and unknown internal queries not at all."""
         for name in ("_serf_ping", "_serf_unknown"):
             serf = started()
             hear(serf, query(name=name, payload=b""))

@@ -97,7 +97,7 @@ class VersionTests(SynchronousTestCase):
             assert _fault(remote, local) is not None, (remote, local)
 
     def test_a_refused_exchange_changes_nothing_and_tells_its_starter(self) -> None:
-        """Merge neither members nor user state, though the reply was sent before the check (pitfall 8)."""
+        """Merge neither members nor user state, though the reply was sent before the check."""
         bench = Bench("b")
         bad = PushPull(True, (_entry("c"), _entry("d", vsn=bytes([1, 9, 9, 2, 5, 5]))), b"user state")
         reply = _push_pull(bench.swim.receive_stream(bad, 0.0))
@@ -115,7 +115,7 @@ class MergeTests(SynchronousTestCase):
     """Merging the entries."""
 
     def test_each_state_has_its_message(self) -> None:
-        """Merge dead and suspect entries as a suspicion of this node, alive and left ones as they are (pitfall 18)."""
+        """Merge dead and suspect entries as a suspicion of this node, alive and left ones as they are."""
         assert as_message(_entry("b"), "a") == Alive(Incarnation(1), "b", addr_of("b"), PORT, b"meta", VSN)
         assert as_message(_entry("b", LEFT), "a") == Dead(Incarnation(1), "b", "b")
         for status in (SUSPECT, DEAD):
@@ -175,7 +175,7 @@ class MergeTests(SynchronousTestCase):
                 assert bench.swim.counters["conflicts"] == len(told)
 
     def test_a_restarted_node_that_others_remember_refutes_upwards(self) -> None:
-        """Refute with a larger incarnation than the entry has, whether that is alive or dead (pitfall 7)."""
+        """Refute with a larger incarnation than the entry has, whether that is alive or dead."""
         for status in (ALIVE, SUSPECT, DEAD, LEFT):
             bench = Bench("b")
             about_self = replace(_entry("a", status, 6), meta=b"old")

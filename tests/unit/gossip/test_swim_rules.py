@@ -64,7 +64,7 @@ class AliveTests(SynchronousTestCase):
         assert _judge(_known(), _alive(9, vsn=b"")) is ACCEPT
 
     def test_row_4_an_unknown_node_counts_as_dead_with_incarnation_0(self) -> None:
-        """Ignore incarnation 0 (pitfall 3), and accept 1."""
+        """Ignore incarnation 0, and accept 1."""
         assert _judge(None, _alive(0)) is IGNORE
         assert _judge(None, _alive(1)) is ACCEPT
 

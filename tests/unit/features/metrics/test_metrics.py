@@ -39,7 +39,7 @@ from tests.support.web_node import WALL_TIME_S, WebNode
 
 ROOT = Path(__file__).parents[4]
 DEPLOY = ROOT / "deploy"
-OPERATING = ROOT / "docs" / "operating.md"
+MONITORING = ROOT / "docs" / "monitoring.md"
 HTTP = ROOT / "docs" / "http.md"
 
 Samples = dict[tuple[str, tuple[tuple[str, str], ...]], float]
@@ -325,7 +325,7 @@ class DistTests(SynchronousTestCase):
         for rule in rules:
             assert rule["labels"]["severity"] in {"page", "ticket"}, rule
             assert set(rule["annotations"]) == {"summary", "description"}, rule
-        chapters = re.findall(r"^### (\w+)$", OPERATING.read_text(), re.MULTILINE)
+        chapters = re.findall(r"^### (\w+)$", MONITORING.read_text(), re.MULTILINE)
         assert [rule["alert"] for rule in rules] == chapters
         [full] = [rule["expr"] for rule in rules if rule["alert"] == "OneValueFull"]
         limited = {name for name in self.names if f"{name}_max" in self.names}
