@@ -1,8 +1,11 @@
 """Test how often member observers are called."""
 
+from functools import partial
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.observers import PAUSE_PER_MEMBER_S, SINGLE_TURN_MEMBERS_MAX, MemberNotifier
+from onevalue.common.signals import Signal, reraise
 from tests.support.fakes import TurnClock
 
 MANY = 10_000
@@ -15,28 +18,30 @@ class MemberNotifierTests(SynchronousTestCase):
         self.clock = TurnClock()
         self.count = MANY
         self.told: list[str] = []
-        observers = tuple(lambda name=name: self.told.append(name) for name in "abc")
-        self.telling = MemberNotifier(self.clock, lambda: self.count, lambda: observers)
+        changed: Signal[[]] = Signal(reraise)
+        for name in "abc":
+            changed.connect(partial(self.told.append, name))
+        self.notifier = MemberNotifier(self.clock, lambda: self.count, changed)
 
     def test_few_members_are_told_of_in_one_turn(self) -> None:
         """Call all observers in one turn, for all changes before it."""
         self.count = SINGLE_TURN_MEMBERS_MAX
         for _ in range(2):
-            self.telling.changed()
-            self.telling.changed()
+            self.notifier.notify_soon()
+            self.notifier.notify_soon()
             self.clock.turn()
         assert self.told == [*"abcabc"]
 
     def test_with_many_each_observer_has_its_turn_and_there_is_a_pause(self) -> None:
         """Call one observer a turn, then pause; report changes of that time once, after the pause."""
         pause_s = PAUSE_PER_MEMBER_S * MANY
-        self.telling.changed()
+        self.notifier.notify_soon()
         for told in ("a", "ab", "abc"):
             self.clock.turn()
             assert "".join(self.told) == told
-            self.telling.changed()
+            self.notifier.notify_soon()
         self.clock.turn()
-        self.telling.changed()
+        self.notifier.notify_soon()
         self.clock.advance(pause_s * 0.99)
         assert self.told == [*"abc"]
         self.clock.advance(pause_s * 0.02)
@@ -49,17 +54,17 @@ class MemberNotifierTests(SynchronousTestCase):
 
     def test_it_can_be_told_now(self) -> None:
         """Call all observers now, and not again for the same changes."""
-        self.telling.changed()
-        self.telling.tell_now()
+        self.notifier.notify_soon()
+        self.notifier.notify_now()
         self.clock.turn()
         assert self.told == [*"abc"]
         assert not self.clock.getDelayedCalls()
 
     def test_nothing_is_told_after_a_stop(self) -> None:
         """Call no further observer, and leave no delayed call."""
-        self.telling.changed()
+        self.notifier.notify_soon()
         self.clock.turn()
-        self.telling.stop()
+        self.notifier.stop()
         self.clock.advance(MANY)
         assert self.told == ["a"]
         assert not self.clock.getDelayedCalls()

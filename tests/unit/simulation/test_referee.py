@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from random import Random
 
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
@@ -109,7 +110,7 @@ class RefereeTests(SynchronousTestCase):
 
         def spoil() -> None:
             self.wait(1)
-            states.table.put(replace(states.local, incarnation=Incarnation(0)), self.node.parts.spread._rng)
+            states.table.put(replace(states.local, incarnation=Incarnation(0)), Random(1))
 
         self.check_complaint("went from incarnation 1 back to 0", spoil)
 
