@@ -27,7 +27,7 @@ test: $(VENV)/installed-test ## unit and smoke tests, in about two minutes; ARGS
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)
 
 # These tests mostly wait, so more of them run at once. Those that need a missing program, such as a browser, skip.
-test-all: WORKERS = 5
+test-all: WORKERS = 6
 test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, browsers, and last those that measure
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)

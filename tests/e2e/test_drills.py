@@ -64,6 +64,7 @@ def test_a_cluster_never_hears_of_a_node_whose_port_was_taken() -> None:
     assert broken_by("port") == []
 
 
+@pytest.mark.extended
 def test_after_a_partition_the_later_write_stands() -> None:
     """Two nodes against one that writes more: all read and write on, and their value is everywhere in the end."""
     assert broken_by("partition") == []

@@ -37,10 +37,14 @@ async def tried(node: Node, *options: str) -> int:
 
 @ensure_deferred
 @pytest.mark.long
-async def test_a_node_is_as_described(house: House) -> None:
+@pytest.mark.parametrize(
+    ("phases", "requests_min"),
+    [("examples,fuzzing", 100), pytest.param("examples,coverage,fuzzing", 400, marks=pytest.mark.extended)],
+)
+async def test_a_node_is_as_described(house: House, phases: str, requests_min: int) -> None:
     """Every operation but the endless one: statuses, headers, types and bodies; and it goes on answering."""
     node = await house.node("n1", options=["--cluster-size", "1"]).start()
-    assert await tried(node, "--exclude-path-regex", KEYS) > 400
+    assert await tried(node, "--phases", phases, "--exclude-path-regex", KEYS) > requests_min
     assert (await node.set(43)).status == 200
     assert await node.get() == "43"
 

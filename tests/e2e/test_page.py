@@ -30,6 +30,14 @@ KEEP_TEXTS = """
       new MutationObserver(() => texts.push(place.textContent)).observe(place, { childList: true });
     }
 """
+HOLD_REVIEW_TIMER = """
+    const later = setTimeout;
+    window.setTimeout = (f, ms) => {
+      if (ms !== 800) return later(f, ms);
+      window.releaseTimer = () => { window.setTimeout = later; f(); };
+    };
+"""
+"""The page ignores Enter for 800 ms after it shows a diff. On a busy machine the test needs longer than that."""
 WRITE, READ = "write-token-of-tests", "read-token-of-tests"
 
 
@@ -161,11 +169,13 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(house: Ho
     browser.tab_to("as-text")
     browser.press(Keys.ENTER)
     browser.tab_to("writing-go")
+    browser.script(HOLD_REVIEW_TIMER)
     browser.press(Keys.ENTER)
     assert browser.text("diff").split("\n") == ["- 42", '+ "on"']
     assert browser.focused() == "message"
     browser.press(Keys.ENTER)  # whoever pressed twice has not looked
     assert await nodes[1].get() == "42"
+    browser.script("releaseTimer()")
     browser.press("INC-9")
     browser.tab_to("author")
     browser.press("ann")
@@ -341,6 +351,7 @@ async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(house: 
 
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
 @ensure_deferred
+@pytest.mark.extended
 async def test_tabs_that_are_hidden_leave_room_for_the_one_that_is_shown(house: House, browser: Browser) -> None:
     """A browser has six connections to a host. Who is shown again connects at once, and nobody hears of a loss."""
     node = await house.node("n1").start()
@@ -397,13 +408,16 @@ async def test_a_token_is_asked_for(house: House, browser: Browser) -> None:
     assert browser.complaints() == []
 
 
+@pytest.mark.parametrize(
+    "looks", [[(320, True)], pytest.param([(1280, False), (768, True), (320, False)], marks=pytest.mark.extended)]
+)
 @ensure_deferred
-async def test_everybody_can_use_it(house: House, browser: Browser) -> None:
+async def test_everybody_can_use_it(house: House, browser: Browser, looks: list[tuple[int, bool]]) -> None:
     """At any width, in light and dark, by the rules of axe; with values that try to be markup, and long ones."""
     node = await house.node("n1").start()
     hostile = "<img src=x onerror=alert(1)>" + "x" * 300
     await node.call("PUT", "/v1/value", json={hostile: [hostile, {"a": list(range(50))}]})
-    for width, dark in ((1280, False), (768, True), (320, False)):
+    for width, dark in looks:
         browser.open(node.url, width, dark=dark)
         await browser.says("value", "<img src=x")
         assert browser.overflow() == 0, width

@@ -73,7 +73,7 @@ def test_one_seed_gives_one_run_in_every_process() -> None:
     """Write the same log, with the same virtual times, though texts have other hashes."""
     seen = []
     for hash_seed in ("1", "2"):
-        command = [sys.executable, "-m", "tests.simulation", "--seed", "2"]
+        command = [sys.executable, "-m", "tests.simulation", "--seed", "13"]
         done = subprocess.run(
             command, env={**os.environ, "PYTHONHASHSEED": hash_seed}, capture_output=True, text=True, check=True
         )

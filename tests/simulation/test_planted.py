@@ -37,12 +37,13 @@ KNOWN = {
 PLAYED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py plays, without any bug."""
 SCENARIOS = [each for each in dict.fromkeys(starmap(planted.scenario_of, KNOWN.items())) if each not in PLAYED]
-COSTLY_SEEDS = {10, 9004, 9127}
+CI_SEEDS = {1, 2, 8, 13, 121}
+"""Seeds of small clusters. Most find several bugs, or are played by test_campaign.py anyway."""
 
 
 def case(*values: object, seed: int) -> object:
-    """Return the parameters of a test, which CI omits if the seed is costly."""
-    return pytest.param(*values, marks=[pytest.mark.extended] * (seed in COSTLY_SEEDS))
+    """Return the parameters of a test, which CI omits unless its seed is in CI_SEEDS."""
+    return pytest.param(*values, marks=[pytest.mark.extended] * (seed not in CI_SEEDS))
 
 
 @pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
