@@ -22,7 +22,6 @@ from onevalue.node.copied import home_of
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.lag import LagProbe
 from onevalue.node.own_address import own_address
-from onevalue.node.process import open_files_max
 from onevalue.node.reloading import make_reloader
 from onevalue.node.self_report import ChangeLines, DebugLine, log_start, named_by_container, renamed, warn
 from onevalue.node.world import World
@@ -49,6 +48,8 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
         ConfigError: a key, keyring or token file is unusable.
         JournalError: the journal is damaged, locked or unreadable.
     """
+    from onevalue.node.process import open_files_max  # noqa: PLC0415  # Unix only, and `simulate` runs on Windows
+
     if reactor is None:
         from twisted.internet import reactor  # noqa: PLC0415  # importing it installs the default reactor
     envelope, save_keys = _read_keys(config)
