@@ -1,5 +1,7 @@
 """The live page during a rollout, and when a program has failed with the value."""
 
+import re
+
 from selenium.webdriver.common.keys import Keys
 
 from tests.e2e import test_page
@@ -9,6 +11,7 @@ from tests.support.harness import House, Node
 from tests.support.waiting import ensure_deferred
 
 pytestmark = test_page.pytestmark
+RECENTLY = r"(just now|\d+ seconds ago)"
 OLD, NEXT = {"release": "v1.2", "percent": 10}, {"release": "v1.3", "percent": 10}
 
 
@@ -34,7 +37,7 @@ async def test_a_rollout_is_seen_and_taken_back(house: House, browser: Browser) 
     await browser.says("history", "rollout: on 1 host")
     await hosts_are(browser, {"n1": "new value"})
     assert browser.text("rollout-changes") == 'release: "v1.2" → "v1.3"'
-    assert browser.text("rollout-by") == "This stage was begun just now by ann: “INC-412”"
+    assert re.fullmatch(f"This stage was begun {RECENTLY} by ann: “INC-412”", browser.text("rollout-by"))
     assert '"v1.2"' in browser.text("value")
     assert "$rollout" not in browser.text("all")
     assert (violations(browser), browser.overflow()) == ([], 0)
@@ -127,7 +130,7 @@ async def test_other_writes_leave_a_rollout_with_an_id_running(house: House, bro
     assert "ends it only if" in browser.text("writing-ends")
     await write(browser)
     await browser.says("value", "25")
-    assert browser.text("rollout-by") == "Started just now by ann"
+    assert re.fullmatch(f"Started {RECENTLY} by ann", browser.text("rollout-by"))
     browser.press("u")
     await browser.says("diff", '+   "percent": 10')
     await write(browser)

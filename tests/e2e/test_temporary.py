@@ -69,10 +69,10 @@ async def test_another_host_takes_it_back(house: House) -> None:
     one, two, three = await house.cluster(3)
     await printed(one, house, "set", '{"debug": false}')
     await two.holds('{"debug":false}')
-    await printed(one, house, "set", ".debug=true", "--for", "1s")
-    await at_once(*(node.holds('{"debug":true}') for node in (two, three)))
+    await printed(one, house, "set", ".debug=true", "--for", "2s", "--ack", "all")
     await one.kill()
     await at_once(*(node.holds('{"debug":false}', 40.0) for node in (two, three)))
+    assert (await two.value())["message"] == "override expired"
     await one.start()
     await one.holds('{"debug":false}')
 

@@ -13,7 +13,7 @@ from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 
 from tests.support.prepared import ERRORS_SUFFIX, STATUS_SUFFIX, Forker
-from tests.support.waiting import HopelessError, eventually, reactor
+from tests.support.waiting import POLL_S, HopelessError, eventually, reactor
 
 ENV = "/usr/bin/env"
 OUTPUT_SHOWN = 6000
@@ -63,7 +63,7 @@ class Program(ABC):
         async def has_ended() -> bool:
             return not self.running
 
-        await eventually(has_ended, within_s, f"{self.name} has ended")
+        await eventually(has_ended, within_s, f"{self.name} has ended", POLL_S)  # this check is free
         assert self.status is not None
         return self.status
 

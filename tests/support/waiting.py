@@ -33,7 +33,9 @@ async def pause(seconds: float) -> None:
     await deferLater(reactor, seconds, lambda: None)
 
 
-async def eventually(check: Callable[[], Awaitable[T]], within_s: float, what: str) -> T:
+async def eventually(
+    check: Callable[[], Awaitable[T]], within_s: float, what: str, poll_max_s: float = POLL_MAX_S
+) -> T:
     """Return the first true result of `check`. Call it again and again, and raise AssertionError if it takes too long.
 
     `within_s` is enough on an idle machine.
@@ -52,7 +54,7 @@ async def eventually(check: Callable[[], Awaitable[T]], within_s: float, what: s
         waited_s = time.monotonic() - begun
         if waited_s > PATIENCE * within_s:
             raise AssertionError(f"not within {PATIENCE * within_s:g} s: {what}; last: {last!r}")
-        await pause(min(max(POLL_S, waited_s / 5), POLL_MAX_S))
+        await pause(min(max(POLL_S, waited_s / 5), poll_max_s))
 
 
 def started(work: Coroutine[Any, Any, T]) -> "Deferred[T]":
