@@ -59,9 +59,9 @@ figures: $(VENV)/installed-plot ## figures of docs/simulation.md; ARGS="spread d
 bench: $(VENV)/installed-flags ## the tables of docs/benchmarks.md; needs wrk
 	$(BIN)/python -m tools.bench $(ARGS)
 
-simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, and bugs that are planted and must be found
+simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then injected bugs that must be detected
 	$(BIN)/python -m tests.simulation --seeds $(SEEDS) $(ARGS)
-	$(BIN)/python -m tests.simulation.planted
+	$(BIN)/python -m tests.simulation.injected_bugs
 	$(BIN)/python -m tests.simulation.strict --seeds $(SEEDS)
 	$(BIN)/python -m tests.simulation.once --seeds $(SEEDS) --rounds 1
 

@@ -7,7 +7,7 @@ from onevalue.common.errors import ConfigError, JournalError
 from onevalue.node import process
 from onevalue.node.options import Options
 from onevalue.node.service import Node
-from onevalue.node.systemd import Notices, take_manager
+from onevalue.node.systemd import SystemdNotifier, take_manager
 from onevalue.web.server.factory import CALLERS_MAX, CONNECTIONS_MAX, FILES_RESERVED
 
 __all__ = ["Options", "makeService"]
@@ -32,7 +32,7 @@ def makeService(options: Options) -> Node:
     reloader = node.getServiceNamed("reloader")
     node.add(process.ProcessService(reactor, reloader.reload))
     if systemd is not None:
-        notices = Notices(reactor, systemd, node.parts)
+        notices = SystemdNotifier(reactor, systemd, node.parts)
         reloader.around = notices.reloading
         node.stop_order.insert(0, notices.stopping)
         node.add(notices)  # stops last: it feeds the watchdog during a slow stop

@@ -17,7 +17,7 @@ from twisted.logger import (
 )
 from twisted.python.usage import UsageError
 
-from onevalue.cli.verb import Exit
+from onevalue.cli.subcommand import Exit
 from onevalue.daemon import makeService
 from onevalue.node.options import Options
 from onevalue.node.process import stop

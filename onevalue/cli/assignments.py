@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from itertools import combinations
 from typing import NamedTuple, TextIO
 
-from onevalue.cli.typed import json_meant, set_line, typed_value
-from onevalue.cli.verb import IN_BRACKETS, CommandError, UsageError, json_text, printable, shortened
+from onevalue.cli.subcommand import IN_BRACKETS, CommandError, UsageError, json_text, printable, shortened
+from onevalue.cli.value_arguments import json_meant, set_line, typed_value
 from onevalue.document.paths import Path, patch_at, path_text, take_path
 from onevalue.document.values import Value
 

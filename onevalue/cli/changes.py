@@ -4,9 +4,9 @@ import difflib
 from collections.abc import Mapping, Sequence
 from typing import TextIO
 
-from onevalue.cli.text import Style, indented, styled
-from onevalue.cli.verb import json_text, printable, shortened, utc
-from onevalue.client.answers import Reading
+from onevalue.cli.subcommand import json_text, printable, shortened, utc
+from onevalue.cli.terminal import Style, indented, styled
+from onevalue.client.responses import Reading
 from onevalue.document.paths import ABSENT, Path, changed_paths, find, path_of, path_text, text_at
 from onevalue.document.values import Value, is_same
 from onevalue.store.reports import step_between

@@ -3,10 +3,10 @@
 import argparse
 from typing import TextIO
 
-from onevalue.cli.cautions import tell_cautions
+from onevalue.cli.flag_warnings import tell_cautions
 from onevalue.cli.sources import content_of, value_from
-from onevalue.cli.typed import FILE_MARK, typed_value
-from onevalue.cli.verb import CommandError, Exit, Verb, printable
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, printable
+from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.common.errors import ConfigError
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.schema import SCHEMA_SIZE_MAX, Schema
@@ -55,4 +55,4 @@ def _schema(path: str) -> Schema:
         raise ConfigError(f"--schema: {path} {error}") from None
 
 
-CHECK = Verb(add_check_options, check)
+CHECK = Subcommand(add_check_options, check)

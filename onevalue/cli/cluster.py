@@ -10,13 +10,12 @@ from pathlib import Path
 from typing import Any, TextIO
 from urllib.parse import urlencode
 
-from onevalue.cli.fleet import ANSWERS_TIME_S, fleet_of, tell_troubles
+from onevalue.cli.fleet import ANSWERS_TIME_S, fleet_of, print_problems
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.text import Style, json_for, styled, write_json
-from onevalue.cli.verb import (
+from onevalue.cli.subcommand import (
     Exit,
+    Subcommand,
     UsageError,
-    Verb,
     cell,
     path_in,
     seconds,
@@ -24,11 +23,12 @@ from onevalue.cli.verb import (
     table,
     within,
 )
-from onevalue.client.answers import Answer, Document, document_of
+from onevalue.cli.terminal import Style, json_for, styled, write_json
+from onevalue.client.responses import Document, Response, document_of
 from onevalue.common.errors import ClientError, RefusedError, RemoteProtocolError
 from onevalue.common.key_text import decode_key, encode_key
 from onevalue.common.limits import QUERY_TIME_MAX_S
-from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG, version_told
+from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG, reported_version
 from onevalue.common.text_files import text_of
 
 PAYLOAD_SIZE_MAX = 65536
@@ -64,11 +64,11 @@ def members(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     out.write(_members_table(document, out))
     out.flush()  # the hosts may take a moment to answer
     with suppress(ClientError, RemoteProtocolError):  # the list is complete without
-        troubles = fleet_of(nodes, ANSWERS_TIME_S).troubles
+        problems = fleet_of(nodes, ANSWERS_TIME_S).problems
         if not out.isatty():  # scripts would take "n3 is down" for one more member, and the table shows it
             names = {cell(member.get("name")) for member in document["members"]}
-            troubles = tuple(each for each in troubles if each.text.partition(" ")[0] not in names)
-        tell_troubles(troubles, out)
+            problems = tuple(each for each in problems if each.text.partition(" ")[0] not in names)
+        print_problems(problems, out)
     return Exit.DONE
 
 
@@ -103,7 +103,7 @@ def _milliseconds(rtt_s: object) -> str:
 
 
 def _version(tags: object) -> str:
-    return cell((version_told(tags) if isinstance(tags, dict) else None) or "-")
+    return cell((reported_version(tags) if isinstance(tags, dict) else None) or "-")
 
 
 def _tags(tags: object, *, without: Sequence[str]) -> str:
@@ -259,7 +259,7 @@ def keys(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def _ask_about_keys(options: argparse.Namespace) -> Answer:
+def _ask_about_keys(options: argparse.Namespace) -> Response:
     if options.action == "list":
         if options.key_file is not None:
             raise UsageError("keys list takes no --key-file")
@@ -321,8 +321,8 @@ def _objects(obj: Any) -> Sequence[Mapping[str, Any]]:
     return obj
 
 
-MEMBERS = Verb(add_members_options, members)
-QUERY = Verb(add_query_options, query)
-EVENT = Verb(add_event_options, event)
-FORCE_LEAVE = Verb(add_force_leave_options, force_leave)
-KEYS = Verb(add_keys_options, keys)
+MEMBERS = Subcommand(add_members_options, members)
+QUERY = Subcommand(add_query_options, query)
+EVENT = Subcommand(add_event_options, event)
+FORCE_LEAVE = Subcommand(add_force_leave_options, force_leave)
+KEYS = Subcommand(add_keys_options, keys)

@@ -5,7 +5,7 @@ from importlib import import_module
 from typing import Any, TextIO
 
 from onevalue.cli.main import RUN, VERBS
-from onevalue.cli.verb import Exit, Verb
+from onevalue.cli.subcommand import Exit, Subcommand
 
 SHELLS = ("bash", "zsh", "fish")
 
@@ -61,4 +61,4 @@ def _safe(text: str) -> str:
     return text.partition(". ")[0].replace("%", "%%")
 
 
-COMPLETION = Verb(add_completion_options, completion)
+COMPLETION = Subcommand(add_completion_options, completion)

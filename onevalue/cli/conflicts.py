@@ -6,9 +6,9 @@ The command never repeats its write: the other one may be a kill switch, thrown 
 from contextlib import suppress
 
 from onevalue.cli.changes import credit
-from onevalue.cli.verb import printable
-from onevalue.client.answers import Reading, document_of
+from onevalue.cli.subcommand import printable
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of
 from onevalue.common.errors import ClientError, OvertakenError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG, VERSION_TAG
 from onevalue.document.paths import changed_paths, path_text, text_at

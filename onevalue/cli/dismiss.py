@@ -7,10 +7,10 @@ from urllib.parse import urlencode
 
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.status import conflict_lines
-from onevalue.cli.text import write_json
-from onevalue.cli.verb import CommandError, Exit, Verb, add_path, cell, printable
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, add_path, cell, printable
+from onevalue.cli.terminal import write_json
 from onevalue.cli.writing import add_message_option, author
-from onevalue.client.answers import document_of
+from onevalue.client.responses import document_of
 from onevalue.document.paths import path_text
 
 
@@ -48,4 +48,4 @@ def dismiss(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     return Exit.DONE
 
 
-DISMISS = Verb(add_dismiss_options, dismiss)
+DISMISS = Subcommand(add_dismiss_options, dismiss)

@@ -11,14 +11,14 @@ from contextlib import contextmanager
 from pathlib import Path as FilePath
 from typing import TextIO
 
-from onevalue.cli.asking import ask
-from onevalue.cli.cautions import tell_cautions
 from onevalue.cli.changes import changes, credit, diff
+from onevalue.cli.flag_warnings import tell_cautions
 from onevalue.cli.get import part_in
 from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.prompts import ask
 from onevalue.cli.sources import value_from
-from onevalue.cli.text import indented
-from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, add_path
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, add_path
+from onevalue.cli.terminal import indented
 from onevalue.cli.writing import (
     Write,
     add_message_option,
@@ -26,7 +26,7 @@ from onevalue.cli.writing import (
     replacement,
     warn_of_rollout,
 )
-from onevalue.client.answers import Reading, reading_of
+from onevalue.client.responses import Reading, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.document.paths import (
     MergeConflictError,
@@ -166,4 +166,4 @@ def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
             theirs = with_part(theirs, conflict.path, find(ours, conflict.path, find(base, conflict.path, None)))
 
 
-EDIT = Verb(add_edit_options, edit)
+EDIT = Subcommand(add_edit_options, edit)

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple, TextIO
 
-from onevalue.cli.text import Style, styled
-from onevalue.cli.verb import Exit, cell
-from onevalue.client.answers import Document, document_of
+from onevalue.cli.subcommand import Exit, cell
+from onevalue.cli.terminal import Style, styled
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 
 SETTLE_TIME_S = 1.0
@@ -24,31 +24,31 @@ NAMED_MAX = 100
 """Largest fleet whose hosts are all asked, and told one by one. Of a larger one the node says how it is."""
 
 
-class ToldTrouble(NamedTuple):
+class ReportedProblem(NamedTuple):
     """Something that is wrong: what, what mends it, whether it concerns this host, and whether it may pass soon."""
 
     text: str
-    mend: str = ""
+    remedy: str = ""
     here: bool = False
     waits: bool = False
 
 
 @dataclass(frozen=True)
-class FleetAnswer:
+class FleetReport:
     """How all hosts are.
 
     Attributes:
         expected: how many hosts should be there.
         have: how many have the value, of those that were asked; None if the node does not know.
         asked: how many were asked.
-        troubles: all that is wrong, the worst first.
+        problems: all that is wrong, the worst first.
         document: the whole answer.
     """
 
     expected: int
     have: int | None
     asked: int
-    troubles: tuple[ToldTrouble, ...]
+    problems: tuple[ReportedProblem, ...]
     document: Document
 
     @property
@@ -73,10 +73,10 @@ class FleetAnswer:
     @property
     def exit(self) -> Exit:
         """The exit status that says who is in trouble."""
-        return Exit.DONE if not self.troubles else Exit.ERROR if any(t.here for t in self.troubles) else Exit.OTHERS
+        return Exit.DONE if not self.problems else Exit.ERROR if any(t.here for t in self.problems) else Exit.OTHERS
 
 
-def fleet_of(nodes: Nodes, settle_time_s: float = SETTLE_TIME_S) -> FleetAnswer:
+def fleet_of(nodes: Nodes, settle_time_s: float = SETTLE_TIME_S) -> FleetReport:
     """Return how all hosts are. The node answers when all have its value, or time is up.
 
     Raises:
@@ -91,21 +91,21 @@ def fleet_of(nodes: Nodes, settle_time_s: float = SETTLE_TIME_S) -> FleetAnswer:
     return fleet_in(document_of(answer))
 
 
-def fleet_in(document: Document) -> FleetAnswer:
+def fleet_in(document: Document) -> FleetReport:
     """Read the answer of a node. Raise RemoteProtocolError if it does not say how the hosts are."""
     try:
         told = document["health"]["troubles"]
-        troubles = tuple(
-            ToldTrouble(cell(t["text"]), cell(t["mend"]), t["here"] is True, t["waits"] is True) for t in told
+        problems = tuple(
+            ReportedProblem(cell(t["text"]), cell(t["mend"]), t["here"] is True, t["waits"] is True) for t in told
         )
         expected, have, asked = (document[name] for name in ("expected", "have", "asked"))
     except (KeyError, TypeError):
         raise RemoteProtocolError("the answer does not say how the hosts are") from None
     if not isinstance(expected, int) or not isinstance(have, int | None) or not isinstance(asked, int):
         raise RemoteProtocolError("the answer does not count the hosts")
-    return FleetAnswer(expected, have, asked, troubles, document)
+    return FleetReport(expected, have, asked, problems, document)
 
 
-def tell_troubles(troubles: Iterable[ToldTrouble], out: TextIO) -> None:
+def print_problems(problems: Iterable[ReportedProblem], out: TextIO) -> None:
     """Write a line for each trouble."""
-    out.writelines(f"{styled(t.text, Style.WARNING if t.waits else Style.BAD, out)}\n" for t in troubles)
+    out.writelines(f"{styled(t.text, Style.WARNING if t.waits else Style.BAD, out)}\n" for t in problems)

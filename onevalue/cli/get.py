@@ -5,17 +5,17 @@ from typing import TextIO
 from urllib.parse import urlencode
 
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.text import write_json
-from onevalue.cli.verb import (
+from onevalue.cli.subcommand import (
     CommandError,
     Exit,
-    Verb,
+    Subcommand,
     add_path,
     printable,
     seconds,
     within,
 )
-from onevalue.client.answers import reading
+from onevalue.cli.terminal import write_json
+from onevalue.client.responses import reading
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
 from onevalue.document.paths import PartError, Path, part_of, path_text
 from onevalue.document.values import Value
@@ -87,11 +87,11 @@ def part_in(value: Value, path: Path) -> Value:
     try:
         return part_of(value, path)
     except PartError as error:
-        from onevalue.cli.slips import part_meant  # noqa: PLC0415  # only for the error message
+        from onevalue.cli.assignment_checks import part_meant  # noqa: PLC0415  # only for the error message
 
         meant = part_meant(value, path)
         hint = "" if meant is None else f". Do you mean {path_text(meant)}?"
         raise CommandError(printable(f"{error}{hint}")) from None
 
 
-GET = Verb(add_get_options, get)
+GET = Subcommand(add_get_options, get)

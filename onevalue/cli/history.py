@@ -7,11 +7,10 @@ from typing import TextIO
 
 from onevalue.cli.changes import changed_at, changes_by, credit, entry, others_in
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.text import write_json
-from onevalue.cli.verb import (
+from onevalue.cli.subcommand import (
     CommandError,
     Exit,
-    Verb,
+    Subcommand,
     add_path,
     cell,
     json_text,
@@ -21,8 +20,9 @@ from onevalue.cli.verb import (
     utc,
     within,
 )
-from onevalue.client.answers import Document, Reading, document_of, reading_of
+from onevalue.cli.terminal import write_json
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import path_text
 from onevalue.store.state import State
@@ -152,4 +152,4 @@ def entries_in(document: Document, name: str = "history") -> list[Reading]:
     return [reading_of(each) for each in entries]
 
 
-HISTORY = Verb(add_history_options, history)
+HISTORY = Subcommand(add_history_options, history)

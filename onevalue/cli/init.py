@@ -11,7 +11,7 @@ from pathlib import Path
 from shlex import join, quote
 from typing import TextIO
 
-from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, path_in
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, path_in
 from onevalue.common.key_text import encode_key
 from onevalue.common.option_text import items
 
@@ -148,4 +148,4 @@ def _is_here(host: str) -> bool:
     return True
 
 
-INIT = Verb(add_init_options, init)
+INIT = Subcommand(add_init_options, init)

@@ -16,8 +16,8 @@ from difflib import get_close_matches
 from importlib import import_module
 from typing import NoReturn
 
-from onevalue.cli.text import write_json
-from onevalue.cli.verb import CommandError, Exit, UsageError, Verb
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError
+from onevalue.cli.terminal import write_json
 from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,
@@ -142,7 +142,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 def _carry_out(chosen: str, words: Sequence[str]) -> int:
     if chosen not in VERBS:
-        from onevalue.cli.habits import command_meant  # noqa: PLC0415  # few people need it
+        from onevalue.cli.suggestions import command_meant  # noqa: PLC0415  # few people need it
 
         close = (f"onevalue {each}" for each in get_close_matches(chosen, VERBS, 1))
         line = command_meant(chosen) or next(close, None)
@@ -168,12 +168,12 @@ def _carry_out(chosen: str, words: Sequence[str]) -> int:
     return status
 
 
-def _ask(name: str, verb: Verb, words: Sequence[str]) -> int:
+def _ask(name: str, verb: Subcommand, words: Sequence[str]) -> int:
     """Read the options of a verb, run it, and write its errors. Raise OSError if standard output cannot be written."""
     parser = _parser(name, verb)
     options, unknown = parser.parse_known_args(words)
     if unknown:
-        from onevalue.cli.habits import option_meant  # noqa: PLC0415  # few people need it
+        from onevalue.cli.suggestions import option_meant  # noqa: PLC0415  # few people need it
 
         parser.error(f"unrecognized arguments: {' '.join(unknown)}{option_meant(name, unknown, words)}")
     try:
@@ -188,7 +188,7 @@ def _ask(name: str, verb: Verb, words: Sequence[str]) -> int:
         return _say(error, Exit.ERROR)
 
 
-def _parser(name: str, verb: Verb) -> Parser:
+def _parser(name: str, verb: Subcommand) -> Parser:
     form = argparse.RawDescriptionHelpFormatter
     parser = Parser(prog=f"onevalue {name}", epilog=EXITS_AT, formatter_class=form, add_help=False)
     verb.add_options(parser)

@@ -4,7 +4,7 @@ import argparse
 import ssl
 from pathlib import Path
 
-from onevalue.cli.verb import UsageError, path_in, seconds
+from onevalue.cli.subcommand import UsageError, path_in, seconds
 from onevalue.client.http import trusted_in
 from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, variable
 

@@ -5,8 +5,8 @@ This file can go when clusters are no longer upgraded from versions before 0.2.0
 
 from collections.abc import Iterator
 
-from onevalue.client.answers import Document, document_of
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 
 SPREAD_TIME_S = 0.1
@@ -23,7 +23,7 @@ def older_fleet(nodes: Nodes) -> Document:
             if "http" in each["tags"] and each["status"] != "left"
         ]
         down = [each["name"] for each in hosts if each["condition"] == "down"]
-        troubles = [_trouble(text, here=True) for text in _own(status)] + [_trouble(f"{name} is down") for name in down]
+        problems = [_problem(text, here=True) for text in _own(status)] + [_problem(f"{name} is down") for name in down]
     except (KeyError, TypeError):
         raise RemoteProtocolError("the answer is no list of members") from None
     up = len(hosts) - len(down)
@@ -32,7 +32,7 @@ def older_fleet(nodes: Nodes) -> Document:
         "asked": up,
         "have": 1 if up == 1 else None,
         "members": hosts,
-        "health": {"level": "bad" if troubles else "good", "troubles": troubles},
+        "health": {"level": "bad" if problems else "good", "troubles": problems},
         "state": _newest(nodes),
     }
 
@@ -46,7 +46,7 @@ def _own(status: Document) -> Iterator[str]:
             yield f"the {what}: {why}"
 
 
-def _trouble(text: str, *, here: bool = False) -> Document:
+def _problem(text: str, *, here: bool = False) -> Document:
     return {"text": text, "mend": "", "here": here, "waits": False}
 
 

@@ -1,6 +1,6 @@
 """The verb `once`: run a command on exactly one host of the fleet.
 
-`client/task_turn.py` decides, and `task_player.py` carries out its steps.
+`client/task_attempt.py` decides, and `task_player.py` carries out its steps.
 """
 
 import argparse
@@ -10,14 +10,14 @@ import time
 from fnmatch import fnmatchcase
 from typing import TextIO
 
+from onevalue.cli.exec_errors import why_missing
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.program import why_missing
-from onevalue.cli.task_player import ROUTE, Player, why_refused
-from onevalue.cli.text import json_for, span
-from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, cell, seconds, table, utc, within
-from onevalue.client.answers import Document, document_of
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, cell, seconds, table, utc, within
+from onevalue.cli.task_runner import ROUTE, TaskRunner, why_refused
+from onevalue.cli.terminal import json_for, span
 from onevalue.client.nodes import Nodes
-from onevalue.client.task_turn import BUSY, FAILED, SILENCE_MAX_S, Turn
+from onevalue.client.responses import Document, document_of
+from onevalue.client.task_attempt import BUSY, FAILED, SILENCE_MAX_S, TaskAttempt
 from onevalue.common.errors import ClientError
 from onevalue.common.voters import TASK_KEEP_MAX_S
 
@@ -87,7 +87,7 @@ def once(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         return _forget_old(nodes, options.forget, options.older_than, out)
     if options.forget and "*" in options.forget:
         raise UsageError(f"once: a pattern needs an age: onevalue once --forget '{options.forget}' --older-than 30d")
-    turn = Turn(
+    turn = TaskAttempt(
         options.forget or options.task,
         secrets.token_hex(6),
         time.monotonic,
@@ -98,8 +98,8 @@ def once(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         date=utc,
     )
     if options.forget:
-        return Player(nodes, [], err).play(turn.forget())
-    return Player(nodes, _command(options.task, options.command, err), err).run(turn)
+        return TaskRunner(nodes, [], err).play(turn.forget())
+    return TaskRunner(nodes, _command(options.task, options.command, err), err).run(turn)
 
 
 def _command(name: str, words: list[str], err: TextIO) -> list[str]:
@@ -151,4 +151,4 @@ def _table(answer: Document) -> str:
     return table(("TASK", "HOST", "BEGAN", "ENDED"), rows) if rows else "no host has run a task\n"
 
 
-ONCE = Verb(add_once_options, once)
+ONCE = Subcommand(add_once_options, once)

@@ -1,7 +1,7 @@
 """Run a program once for each write of a fleet: `onevalue watch --own-writes`, the same on every host.
 
 Each node's history has all writes that its own clients have made. So nobody has to agree who tells what. `OwnWrites`
-finds those that are new, and `Told` keeps the last one that was told in a file, for the next start.
+finds those that are new, and `Cursor` keeps the last one that was told in a file, for the next start.
 """
 
 import json
@@ -16,12 +16,12 @@ from pathlib import Path
 
 from onevalue.cli.changes import changes_by, others_in
 from onevalue.cli.history import LIMIT_MAX, entries_in
-from onevalue.cli.running import STOP_TIME_MAX_S, EndedError, Program, environment, handling, stop_signals
-from onevalue.cli.verb import UsageError, json_text, shortened
-from onevalue.client.answers import Reading, document_of
-from onevalue.client.event_stream import Following
-from onevalue.client.hearing import Heard, Silence, hear
+from onevalue.cli.program_runner import STOP_TIME_MAX_S, EndedError, Program, environment, handling, stop_signals
+from onevalue.cli.subcommand import UsageError, json_text, shortened
+from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of
+from onevalue.client.subscription import Disconnected, Received, hear
 from onevalue.common.errors import ClientError
 from onevalue.document.paths import differences, path_text, with_part_of
 from onevalue.document.values import Value, is_same
@@ -45,7 +45,7 @@ Key = tuple[str, float]
 
 
 @dataclass(frozen=True)
-class News:
+class LocalWrite:
     """A write that a client has made at this node.
 
     Attributes:
@@ -95,7 +95,7 @@ class News:
         return old, new
 
 
-class Told:
+class Cursor:
     """The file that keeps which write was told last.
 
     Attributes:
@@ -141,7 +141,7 @@ class OwnWrites:
         tell: gets a sentence at the first start.
     """
 
-    def __init__(self, nodes: Nodes, told: Told, tell: Callable[[str], None]) -> None:
+    def __init__(self, nodes: Nodes, told: Cursor, tell: Callable[[str], None]) -> None:
         self._nodes = nodes
         self._told = told
         self._tell = tell
@@ -149,7 +149,7 @@ class OwnWrites:
         self._begun = False
         self._heard: Reading | None = None
 
-    def find(self, heard: Reading) -> Sequence[News]:
+    def find(self, heard: Reading) -> Sequence[LocalWrite]:
         """Return the new ones, the oldest first. `heard` is the newest state that the node has sent.
 
         Raises:
@@ -170,11 +170,11 @@ class OwnWrites:
                 others.append(each)
             elif _key(each) not in self._seen:
                 older = (other.state for other in entries[at + 1 :] if other.generation < each.generation)
-                found.append(News(each, next(older, None)))
+                found.append(LocalWrite(each, next(older, None)))
         self._see(others)
         return found[::-1]
 
-    def told(self, news: News) -> None:
+    def told(self, news: LocalWrite) -> None:
         """Do not find this one again. Raise OSError if the file cannot be written."""
         self._see([news.reading])
         self._told.save(_key(news.reading))
@@ -222,7 +222,7 @@ def _is_decided(reading: Reading, name: object) -> bool:
     return reading.state.is_strict and reading.state.origin == name
 
 
-class Teller:
+class WriteNotifier:
     """Runs the program for one new write after the other. A signal ends that, but not in the middle of a run.
 
     Args:
@@ -239,7 +239,7 @@ class Teller:
         self._writes = writes
         self._tell = tell
         self._all_writes = all_writes
-        self._waiting: list[News] = []
+        self._waiting: list[LocalWrite] = []
         self._runs = self._ended = False
 
     def go_on(self, heard: Reading) -> None:
@@ -278,7 +278,7 @@ class Teller:
             self._program.progress.end(ok=True)
         return bool(self._waiting)
 
-    def _is_told(self, news: News) -> bool:
+    def _is_told(self, news: LocalWrite) -> bool:
         """Run the program for a write, unless it changed nothing. Return False if that is to be done again."""
         if self._all_writes or not news.changes_nothing:
             text = json_text(news.reading.state.newest)
@@ -310,7 +310,10 @@ def tell_own_writes(
     """
     if len(nodes.urls) > 1:
         raise UsageError("--own-writes is about one node, and these are several. Name that of this host with --url")
-    teller, following = Teller(program, OwnWrites(nodes, Told(path), tell), tell, all_writes=all_writes), Following()
+    teller, following = (
+        WriteNotifier(program, OwnWrites(nodes, Cursor(path), tell), tell, all_writes=all_writes),
+        StateFollower(),
+    )
     lost = False
     with (
         suppress(EndedError),
@@ -318,13 +321,13 @@ def tell_own_writes(
     ):
         for event in hear(nodes, following, secrets.SystemRandom(), time.sleep):
             match event:
-                case Silence():
+                case Disconnected():
                     if event.refusal:
                         raise event.refusal
                     if not lost:
                         tell(f"{event.url} is not heard, trying again and again: {event.reason}")
                     lost = True
-                case Heard():  # also a heartbeat: what has failed is tried again
+                case Received():  # also a heartbeat: what has failed is tried again
                     if lost:
                         tell(f"{event.url} is heard")
                     lost = False

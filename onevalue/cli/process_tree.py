@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from onevalue.cli.program import plain_script
+from onevalue.cli.exec_errors import plain_script
 
 SHELL = "/bin/sh"
 PROC = Path("/proc")

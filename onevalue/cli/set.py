@@ -6,27 +6,27 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TextIO
 
+from onevalue.cli.assignment_checks import mistakes_in, reject_mistakes
 from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
-from onevalue.cli.cautions import plain_flags, tell_missed
+from onevalue.cli.flag_warnings import plain_flags, tell_missed
 from onevalue.cli.history import past
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.slips import refuse_slips, slips_in
 from onevalue.cli.sources import STANDARD_INPUT
-from onevalue.cli.temporary import add_for_option
-from onevalue.cli.typed import FILE_MARK, typed_value, whole_value
-from onevalue.cli.verb import (
+from onevalue.cli.subcommand import (
     Exit,
+    Subcommand,
     UsageError,
-    Verb,
     acks,
     seconds,
     tag_or_any,
     tag_or_generation,
     within,
 )
+from onevalue.cli.ttl import add_for_option
+from onevalue.cli.value_arguments import FILE_MARK, typed_value, whole_value
 from onevalue.cli.writing import Write, add_message_option, carry_out, confirm_rollout_end, replacement
-from onevalue.client.answers import Reading
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
 from onevalue.document.non_json_literals import as_written
@@ -114,7 +114,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         write = Write(value, value)
         if as_written(number := "".join(options.value).strip()):
             assignments, before = [Assignment((), value, number)], nodes.whole()
-            refuse_slips(assignments, before.value)
+            reject_mistakes(assignments, before.value)
         elif out.isatty() and not options.json:
             before = nodes.whole()  # only a terminal shows what was there
         elif plain_flags(value):
@@ -138,7 +138,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         others = [each for each in assignments if each not in missed]
         new_parts = not out.isatty() or options.json  # else it shows all that has changed
         err.writelines(
-            f"onevalue: written, and {each}\n" for each in slips_in(others, before.value, new_parts=new_parts)
+            f"onevalue: written, and {each}\n" for each in mistakes_in(others, before.value, new_parts=new_parts)
         )
     return Exit.DONE
 
@@ -146,7 +146,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 def _change_of_parts(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write, Reading]:
     """Return the write that carries out assignments such as `.percent=25`, and the present state."""
     before = nodes.whole()
-    refuse_slips(assignments, before.value)
+    reject_mistakes(assignments, before.value)
     patch = patch_of(assignments, before.value)
     return Write(patch, patched(before.value, patch), method="PATCH"), before
 
@@ -171,4 +171,4 @@ def _value_of(options: argparse.Namespace, err: TextIO) -> Value:
     return whole_value(options.value, err)
 
 
-SET = Verb(add_set_options, set_)
+SET = Subcommand(add_set_options, set_)

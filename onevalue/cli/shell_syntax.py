@@ -7,7 +7,7 @@ import re
 import shlex
 from typing import TextIO
 
-from onevalue.cli.verb import UsageError
+from onevalue.cli.subcommand import UsageError
 
 _QUOTED = re.compile(r"""\\.|'[^']*'|"(?:[^"\\]|\\.)*\"""", re.DOTALL)
 _QUOTED_VARIABLE = re.compile(r'"\$\{?\w+\}?"')

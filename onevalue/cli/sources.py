@@ -3,7 +3,7 @@
 import sys
 from typing import TextIO
 
-from onevalue.cli.verb import path_in
+from onevalue.cli.subcommand import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.text_files import text_of
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value

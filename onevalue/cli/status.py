@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from shutil import get_terminal_size
 from typing import TextIO
 
-from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetAnswer, fleet_of
+from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.temporary import lines_of
-from onevalue.cli.text import Style, ago, span, styled, write_json
-from onevalue.cli.verb import CELL_SHOWN_MAX, Exit, Verb, cell, json_text, pairs, shortened, utc
-from onevalue.client.answers import Document, document_of
+from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, shortened, utc
+from onevalue.cli.terminal import Style, ago, span, styled, write_json
+from onevalue.cli.ttl import lines_of
+from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import plain
@@ -82,18 +82,18 @@ def _everything(document: Document) -> str:
     return pairs(shown)
 
 
-def _summary(document: Document, fleet: FleetAnswer, out: TextIO) -> dict[str, str]:
+def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
     """Return the six lines, each by its name, and one more during a rollout, and if something can be mended."""
     state = document.get("state")
     if not isinstance(state, dict):
         raise RemoteProtocolError("the answer has no state")
     me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
     # This host first: while it is cut off, say, it cannot tell whether the others need anything.
-    first = [trouble for trouble in fleet.troubles if trouble.here and trouble.mend] or fleet.troubles
-    mends = "; ".join(dict.fromkeys(trouble.mend for trouble in first if trouble.mend))
+    first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
+    remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
     return {
         "health": _health(fleet, out),
-        **({"mend": mends} if mends else {}),
+        **({"mend": remedies} if remedies else {}),
         "value": _value(state, get_terminal_size().columns - LABEL_WIDTH if out.isatty() else CELL_SHOWN_MAX),
         "changed": _changed(document.get("changed") or state),
         **_rollout(document, fleet),
@@ -107,12 +107,12 @@ def _summary(document: Document, fleet: FleetAnswer, out: TextIO) -> dict[str, s
     }
 
 
-def _health(fleet: FleetAnswer, out: TextIO) -> str:
+def _health(fleet: FleetReport, out: TextIO) -> str:
     """Return whether all is well, and if not, why."""
-    if not fleet.troubles:
+    if not fleet.problems:
         return styled("healthy", Style.GOOD, out)
-    why = "; ".join(trouble.text for trouble in fleet.troubles)
-    if all(trouble.waits for trouble in fleet.troubles):
+    why = "; ".join(problem.text for problem in fleet.problems)
+    if all(problem.waits for problem in fleet.problems):
         return styled(f"not yet healthy: {why}", Style.WARNING, out)
     return styled(f"not healthy: {why}", Style.BAD, out)
 
@@ -137,7 +137,7 @@ def _changed(state: Document) -> str:
     return f"{utc(when)} ({ago(time.time() - when)}) by {by}{where}{f': {cell(message)}' if message else ''}"
 
 
-def _rollout(document: Document, fleet: FleetAnswer) -> dict[str, str]:
+def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
     """Return the line about the rollout that is under way; no line without one."""
     on = (document.get("rollout") or {}).get("on")
     if not on:
@@ -201,7 +201,7 @@ def _who(document: Document) -> str:
     return f"{cell(author or 'somebody')}{where}"
 
 
-def _hosts(document: Document, fleet: FleetAnswer) -> str:
+def _hosts(document: Document, fleet: FleetReport) -> str:
     """Return how many hosts have the value, and which are down or have left since when."""
     if fleet.expected > NAMED_MAX:
         headline = fleet.document.get("headline") or {}
@@ -247,4 +247,4 @@ def _open(exposure: Sequence[str]) -> str:
     return (short or "nothing to strangers") + advice
 
 
-STATUS = Verb(add_status_options, status)
+STATUS = Subcommand(add_status_options, status)

@@ -7,12 +7,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TextIO
 
-from onevalue.cli.asking import ask
 from onevalue.cli.changes import brief, credit, diff
 from onevalue.cli.history import entries_in, past
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.temporary import timer_lines
-from onevalue.cli.verb import CommandError, Exit, Verb, json_text, tag_or_generation, utc
+from onevalue.cli.prompts import ask
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, json_text, tag_or_generation, utc
+from onevalue.cli.ttl import timer_lines
 from onevalue.cli.writing import (
     Write,
     add_message_option,
@@ -20,8 +20,8 @@ from onevalue.cli.writing import (
     replacement,
     warn_of_rollout,
 )
-from onevalue.client.answers import Document, Reading, document_of, reading_of
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, document_of, reading_of
 from onevalue.common.errors import ConditionFailedError, RefusedError, RemoteProtocolError
 from onevalue.document.values import is_same
 
@@ -138,4 +138,4 @@ def _ways_out(problem: Document) -> str:
     return "\n".join([f"{rest}\nEach of these writes a whole earlier value again:", *lines])
 
 
-UNDO = Verb(add_undo_options, undo)
+UNDO = Subcommand(add_undo_options, undo)

@@ -4,8 +4,8 @@ import argparse
 from typing import TextIO
 
 from onevalue import __version__
-from onevalue.cli.text import write_json
-from onevalue.cli.verb import Exit, Verb
+from onevalue.cli.subcommand import Exit, Subcommand
+from onevalue.cli.terminal import write_json
 
 
 def add_version_options(parser: argparse.ArgumentParser) -> None:
@@ -27,4 +27,4 @@ def version(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     return Exit.DONE
 
 
-VERSION = Verb(add_version_options, version)
+VERSION = Subcommand(add_version_options, version)

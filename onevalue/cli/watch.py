@@ -17,11 +17,11 @@ from dataclasses import replace
 from typing import TextIO
 
 from onevalue.cli.changes import changes_by, entry
+from onevalue.cli.exec_errors import why_missing
 from onevalue.cli.heartbeat import Heartbeat
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.own_writes import tell_own_writes
-from onevalue.cli.program import why_missing
-from onevalue.cli.running import (
+from onevalue.cli.program_runner import (
     ENVIRONMENT_VALUE_MAX,
     STOP_TIME_MAX_S,
     EndedError,
@@ -31,12 +31,12 @@ from onevalue.cli.running import (
     inherited,
     stop_signals,
 )
-from onevalue.cli.text import indented
-from onevalue.cli.verb import Exit, UsageError, Verb, cell, json_text, path_in, seconds, utc
-from onevalue.client.answers import Reading
-from onevalue.client.event_stream import Following
-from onevalue.client.hearing import AFTER_FILES, EVENTS, Heard, Silence, hear
+from onevalue.cli.subcommand import Exit, Subcommand, UsageError, cell, json_text, path_in, seconds, utc
+from onevalue.cli.terminal import indented
+from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading
+from onevalue.client.subscription import AFTER_FILES, EVENTS, Disconnected, Received, hear
 from onevalue.common.errors import UnreachableError
 from onevalue.common.types import Rng
 from onevalue.store.heartbeats import STUCK_AFTER_S, Progress
@@ -218,13 +218,13 @@ def states(
     Raises:
         ClientError: every node refuses.
     """
-    following, doubt = Following(), _Doubt(tell)
+    following, doubt = StateFollower(), _Doubt(tell)
     behind: Reading | None = None
     refusals = 0
     lost = heard = False
     for event in hear(nodes, following, rng, sleep, path):
         match event:
-            case Heard():
+            case Received():
                 refusals = 0
                 if lost or not heard:
                     connected(event.url)
@@ -236,7 +236,7 @@ def states(
                 if behind is not None:
                     doubt.judge(following)
                 behind = following.behind
-            case Silence():
+            case Disconnected():
                 refusals, behind = refusals + 1 if event.refusal else 0, None
                 if event.refusal and refusals == len(nodes.urls):
                     raise event.refusal
@@ -253,7 +253,7 @@ class _Doubt:
         self._tell = tell
         self._told = False
 
-    def judge(self, following: Following) -> None:
+    def judge(self, following: StateFollower) -> None:
         """Judge a node that was behind, when it has sent more. If it only lagged, it has caught up by then."""
         if following.behind is None or following.reading is None or self._told:
             return
@@ -379,4 +379,4 @@ class Runner:
         return self._program.run(text, environment(reading, text))
 
 
-WATCH = Verb(add_watch_options, watch)
+WATCH = Subcommand(add_watch_options, watch)

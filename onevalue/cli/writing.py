@@ -11,17 +11,17 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TextIO
 
-from onevalue.cli.asking import ask
-from onevalue.cli.cautions import tell_cautions
 from onevalue.cli.changes import brief, changes
 from onevalue.cli.conflicts import check_overwritten
-from onevalue.cli.fleet import ANSWERS_TIME_S, FleetAnswer, fleet_of, tell_troubles
-from onevalue.cli.temporary import timer_lines
-from onevalue.cli.text import span, write_json
-from onevalue.cli.verb import CommandError, printable
-from onevalue.client.answers import Reading, reading, reading_of
+from onevalue.cli.flag_warnings import tell_cautions
+from onevalue.cli.fleet import ANSWERS_TIME_S, FleetReport, fleet_of, print_problems
+from onevalue.cli.prompts import ask
+from onevalue.cli.subcommand import CommandError, printable
+from onevalue.cli.terminal import span, write_json
+from onevalue.cli.ttl import timer_lines
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, reading, reading_of
 from onevalue.client.write_request import wants_others, write_request
 from onevalue.common.errors import ClientError, ConditionFailedError, RemoteProtocolError, UnconfirmedError
 from onevalue.common.limits import ACK_TIMEOUT_S
@@ -165,7 +165,7 @@ def carry_out(
     elif out.isatty():
         out.write(_sentence(written, before, fleet))
         if fleet is not None and fleet.have != fleet.expected:
-            tell_troubles(fleet.troubles, out)
+            print_problems(fleet.problems, out)
     else:
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
@@ -221,7 +221,7 @@ def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list
     return [f"the change expires in {span(write.for_s)}"]
 
 
-def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> tuple[FleetAnswer | None, str]:
+def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> tuple[FleetReport | None, str]:
     """Wait until the write has spread. Return the fleet's health, if known, and the notice of `check_overwritten`."""
     fleet = None
     with suppress(ClientError, RemoteProtocolError):  # the write itself succeeded
@@ -239,12 +239,12 @@ def _hears_nobody(written: Reading) -> bool:
 def _who_lacks_it(nodes: Nodes) -> str:
     """Return " (n2 is down)"; "" if no host is known to be in trouble."""
     with suppress(ClientError, RemoteProtocolError):
-        if troubles := fleet_of(nodes, ANSWERS_TIME_S).troubles:
-            return f" ({'; '.join(trouble.text for trouble in troubles)})"
+        if problems := fleet_of(nodes, ANSWERS_TIME_S).problems:
+            return f" ({'; '.join(problem.text for problem in problems)})"
     return ""
 
 
-def _sentence(written: Reading, before: Reading | None, fleet: FleetAnswer | None) -> str:
+def _sentence(written: Reading, before: Reading | None, fleet: FleetReport | None) -> str:
     """Return `25, on 3 of 3 hosts (was 50)`. Below it stand the parts of an object that have changed."""
     where = f", on {fleet.count}" if fleet is not None and fleet.count else ""
     where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""

@@ -7,7 +7,7 @@
 
 from typing import TYPE_CHECKING
 
-from onevalue.client.answers import Reading
+from onevalue.client.responses import Reading
 from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,

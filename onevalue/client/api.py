@@ -32,8 +32,8 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
-from onevalue.client.answers import ANSWER_SIZE_MAX, Answer, Place, Reading, reading, refusal
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
+from onevalue.client.responses import ANSWER_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.watched_value import Watched
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
@@ -92,7 +92,7 @@ class Client:
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
         self._under_way = InFlight()
         self._watched: list[Watched] = []
-        self._place = Place()
+        self._place = HostIdentity()
         self._stopped = False
 
     def get(self) -> Deferred[Reading]:
@@ -169,14 +169,14 @@ class Client:
             return fail(UnreachableError("the client was stopped"))
         return self._under_way.add(Deferred.fromCoroutine(work))
 
-    async def _carry_out(self, plan: Plan, request: Request, time_s: float) -> Answer:
+    async def _carry_out(self, plan: Plan, request: Request, time_s: float) -> Response:
         try:
             url = next(plan)
             while True:
                 url = plan.send(await self._exchange(url, request, time_s))
         except StopIteration as end:
             self._urls = self._urls[self._urls.index(url) :] + self._urls[: self._urls.index(url)]
-            answer: Answer = end.value
+            answer: Response = end.value
             return answer
 
     async def _exchange(self, url: str, request: Request, time_s: float) -> Outcome:
@@ -195,7 +195,7 @@ class Client:
                 raise CancelledError from None  # by the caller
             return Lost(_reason(error))
         etags = response.headers.getRawHeaders("ETag")
-        return Answer(response.code, etags[0] if etags else None, content)
+        return Response(response.code, etags[0] if etags else None, content)
 
     def _send(self, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
         """Send a request. The Deferred fires with the answer's head, or with ConnectError if nothing was sent."""
@@ -216,7 +216,7 @@ class Client:
         response = await self._send(url, Request("GET", "/v1/watch", headers=headers), self._timeout_s)
         if response.code != 200:
             content = await read_body(response, ANSWER_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
-            raise refusal(Answer(response.code, None, content))
+            raise refusal(Response(response.code, None, content))
         return response
 
 

@@ -1,6 +1,6 @@
 """Follow the value on a node's event stream (`GET /v1/watch`).
 
-`Following` turns the bytes of a stream into states, and `JitteredBackoff` spaces out the attempts to connect. The
+`StateFollower` turns the bytes of a stream into states, and `JitteredBackoff` spaces out the attempts to connect. The
 command `onevalue watch` and the Twisted client (`watched_value`) both use them. `EventParser` reads server-sent events
 (https://html.spec.whatwg.org/multipage/server-sent-events.html, "Interpreting an event stream").
 """
@@ -8,7 +8,7 @@ command `onevalue watch` and the Twisted client (`watched_value`) both use them.
 import re
 from dataclasses import dataclass
 
-from onevalue.client.answers import Reading, decode, reading_of
+from onevalue.client.responses import Reading, decode, reading_of
 from onevalue.common.backoff import Backoff
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Rng
@@ -32,7 +32,7 @@ _LINE_END = re.compile(rb"\r\n|\r|\n")
 _BOM = b"\xef\xbb\xbf"
 
 
-class Following:
+class StateFollower:
     """The newest state on any number of streams, one after the other.
 
     The state never goes back: older states, from a node that is behind, are left out. So after a reset of the cluster
@@ -92,7 +92,7 @@ class JitteredBackoff(Backoff):
 
 
 @dataclass(frozen=True)
-class Event:
+class ServerSentEvent:
     """One event.
 
     Attributes:
@@ -124,7 +124,7 @@ class EventParser:
         self._size = 0
         self._last_id = ""
 
-    def receive(self, data: bytes) -> list[Event]:
+    def receive(self, data: bytes) -> list[ServerSentEvent]:
         """Return the events that these bytes complete. An event ends with an empty line.
 
         Raises:
@@ -136,7 +136,7 @@ class EventParser:
         self._after_cr = data.endswith(b"\r")
         head, *more = _LINE_END.split(data[begin:])
         self._extend(head)
-        events: list[Event] = []
+        events: list[ServerSentEvent] = []
         for piece in more:
             line = bytes(self._line)
             self._line.clear()
@@ -151,7 +151,7 @@ class EventParser:
             raise RemoteProtocolError(f"a line of the event stream has more than {self._size_max} bytes")
         self._line += piece
 
-    def _end_line(self, line: bytes) -> Event | None:
+    def _end_line(self, line: bytes) -> ServerSentEvent | None:
         if self._first:
             self._first, line = False, line.removeprefix(_BOM)
         if not line:
@@ -172,7 +172,7 @@ class EventParser:
                 self.retry_ms = int(value)
         return None
 
-    def _end_event(self) -> Event | None:
+    def _end_event(self) -> ServerSentEvent | None:
         kind, data = self._kind, self._data
         self._kind, self._data, self._size = "", [], 0
-        return Event(kind or "message", "\n".join(data), self._last_id) if data else None
+        return ServerSentEvent(kind or "message", "\n".join(data), self._last_id) if data else None

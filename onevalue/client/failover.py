@@ -16,7 +16,7 @@ from collections.abc import Generator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from onevalue.client.answers import Answer, Reading, explanation, problem_of, reading_of
+from onevalue.client.responses import Reading, Response, explanation, problem_of, reading_of
 from onevalue.common.errors import OutcomeOpenError, RemoteProtocolError, UnreachableError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -54,8 +54,8 @@ class Lost:
     reason: str
 
 
-Outcome: TypeAlias = Answer | NotSent | Lost
-Plan: TypeAlias = Generator[str, Outcome, Answer]
+Outcome: TypeAlias = Response | NotSent | Lost
+Plan: TypeAlias = Generator[str, Outcome, Response]
 
 
 def read(urls: Sequence[str]) -> Plan:
@@ -67,7 +67,7 @@ def read(urls: Sequence[str]) -> Plan:
     tried: list[str] = []
     for url in urls:
         outcome = yield url
-        if isinstance(outcome, Answer) and outcome.status < 500:
+        if isinstance(outcome, Response) and outcome.status < 500:
             return outcome
         tried.append(f"{url}: {_reason(outcome)}")
     raise UnreachableError("; ".join(tried))
@@ -94,7 +94,7 @@ def write(
     for url in urls:
         outcome = yield url
         tried.append(f"{url}: {_reason(outcome)}")
-        if isinstance(outcome, Answer) and _is_final(outcome):
+        if isinstance(outcome, Response) and _is_final(outcome):
             if not is_open or outcome.status == 200 or "written" in problem_of(outcome):
                 return outcome
             # An earlier node may have written, and this one refuses because of that write: then all is well. But in a
@@ -102,10 +102,10 @@ def write(
             made = _conflicting(outcome)
             if made is not None and made.state == proposed and not made.state.is_strict:
                 if not confirmed:
-                    return Answer(200, f'"{made.tag}"', json.dumps(made.document).encode())
+                    return Response(200, f'"{made.tag}"', json.dumps(made.document).encode())
                 why = "it was written, but whether enough nodes hold it is not known: " + "; ".join(tried)
                 raise OutcomeOpenError(why, document={"written": made.document})
-        if not isinstance(outcome, NotSent) and not (isinstance(outcome, Answer) and outcome.status == 503):
+        if not isinstance(outcome, NotSent) and not (isinstance(outcome, Response) and outcome.status == 503):
             is_open = True
             if proposed is None:
                 break
@@ -120,14 +120,14 @@ def ttl_refusal(url: str, status: Outcome) -> Outcome | None:
     Releases before 0.2.0 ignore `?for=` and would keep the change indefinitely. `status` is the outcome of
     GET /v1/status at this node.
     """
-    if not isinstance(status, Answer) or status.status >= 500:
+    if not isinstance(status, Response) or status.status >= 500:
         return NotSent(_reason(status))
     if status.status != 200:
         return status
     if "temporary" in problem_of(status):
         return None
     detail = f"cannot use --for: {url} runs a release that would never revert the change. Upgrade it, or omit --for"
-    return Answer(409, None, json.dumps({"detail": detail}).encode())
+    return Response(409, None, json.dumps({"detail": detail}).encode())
 
 
 def proposed_state(if_match: str | None, value: Value) -> State | None:
@@ -136,7 +136,7 @@ def proposed_state(if_match: str | None, value: Value) -> State | None:
     return None if match is None else State(Generation(int(match[1]) + 1), value)
 
 
-def _is_final(answer: Answer) -> bool:
+def _is_final(answer: Response) -> bool:
     """Return whether the node has decided. Status 504 counts if it is the node's own, and not that of a proxy."""
     if answer.status == 504:
         problem = problem_of(answer)
@@ -144,7 +144,7 @@ def _is_final(answer: Answer) -> bool:
     return answer.status < 500
 
 
-def _conflicting(answer: Answer) -> Reading | None:
+def _conflicting(answer: Response) -> Reading | None:
     """Return the state that made the node's condition fail; None if the answer has no such state."""
     if answer.status != 412:
         return None
@@ -155,4 +155,4 @@ def _conflicting(answer: Answer) -> Reading | None:
 
 
 def _reason(outcome: Outcome) -> str:
-    return explanation(outcome) if isinstance(outcome, Answer) else outcome.reason
+    return explanation(outcome) if isinstance(outcome, Response) else outcome.reason

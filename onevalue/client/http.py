@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Any, cast
 from urllib.parse import urlsplit
 
-from onevalue.client.answers import ANSWER_SIZE_MAX, Answer
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
+from onevalue.client.responses import ANSWER_SIZE_MAX, Response
 from onevalue.common.text_files import certificates_in
 
 CHUNK_SIZE = 65536
@@ -63,7 +63,7 @@ def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None =
                 return Lost(f"the answer has more than {ANSWER_SIZE_MAX} bytes")
             if response.length:  # bytes are missing, and http.client does not say so
                 return Lost(CUT_OFF)
-            return Answer(response.status, response.getheader("ETag"), body)
+            return Response(response.status, response.getheader("ETag"), body)
         except (OSError, HTTPException) as error:
             return Lost(reason_of(error))
 
@@ -71,7 +71,7 @@ def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None =
 @contextmanager
 def streaming(
     url: str, request: Request, timeout_s: float, silence_max_s: float, ca_file: str | None = None
-) -> Iterator[Answer | Iterator[bytes]]:
+) -> Iterator[Response | Iterator[bytes]]:
     """Send a request, and yield the chunks of the answer as they come; if the status is not 200, yield an Answer.
 
     Raises:
@@ -84,7 +84,7 @@ def streaming(
         if response.status == 200:
             yield _chunks(response, silence_max_s)
         else:
-            yield Answer(response.status, None, response.read(CHUNK_SIZE))
+            yield Response(response.status, None, response.read(CHUNK_SIZE))
 
 
 def _chunks(response: HTTPResponse, silence_max_s: float) -> Iterator[bytes]:

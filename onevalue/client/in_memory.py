@@ -9,9 +9,9 @@ import time
 import weakref
 from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
-from onevalue.client.answers import Reading
-from onevalue.client.event_stream import Following
-from onevalue.client.hearing import Heard, Silence, Streams, hear
+from onevalue.client.event_stream import StateFollower
+from onevalue.client.responses import Reading
+from onevalue.client.subscription import Disconnected, Received, Streams, hear
 from onevalue.common.errors import UnreachableError
 from onevalue.common.signals import Signal
 from onevalue.document.values import Value
@@ -150,11 +150,11 @@ class Watched:
 
     def _follow(self) -> None:
         failures, lasts = 0, False
-        for event in hear(self._nodes, Following(), secrets.SystemRandom(), self._stopping.wait):
+        for event in hear(self._nodes, StateFollower(), secrets.SystemRandom(), self._stopping.wait):
             if self._stopping.is_set():
                 return
             match event:
-                case Heard():
+                case Received():
                     self.trouble = None
                     self._heard_at = time.monotonic()
                     for reading in event.readings:
@@ -162,7 +162,7 @@ class Watched:
                     if event.readings or lasts:  # the head of a stream alone proves nothing
                         failures = -1  # a stream may end; only if no other begins, nobody is heard
                     lasts = True
-                case Silence():
+                case Disconnected():
                     self.trouble = f"{event.url}: {event.reason}"
                     lasts = False
                     failures += 1

@@ -19,9 +19,9 @@ from urllib.parse import urlsplit
 
 from onevalue.client import failover
 from onevalue.client import http as wire
-from onevalue.client.answers import Answer, Place, Reading, reading
 from onevalue.client.event_stream import SILENCE_MAX_S
 from onevalue.client.failover import Outcome, Plan, Request
+from onevalue.client.responses import HostIdentity, Reading, Response, reading
 from onevalue.client.write_request import plan_write
 from onevalue.common.option_text import bare, items
 from onevalue.document.values import Value, canonical
@@ -58,7 +58,7 @@ class Nodes:
     token: str | None = field(default=None, repr=False)
     timeout_s: float = TIMEOUT_S
     ca_file: str | None = None
-    place: Place = field(default_factory=Place, repr=False, compare=False)
+    place: HostIdentity = field(default_factory=HostIdentity, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         """Raise ValueError if there is no URL, or an invalid one, or an invalid token."""
@@ -147,7 +147,7 @@ class Nodes:
 
         return Watched(self, default)
 
-    def read(self, path: str, more_s: float = 0.0, known: str | None = None) -> Answer:
+    def read(self, path: str, more_s: float = 0.0, known: str | None = None) -> Response:
         """Return the answer to a GET.
 
         Args:
@@ -161,7 +161,7 @@ class Nodes:
         headers = {} if known is None else {"If-None-Match": f'"{known}"'}
         return self._carry_out(failover.read(self.urls), Request("GET", path, headers=headers), more_s)[1]
 
-    def find(self, path: str, more_s: float = 0.0) -> tuple[str, Answer]:
+    def find(self, path: str, more_s: float = 0.0) -> tuple[str, Response]:
         """Return the URL of the node that answers a GET, and the answer. Arguments and errors are as in `read`."""
         return self._carry_out(failover.read(self.urls), Request("GET", path), more_s)
 
@@ -173,7 +173,7 @@ class Nodes:
         *,
         confirmed: bool = False,
         deed: str = "it was written",
-    ) -> Answer:
+    ) -> Response:
         """Return the answer to a request that changes something. `failover.write` explains the arguments.
 
         Raises:
@@ -183,22 +183,22 @@ class Nodes:
         plan = failover.write(self.urls, proposed, confirmed=confirmed, deed=deed)
         return self._carry_out(plan, request, more_s)[1]
 
-    def post(self, path: str, document: Mapping[str, Any], deed: str, more_s: float = 0.0) -> Answer:
+    def post(self, path: str, document: Mapping[str, Any], deed: str, more_s: float = 0.0) -> Response:
         """Return the answer to a POST that changes something. Fields that are None are left out. Raise as `write`."""
         return self.write(_posting(path, document), more_s=more_s, deed=deed)
 
-    def ask(self, path: str, document: Mapping[str, Any], more_s: float = 0.0) -> Answer:
+    def ask(self, path: str, document: Mapping[str, Any], more_s: float = 0.0) -> Response:
         """Return the answer to a POST that changes nothing. Fields that are None are left out. Raise as `read`."""
         return self._carry_out(failover.read(self.urls), _posting(path, document), more_s)[1]
 
     def stream(
         self, url: str, path: str, headers: Mapping[str, str], silence_max_s: float = SILENCE_MAX_S
-    ) -> AbstractContextManager[Answer | Iterator[bytes]]:
+    ) -> AbstractContextManager[Response | Iterator[bytes]]:
         """Open a stream from one node. See `http.streaming`."""
         request = self._complete(Request("GET", path, headers=headers))
         return wire.streaming(url, request, self.timeout_s, silence_max_s, self.ca_file)
 
-    def _carry_out(self, plan: Plan, request: Request, more_s: float) -> tuple[str, Answer]:
+    def _carry_out(self, plan: Plan, request: Request, more_s: float) -> tuple[str, Response]:
         """Return the URL of the node that was asked last, and the answer that counts."""
         urls, request = self.urls, self._complete(request)
         try:

@@ -14,8 +14,8 @@ from twisted.web.client import ResponseDone
 from twisted.web.http import PotentialDataLoss
 from twisted.web.iweb import IResponse
 
-from onevalue.client.answers import Place, Reading
-from onevalue.client.event_stream import SILENCE_MAX_S, Following, JitteredBackoff
+from onevalue.client.event_stream import SILENCE_MAX_S, JitteredBackoff, StateFollower
+from onevalue.client.responses import HostIdentity, Reading
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.signals import Signal
@@ -55,7 +55,7 @@ class Watched:
         urls: Sequence[str],
         open_stream: Callable[[str, dict[str, str]], Awaitable[IResponse]],
         rng: Rng,
-        place: Place,
+        place: HostIdentity,
     ) -> None:
         self.value: Value = None
         self.generation: int | None = None
@@ -67,7 +67,7 @@ class Watched:
         self._open_stream = open_stream
         self._place = place
         self._backoff = JitteredBackoff(rng)
-        self._following = Following()
+        self._following = StateFollower()
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
         self._waiting: Waiters[Reading] = Waiters()
         self._heard_at = -math.inf

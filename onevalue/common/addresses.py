@@ -71,7 +71,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
     return host, number
 
 
-class Place(NamedTuple):
+class GossipAddresses(NamedTuple):
     """Where gossip listens, and where others reach this node.
 
     Attributes:
@@ -85,7 +85,7 @@ class Place(NamedTuple):
     is_found: bool = False
 
 
-def place(bind: Address, advertise: Address, join: Sequence[str]) -> Place:
+def place(bind: Address, advertise: Address, join: Sequence[str]) -> GossipAddresses:
     """Choose where gossip listens and which address it advertises.
 
     The advertised address is the first of these: `advertise`; `bind`, unless that means all interfaces; the source
@@ -118,7 +118,7 @@ def place(bind: Address, advertise: Address, join: Sequence[str]) -> Place:
         raise ConfigError(f"--advertise: {host} is no address at which others could reach this node")
     bind_host = bind_host or (way and way.bind_host) or _default_bind(ip_address(host))
     bind_port = bind_port or port or GOSSIP_PORT_DEFAULT
-    return Place((bind_host, bind_port), (host, port or bind_port), is_found=way is not None)
+    return GossipAddresses((bind_host, bind_port), (host, port or bind_port), is_found=way is not None)
 
 
 def _default_bind(advertised: IPv4Address | IPv6Address) -> str:
@@ -275,7 +275,7 @@ def _source(host: str, port: int) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class HttpPlace:
+class HttpAddress:
     """Where a node serves HTTP.
 
     Attributes:
@@ -313,10 +313,10 @@ class HttpPlace:
         return host_port(self.host, self.port) if self.scheme else self.description
 
 
-def http_at(host: str, port: int) -> HttpPlace:
+def http_at(host: str, port: int) -> HttpAddress:
     """Return the place of plain HTTP at a numeric address."""
     kind = "tcp6" if ":" in host else "tcp"
-    return HttpPlace(f"{kind}:{port}:interface={host.replace(':', chr(92) + ':')}", "http", host, port)
+    return HttpAddress(f"{kind}:{port}:interface={host.replace(':', chr(92) + ':')}", "http", host, port)
 
 
 @lru_cache(ADDRESSES_JUDGED_MAX)

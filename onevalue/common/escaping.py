@@ -10,7 +10,7 @@ import re
 _CODED = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
 
 
-def harmless(text: str) -> str:
+def escape_controls(text: str) -> str:
     """Return the text with codes in place of control and direction characters. In JSON, it stays the same value."""
     return _CODED.sub(lambda found: json.dumps(found[0])[1:-1], text)
 

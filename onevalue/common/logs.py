@@ -9,7 +9,7 @@ from typing import Any
 from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 
-from onevalue.common.escaping import harmless
+from onevalue.common.escaping import escape_controls
 
 LINES_MAX = 200
 """Lines that are usually written in one period. The others are counted."""
@@ -86,8 +86,8 @@ class LimitedLog:
 
 
 def shown(text: str) -> str:
-    """Return a foreign text in a form that is safe in one line (`harmless`), from at most SHOWN_MAX characters."""
-    return harmless(text[:SHOWN_MAX])
+    """Return the first SHOWN_MAX characters of an untrusted string, escaped for one log line."""
+    return escape_controls(text[:SHOWN_MAX])
 
 
 def reason(error: BaseException | None) -> str:

@@ -114,7 +114,7 @@ NOT_FOUND = "cannot be found: no address is known by this name"
 """What is said of a host that `--join` names, if nobody there has another key or label."""
 
 
-def version_told(tags: Mapping[str, str]) -> str | None:
+def reported_version(tags: Mapping[str, str]) -> str | None:
     """Return the version of OneValue that a member with these tags runs; None if it runs another program."""
     return tags.get(VERSION_TAG, "before 0.2.0" if HTTP_TAG in tags else None)
 
@@ -139,7 +139,7 @@ def count_by_status(members: Iterable[Member]) -> dict[Status, int]:
 
 
 @dataclass(frozen=True, slots=True)
-class Happening:
+class MemberEvent:
     """News about members, for people: the live page shows them.
 
     Attributes:

@@ -12,9 +12,9 @@ from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from onevalue.common.members import (
-    Happening,
     KeyResult,
     Member,
+    MemberEvent,
     MemberFilter,
     QueryRequest,
     QueryResult,
@@ -78,7 +78,7 @@ class IMembership(Interface):
         An engine that does not probe the members itself does nothing.
         """
 
-    def trouble() -> str | None:
+    def problem() -> str | None:
         """Return why the engine cannot work now, as a sentence; None if it can."""
 
     def unreached() -> str | None:
@@ -90,7 +90,7 @@ class IMembership(Interface):
     def observe_events(observer: Callable[[Sequence[UserEvent]], None]) -> None:
         """Call `observer` with user events as they arrive: one that came as gossip, or all of one push/pull."""
 
-    def observe_happenings(observer: Callable[[Happening], None]) -> None:
+    def observe_member_events(observer: Callable[[MemberEvent], None]) -> None:
         """Call `observer` with news about members. It must not raise."""
 
     def observe_addresses_tried(observer: Callable[[bool], None]) -> None:

@@ -6,12 +6,12 @@ rate at which member observers are called, and `Observers` limits the happenings
 
 from collections.abc import Callable, Iterable, Sequence
 
-from onevalue.common.members import Happening, UserEvent
-from onevalue.common.scheduler import Rounds
+from onevalue.common.members import MemberEvent, UserEvent
+from onevalue.common.scheduler import FanOut
 from onevalue.common.signals import OnError, Signal
 from onevalue.common.types import Reactor
 
-HAPPENINGS_PER_TURN = 50
+MEMBER_EVENTS_PER_TURN = 50
 """Happenings reported in one reactor turn. Nobody reads more, and each takes time to format."""
 
 PAUSE_PER_MEMBER_S = 0.0001
@@ -31,10 +31,10 @@ class Observers:
     def __init__(self, on_error: OnError) -> None:
         self.members: Signal[[]] = Signal(on_error)
         self.events: Signal[[Sequence[UserEvent]]] = Signal(on_error)
-        self.happenings: Signal[[Happening]] = Signal(on_error)
+        self.happenings: Signal[[MemberEvent]] = Signal(on_error)
         self.addresses: Signal[[bool]] = Signal(on_error)
         self.nobody_else: bool | None = None
-        self._happenings_left = HAPPENINGS_PER_TURN
+        self._happenings_left = MEMBER_EVENTS_PER_TURN
 
     def addresses_tried(self, *, nobody_else: bool) -> None:
         """Report that all join addresses were tried. Call this once."""
@@ -42,10 +42,10 @@ class Observers:
         self.addresses.send(nobody_else)
 
     def begin_turn(self) -> None:
-        """Allow another HAPPENINGS_PER_TURN reports."""
-        self._happenings_left = HAPPENINGS_PER_TURN
+        """Allow another MEMBER_EVENTS_PER_TURN reports."""
+        self._happenings_left = MEMBER_EVENTS_PER_TURN
 
-    def report(self, found: Callable[[], Iterable[Happening]]) -> None:
+    def report(self, found: Callable[[], Iterable[MemberEvent]]) -> None:
         """Send the happenings that `found` returns. It is not called without observers, or beyond the limit."""
         if self.happenings and self._happenings_left:
             self._happenings_left -= 1
@@ -53,7 +53,7 @@ class Observers:
                 self.happenings.send(happening)
 
 
-class Observed:
+class Observable:
     """Base class of engines: the `observe_...` methods of IMembership."""
 
     _observers: Observers
@@ -66,7 +66,7 @@ class Observed:
         """See IMembership."""
         self._observers.events.connect(observer)
 
-    def observe_happenings(self, observer: Callable[[Happening], None]) -> None:
+    def observe_member_events(self, observer: Callable[[MemberEvent], None]) -> None:
         """See IMembership."""
         self._observers.happenings.connect(observer)
 
@@ -78,7 +78,7 @@ class Observed:
             observer(self._observers.nobody_else)
 
 
-class MemberNotifier(Rounds[Callable[[], object]]):
+class MemberNotifier(FanOut[Callable[[], object]]):
     """Sends the signal `changed` at a bounded rate.
 
     Each observer walks the whole member list (10 us per member), and a partition causes hundreds of changes at once. So

@@ -6,17 +6,17 @@ NAMED_MAX = 3
 """The most hosts that a message lists by name. It counts the rest."""
 
 
-class Trouble(NamedTuple):
+class Problem(NamedTuple):
     """A problem that `onevalue status`, the page and the metrics show.
 
     Attributes:
         text: what is wrong, and where.
-        mend: the remedy. Empty if the problem resolves itself, or if `text` includes it.
+        remedy: the remedy. Empty if the problem resolves itself, or if `text` includes it.
         here: whether it concerns this host.
         waits: whether it may be transient.
     """
 
     text: str
-    mend: str = ""
+    remedy: str = ""
     here: bool = False
     waits: bool = False

@@ -1,7 +1,7 @@
 """Cut long work into short turns of the reactor, so that it does not hold up everything else.
 
-- `Rounds` calls a function for each of many items, for example to send a change to thousands of watchers.
-- `Turns` runs many long tasks step by step, for example large HTTP requests and those of RPC clients.
+- `FanOut` calls a function for each of many items, for example to send a change to thousands of watchers.
+- `Scheduler` runs many long tasks step by step, for example large HTTP requests and those of RPC clients.
 - `RequestTime` shares a part of each turn among HTTP connections.
 - `Worker` computes in a thread, for what cannot be cut.
 """
@@ -50,7 +50,7 @@ def pace_of_watchers(count: int) -> tuple[int, float]:
     return DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S * count
 
 
-class Rounds(Generic[T]):
+class FanOut(Generic[T]):
     """Call a function for each of many items, some in each turn of the reactor, and pause after the last.
 
     News during a round or its pause lead to one more round, however many there are. So the function should look up what
@@ -111,7 +111,7 @@ Step = Callable[[], bool]
 """Does a little of a task, which takes some milliseconds at most, and returns whether there is more to do."""
 
 
-class Turns:
+class Scheduler:
     """Run tasks step by step. The task that has waited longest has the next step, and half of the time is for all else.
 
     Steps have TURN_TIME_S in one turn of the reactor. Then they rest for as long as they took. There is no bound on the
@@ -159,7 +159,7 @@ class Turns:
             self._log.failure("a step of a task failed", Failure())
 
 
-def next_turn(turns: Turns) -> Deferred[None]:
+def next_turn(turns: Scheduler) -> Deferred[None]:
     """Fire in a later turn of the reactor, after the others that wait for theirs."""
     reached: Deferred[None] = Deferred()
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from unicodedata import category, east_asian_width, normalize
 
 from onevalue.common.errors import NoJsonError
-from onevalue.common.escaping import blanked, ellipsized, harmless
+from onevalue.common.escaping import blanked, ellipsized, escape_controls
 from onevalue.document.non_json_literals import as_written, meanings
 
 SHOWN_MAX = 76
@@ -316,4 +316,4 @@ def _repeated_names(text: str) -> Iterator[tuple[int, str]]:
 
 
 def _cut(word: str) -> str:
-    return harmless(ellipsized(word, WORD_SHOWN_MAX))
+    return escape_controls(ellipsized(word, WORD_SHOWN_MAX))

@@ -144,7 +144,7 @@ def parse_value(text: bytes, size_max: int) -> Value:
     """
     refuse_far_too_large(text, size_max)
     value = parse_json(text)
-    demand_size(value, size_max)
+    require_size(value, size_max)
     return value
 
 
@@ -161,12 +161,12 @@ def refuse_far_too_large(text: bytes, size_max: int) -> None:
         raise TooLargeError(f"a value has at most {size_max} bytes of canonical JSON, and this one has more")
 
 
-def demand_size(value: Value, size_max: int) -> None:
+def require_size(value: Value, size_max: int) -> None:
     """Raise TooLargeError if the canonical JSON of the value has more than `size_max` bytes."""
-    demand_length(canonical(value), size_max)
+    require_length(canonical(value), size_max)
 
 
-def demand_length(text: bytes, size_max: int) -> None:
+def require_length(text: bytes, size_max: int) -> None:
     """Raise TooLargeError if this canonical JSON of a value has more than `size_max` bytes."""
     if len(text) > size_max:
         raise TooLargeError(f"a value has at most {size_max} bytes of canonical JSON, not {len(text)}")

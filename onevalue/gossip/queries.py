@@ -1,6 +1,6 @@
 """Queries and key requests as Deferreds, answers to the queries of other nodes, and keyrings on disk.
 
-The core makes the queries, with their deadlines, and reports what happens as events. `Inquiries` passes
+The core makes the queries, with their deadlines, and reports what happens as events. `QueryManager` passes
 each event to the caller that waits for it.
 """
 
@@ -22,7 +22,7 @@ from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.keys import KeyAction, add_answer
-from onevalue.gossip.serf.own_queries import Question
+from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 KEEPING_TIME_MAX_S = 10.0
@@ -37,7 +37,7 @@ QueryNews = events.QueryAcked | events.QueryAnswered | events.QueryDone
 """What happens to a query of this node."""
 
 
-class Inquiries:
+class QueryManager:
     """The queries and key requests of one node.
 
     Args:
@@ -72,7 +72,7 @@ class Inquiries:
         """See IMembership."""
         filters: list[NodeFilter | TagFilter] = [NodeFilter(tuple(request.nodes))] if request.nodes else []
         filters += [TagFilter(tag, expression) for tag, expression in request.tags.items()]
-        question = Question(
+        question = OutgoingQuery(
             name=request.name,
             payload=request.payload,
             filters=filters,
@@ -98,7 +98,7 @@ class Inquiries:
             lambda: QueryResult(tuple(acks), tuple(answers), tuple(times)),
         )
 
-    def ask(self, question: Question, tell: Callable[[QueryNews], None]) -> Callable[[], None]:
+    def ask(self, question: OutgoingQuery, tell: Callable[[QueryNews], None]) -> Callable[[], None]:
         """Send a query, and call `tell` with each ack and answer, and last with QueryDone.
 
         The first calls may come before this method returns. The returned function ends the query early; then `tell` is

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from onevalue.common.addresses import source_towards
 from onevalue.common.key_text import fingerprint
 from onevalue.common.logs import LimitedLog, shown
-from onevalue.common.members import EVENT_NAME, Happening
+from onevalue.common.members import EVENT_NAME, MemberEvent
 from onevalue.common.membership import EngineFigures
 from onevalue.common.types import Address, host_port
 from onevalue.gossip.serf import events
@@ -61,7 +61,7 @@ def write_lines(log: LimitedLog, event: events.SerfEvent, lines: Sequence[Line])
         write(line, **fields)
 
 
-def happenings(event: events.SerfEvent, lines: Sequence[Line], local_name: str) -> Iterator[Happening]:
+def happenings(event: events.SerfEvent, lines: Sequence[Line], local_name: str) -> Iterator[MemberEvent]:
     """Yield the lines of an event for the live page, each with its kind and the name of the member concerned."""
     kind = _KINDS.get(type(event))
     if kind is None:
@@ -69,7 +69,7 @@ def happenings(event: events.SerfEvent, lines: Sequence[Line], local_name: str) 
     for line, fields in lines:
         name = local_name if isinstance(event, Refuted) else fields.get("name", "")
         printable = {key: shown(each) if isinstance(each, str) else each for key, each in fields.items()}
-        yield Happening(kind, line.format(**printable), "" if kind == "event" else str(name))
+        yield MemberEvent(kind, line.format(**printable), "" if kind == "event" else str(name))
 
 
 def _lines(event: events.SerfEvent, local_name: str) -> Iterator[Line]:

@@ -14,23 +14,23 @@ from onevalue.common.members import HTTP_TAG, Status
 from onevalue.common.signals import OnError, Signal
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.joining import Errors, Joiner
-from onevalue.gossip.queries import Inquiries, QueryNews
+from onevalue.gossip.queries import QueryManager, QueryNews
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.members import SerfMember
-from onevalue.gossip.serf.own_queries import Question
+from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, decode_serf
 
-__all__ = ["Heard", "Joined", "QueryNews", "SerfSide"]
+__all__ = ["Heard", "JoinResult", "QueryNews", "SerfSide"]
 
 Heard = UserEventMessage | events.SerfEvent
 """What observers get: each user event as its message, this node's own ones too, and every other event of the core."""
 
 
 @dataclass(frozen=True, slots=True)
-class Joined:
+class JoinResult:
     """The results of a join.
 
     Attributes:
@@ -64,7 +64,7 @@ class SerfSide:
         serf: Serf,
         drain: Callable[[], None],
         joiner: Joiner,
-        inquiries: Inquiries,
+        inquiries: QueryManager,
         on_error: OnError,
     ) -> None:
         self.name = serf.name
@@ -146,18 +146,18 @@ class SerfSide:
         self._serf.force_leave(name, prune=prune, now=self._reactor.seconds())
         self._drain()
 
-    def join(self, texts: Sequence[str], *, replay: bool) -> Deferred[Joined]:
+    def join(self, texts: Sequence[str], *, replay: bool) -> Deferred[JoinResult]:
         """Make a push/pull with each address, and fire with the results.
 
         Without `replay`, observers do not get the user events that push/pulls bring until then.
         """
         self._joins_without_replay += not replay
 
-        def over(outcomes: list[Errors]) -> Joined:
+        def over(outcomes: list[Errors]) -> JoinResult:
             self._joins_without_replay -= not replay
             pairs = [(text, error) for text, errors in zip(texts, outcomes, strict=True) for error in errors]
             failed = [(text, error) for text, error in pairs if error is not None]
-            return Joined(len(pairs) - len(failed), failed)
+            return JoinResult(len(pairs) - len(failed), failed)
 
         return self._joiner.outcomes(texts).addCallback(over)
 
@@ -196,8 +196,8 @@ class SerfSide:
 
     # Queries and keys -----------------------------------------------------------------------------------------------
 
-    def ask(self, question: Question, tell: Callable[[QueryNews], None]) -> Callable[[], None]:
-        """Send a query, see `Inquiries.ask`."""
+    def ask(self, question: OutgoingQuery, tell: Callable[[QueryNews], None]) -> Callable[[], None]:
+        """Send a query, see `QueryManager.ask`."""
         return self._inquiries.ask(question, tell)
 
     def respond(self, received: ReceivedQuery, payload: bytes) -> None:

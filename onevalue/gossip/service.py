@@ -1,8 +1,8 @@
 """The embedded gossip engine: one member of a Serf cluster, as a Twisted service.
 
 The rest of the node uses `GossipService` through `IEngine`. The pure core (`Serf`) makes all decisions about members
-and messages, `Driver` runs it on the reactor, `Joiner` dials the join addresses, and `Inquiries` collects responses to
-queries.
+and messages, `Driver` runs it on the reactor, `Joiner` dials the join addresses, and `QueryManager` collects responses
+to queries.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -29,13 +29,13 @@ from onevalue.common.members import (
     Status,
 )
 from onevalue.common.membership import EngineFigures, IEngine
-from onevalue.common.observers import MemberNotifier, Observed, Observers
+from onevalue.common.observers import MemberNotifier, Observable, Observers
 from onevalue.common.signals import Signal
 from onevalue.common.types import Address, Reactor
 from onevalue.gossip.absence import absent, short
 from onevalue.gossip.driver import Driver
 from onevalue.gossip.joining import Joiner
-from onevalue.gossip.queries import Inquiries, Keep
+from onevalue.gossip.queries import Keep, QueryManager
 from onevalue.gossip.reports import figures_of, happenings, lines_of, status_of, unreached, write_lines
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
@@ -50,7 +50,7 @@ LEAVE_TIME_MAX_S = 10.0
 
 
 @implementer(IEngine)
-class GossipService(Observed, Service):
+class GossipService(Observable, Service):
     """One node of a Serf cluster.
 
     Args:
@@ -106,7 +106,7 @@ class GossipService(Observed, Service):
             begin=lambda address, name: serf.join(address, reactor.seconds(), name),
             changed=self._joining_changed,
         )
-        self._inquiries = Inquiries(
+        self._inquiries = QueryManager(
             reactor=reactor,
             serf=serf,
             lines=self._lines,
@@ -213,7 +213,7 @@ class GossipService(Observed, Service):
         """See IMembership."""
         self._serf.held, self._serf.heard_held = held, heard
 
-    def trouble(self) -> str | None:
+    def problem(self) -> str | None:
         """See IMembership."""
         return None
 

@@ -6,7 +6,7 @@ from math import inf
 from typing import NamedTuple
 
 from onevalue.common.members import HAS_LEFT, NOT_FOUND, NOT_JOINED, OTHER_CLUSTER
-from onevalue.common.problems import NAMED_MAX, Trouble
+from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.gossip.swim.unreadable import OTHER_LABEL
 from onevalue.health.hosts import Hosts
 
@@ -22,7 +22,7 @@ _ABSENT = {HAS_LEFT, NOT_JOINED, NOT_FOUND}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Here:
+class LocalHealth:
     """How this node itself is.
 
     Attributes:
@@ -45,12 +45,12 @@ class Here:
     missed: str | None = None
     unreached: str | None = None
     disk: str | None = None
-    problems: Sequence["Trouble"] = ()
+    problems: Sequence["Problem"] = ()
     up_s: float | None = None
     voters: Sequence[str] = ()
 
 
-class Observed(Trouble):
+class ObservedProblem(Problem):
     """A problem of another host that only this host can see, so it reports it to the others."""
 
 
@@ -61,18 +61,18 @@ class Health(NamedTuple):
         level: "good", "wait" or "bad".
         text: the first sentence for people.
         more: what else to know.
-        troubles: all that is wrong, the worst first; nothing if the level is "good".
+        problems: all that is wrong, the worst first; nothing if the level is "good".
         hosts: the hosts that were judged.
     """
 
     level: str
     text: str
     more: str
-    troubles: Sequence[Trouble]
+    problems: Sequence[Problem]
     hosts: Hosts
 
 
-def judge(here: Here, hosts: Hosts, *, asked: bool = True) -> Health:
+def judge(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
     """Return how a node and its fleet are.
 
     Args:
@@ -82,43 +82,43 @@ def judge(here: Here, hosts: Hosts, *, asked: bool = True) -> Health:
     """
     strangers = [f"{host} {why}." for host, why in hosts.absent.items() if why not in _ABSENT]
     faults = [*_own(here, strangers=bool(strangers)), *_faults(here.name, hosts)]
-    troubles = sorted([*faults, *_old(here, hosts), *_missing(hosts, asked=asked)], key=lambda trouble: trouble.waits)
-    level = "good" if not troubles else "wait" if troubles[0].waits else "bad"
-    return Health(level, *_told(here, hosts, faults, strangers), troubles, hosts)
+    problems = sorted([*faults, *_old(here, hosts), *_missing(hosts, asked=asked)], key=lambda problem: problem.waits)
+    level = "good" if not problems else "wait" if problems[0].waits else "bad"
+    return Health(level, *_told(here, hosts, faults, strangers), problems, hosts)
 
 
 # What is wrong --------------------------------------------------------------------------------------------------------
 
 
-def _own(here: Here, *, strangers: bool) -> Iterator[Trouble]:
+def _own(here: LocalHealth, *, strangers: bool) -> Iterator[Problem]:
     """Yield what is wrong with this node. `strangers`: other hosts have another key, which says why it is alone."""
     if here.learning:
         why = "it is asking the other hosts for the value"
-        yield Trouble(f"this host takes no writes: {why}", here=True, waits=True)
+        yield Problem(f"this host takes no writes: {why}", here=True, waits=True)
         return
     if here.isolated is not None:
-        mend = "" if strangers else "see whether the network and the other hosts work"
-        yield Trouble(_clause(here.isolated), mend, here=True)
+        remedy = "" if strangers else "see whether the network and the other hosts work"
+        yield Problem(_clause(here.isolated), remedy, here=True)
     if here.not_ready is not None:
-        yield Trouble(f"this host takes no writes: {_clause(here.not_ready)}", here=True)
+        yield Problem(f"this host takes no writes: {_clause(here.not_ready)}", here=True)
     if here.missed is not None:
-        yield Trouble(here.missed, "let the hosts reach that TCP port of each other", here=True)
+        yield Problem(here.missed, "let the hosts reach that TCP port of each other", here=True)
     if here.unreached is not None:
-        yield Trouble(here.unreached, "give each node an --advertise address that all the others reach", here=True)
+        yield Problem(here.unreached, "give each node an --advertise address that all the others reach", here=True)
     if here.disk is not None:
-        yield _disk_trouble(here.name, here.disk, here=True)
+        yield _disk_problem(here.name, here.disk, here=True)
     yield from here.problems
 
 
-def _faults(name: str, hosts: Hosts) -> Iterator[Trouble]:
+def _faults(name: str, hosts: Hosts) -> Iterator[Problem]:
     """Yield what is wrong with hosts that are up."""
     for shared, addresses in hosts.namesakes.items():
         who = f"{len(addresses)} machines are called {shared}: {', '.join(addresses[:NAMED_MAX])}"
-        yield Trouble(who, "give all but one a --name and a --data-dir of their own", here=shared == name)
-    disks = [_disk_trouble(host, why) for host, why in hosts.stuck.items()]
+        yield Problem(who, "give all but one a --name and a --data-dir of their own", here=shared == name)
+    disks = [_disk_problem(host, why) for host, why in hosts.stuck.items()]
     yield from _few(disks, "the disks of {} hosts take no writes", "make room there")
     failing = [
-        Trouble(
+        Problem(
             f"a program on {host} failed with the value{why and f': {_clause(why)}'}",
             "see why in its log there, or take the change back: onevalue undo",
             here=host == name,
@@ -127,59 +127,59 @@ def _faults(name: str, hosts: Hosts) -> Iterator[Trouble]:
     ]
     yield from _few(failing, "programs on {} hosts failed with the value", "take the change back: onevalue undo")
     yield from _few(
-        [Trouble(text, f"see `onevalue status` on {host}") for host, text in hosts.uneasy.items()],
+        [Problem(text, f"see `onevalue status` on {host}") for host, text in hosts.uneasy.items()],
         "{} hosts have other trouble",
         "see `onevalue members`",
     )
 
 
-def _old(here: Here, hosts: Hosts) -> Iterator[Trouble]:
+def _old(here: LocalHealth, hosts: Hosts) -> Iterator[Problem]:
     """Yield that others have a newer value, unless this node knows why it lacks that."""
     if hosts.ahead and here.missed is None and not here.learning:
-        yield Trouble(
+        yield Problem(
             _are_ahead(hosts.ahead), "if that lasts, see whether TCP passes between the hosts", here=True, waits=True
         )
 
 
-def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Trouble]:
+def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
     """Yield which hosts are away, or lack the value."""
     replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # by others, so nobody misses them
     if not replaced:
         down = [
-            Trouble(_is_down(host, hosts.down[host]), f"{_check(host)}, {_or_forget(host)}")
+            Problem(_is_down(host, hosts.down[host]), f"{_check(host)}, {_or_forget(host)}")
             for host in _last(hosts.down)
             if host not in hosts.absent  # which says more
         ]
         yield from _few(down, "{} hosts are down", "`onevalue members` lists them")
-        absent = [_absent_trouble(host, why, hosts.left.get(host)) for host, why in hosts.absent.items()]
-        mend = "check whether they are running and reachable, or remove them from --join"
+        absent = [_absent_problem(host, why, hosts.left.get(host)) for host, why in hosts.absent.items()]
+        remedy = "check whether they are running and reachable, or remove them from --join"
         mismatches = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
-        yield from _few(absent, "{} hosts that --join names are missing", mismatches[0] if mismatches else mend)
+        yield from _few(absent, "{} hosts that --join names are missing", mismatches[0] if mismatches else remedy)
     if hosts.never_seen:
         who = f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet"
-        mend = "check whether all hosts are running and reachable, or correct --cluster-size"
-        yield Trouble(who, mend, waits=True)
+        remedy = "check whether all hosts are running and reachable, or correct --cluster-size"
+        yield Problem(who, remedy, waits=True)
     silent = _silent(hosts) if asked else []
     for names, one, many in (
         (hosts.suspect, "does not answer, and may be down", "do not answer, and may be down"),
         (hosts.behind, "has an older value", "have an older value"),
         (silent, "has not said which value it has", "have not said which value they have"),
     ):
-        yield from _few([Trouble(f"{host} {one}", waits=True) for host in sorted(names)], f"{{}} hosts {many}")
+        yield from _few([Problem(f"{host} {one}", waits=True) for host in sorted(names)], f"{{}} hosts {many}")
 
 
-def _few(troubles: Sequence[Trouble], many: str, mend: str = "") -> Iterator[Trouble]:
+def _few(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[Problem]:
     """Yield these troubles, which are of one kind; or one that counts them, if they are many."""
-    if len(troubles) <= NAMED_MAX:
-        yield from troubles
+    if len(problems) <= NAMED_MAX:
+        yield from problems
     else:
-        here, waits = any(each.here for each in troubles), all(each.waits for each in troubles)
-        yield Trouble(many.format(len(troubles)), mend, here, waits)
+        here, waits = any(each.here for each in problems), all(each.waits for each in problems)
+        yield Problem(many.format(len(problems)), remedy, here, waits)
 
 
-def _disk_trouble(host: str, why: str, *, here: bool = False) -> Trouble:
-    mend = f"make room on {host}, or mend its disk: the node goes on by itself"
-    return Trouble(f"the disk of {host} takes no writes: {why.partition('. ')[0].rstrip('.')}", mend, here)
+def _disk_problem(host: str, why: str, *, here: bool = False) -> Problem:
+    remedy = f"make room on {host}, or mend its disk: the node goes on by itself"
+    return Problem(f"the disk of {host} takes no writes: {why.partition('. ')[0].rstrip('.')}", remedy, here)
 
 
 def _check(host: str) -> str:
@@ -205,22 +205,22 @@ def _or_forget(host: str) -> str:
     return f"or if it is gone permanently: onevalue force-leave {host} --prune"
 
 
-def _absent_trouble(host: str, why: str, for_s: float | None) -> Trouble:
+def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
     """Return the trouble with a host that `--join` names. `for_s`: since it has left, if it has."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
-        return Trouble(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
+        return Problem(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
     if why == NOT_JOINED:
-        return Trouble(f"{host} {why}", f"{_check(host)}, or remove it from --join", waits=True)
+        return Problem(f"{host} {why}", f"{_check(host)}, or remove it from --join", waits=True)
     if why == NOT_FOUND:
-        return Trouble(f"{host} {why}", "correct --join, or the name server")
-    return Trouble(f"{host} {why}", _fix_mismatch(why))
+        return Problem(f"{host} {why}", "correct --join, or the name server")
+    return Problem(f"{host} {why}", _fix_mismatch(why))
 
 
 # What people read first -----------------------------------------------------------------------------------------------
 
 
-def _told(here: Here, hosts: Hosts, faults: Sequence[Trouble], strangers: Sequence[str]) -> tuple[str, str]:
+def _told(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], strangers: Sequence[str]) -> tuple[str, str]:
     """Return the first sentence, and what else to know."""
     if here.learning:
         wait = "Until one answers, this host takes no writes, and its value may be old."
@@ -230,7 +230,7 @@ def _told(here: Here, hosts: Hosts, faults: Sequence[Trouble], strangers: Sequen
         return here.isolated, " ".join([*strangers[:NAMED_MAX], f"The value may be old. {write} until they answer."])
     started = [] if here.up_s is None else [f"This host was started {_span(here.up_s) or 'some seconds'} ago."]
     away = [name for name in here.voters if name in hosts.down]
-    first = [_sentence(trouble.text, [here.name, *hosts.uneasy]) for trouble in faults]
+    first = [_sentence(problem.text, [here.name, *hosts.uneasy]) for problem in faults]
     if away and 2 * len(away) >= len(here.voters):
         first = [f"Nobody can write, as {len(away)} of {len(here.voters)} voters are down.", *first]
     held = _held(hosts, "the value" if first else "it")  # behind a full disk, "all have it" would alarm

@@ -13,14 +13,14 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.health.hosts import Absences, Hosts, is_ours
-from onevalue.health.node_status import Holding
+from onevalue.health.node_status import HostStatus
 from onevalue.store.reports import Report, fails_on
 from onevalue.store.state import State, generation_of
 from onevalue.store.store import Change, Store
 
 if TYPE_CHECKING:
     from onevalue.common.membership import IMembership
-    from onevalue.replication.core import Spread
+    from onevalue.replication.core import Replicator
 
 ALL_ASKED_MAX = 100
 """Largest number of hosts that are all asked what they hold. Of more hosts some speak for all."""
@@ -36,7 +36,7 @@ FOLLOWING_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class LastAnswer:
+class LastResponse:
     """The last answer of a host.
 
     Attributes:
@@ -46,7 +46,7 @@ class LastAnswer:
         since: when the host got that state; None if it did not say.
     """
 
-    holding: Holding
+    holding: HostStatus
     generation: Generation
     at: float
     since: float | None
@@ -74,7 +74,7 @@ class Fleet:
         *,
         seconds: Callable[[], float],
         store: Store,
-        spread: "Spread",
+        replicator: "Replicator",
         membership: "IMembership",
         report: Callable[[], Report | None],
         cluster_size: int | None = None,
@@ -83,11 +83,11 @@ class Fleet:
         self.spokesmen: Collection[str] = ()
         self._seconds = seconds
         self._store = store
-        self._spread = spread
+        self._replicator = replicator
         self._membership = membership
         self._report = report
         self._absences = Absences()
-        self._heard: dict[str, LastAnswer] = {}
+        self._heard: dict[str, LastResponse] = {}
         self._since_s = -inf  # when the newest state came
         store.observe(self._changed)
         membership.observe_members(self._members_changed)
@@ -103,7 +103,7 @@ class Fleet:
 
     # What each host holds ---------------------------------------------------------------------------------------------
 
-    def hear(self, name: str, holding: Holding, at: float, trip_s: float = 0.0) -> None:
+    def hear(self, name: str, holding: HostStatus, at: float, trip_s: float = 0.0) -> None:
         """Take the answer of a host, which came at `at` and was `trip_s` on its way. Ignore a malformed tag."""
         try:
             generation = generation_of(holding.tag)
@@ -117,22 +117,22 @@ class Fleet:
         if before is not None and before.holding.tag == holding.tag and before.since is not None:
             since = before.since if since is None else min(since, before.since)
         if before is not None or len(self._heard) < HEARD_MAX:
-            self._heard[name] = LastAnswer(holding, generation, at, since)
+            self._heard[name] = LastResponse(holding, generation, at, since)
 
-    def heard_of(self, name: str) -> LastAnswer | None:
+    def heard_of(self, name: str) -> LastResponse | None:
         """Return the last answer of a host; None if there is none."""
         return self._heard.get(name)
 
     def holds(self, member: Member) -> bool | None:
         """Return whether a member has the newest state; None if that is not known."""
-        if not member.is_present or self._spread.learning:
+        if not member.is_present or self._replicator.learning:
             return None
         if member.name == self._membership.local_name:
             return True
         current, heard, exchanged = (
             self._store.current,
             self._heard.get(member.name),
-            self._spread.holds(member.name),
+            self._replicator.holds(member.name),
         )
         if exchanged or (heard is not None and heard.holding.tag == current.tag):
             return True
@@ -197,8 +197,8 @@ class Fleet:
             absent=self._membership.absent(),
             namesakes=self._membership.namesakes(),
             failing={member.name: why for member in asked if (why := self.why_failed(member.name)) is not None},
-            stuck={name: each.trouble for name, each in fresh.items() if each.trouble},
-            uneasy={name: each.worry for name, each in fresh.items() if each.worry},
+            stuck={name: each.problem for name, each in fresh.items() if each.problem},
+            uneasy={name: each.warning for name, each in fresh.items() if each.warning},
             in_stage=0 if stage is None else len(stage.on),
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),

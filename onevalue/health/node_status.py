@@ -1,7 +1,7 @@
 """What each node answers to the query `onevalue`: the state that it holds, and how it and its programs are.
 
-To the query TROUBLE_NAME the same answer comes only from nodes where something is wrong, or that hold another state
-than the one whose tag the query has. So thousands of nodes can be asked.
+To the query PROBLEM_QUERY_NAME the same answer comes only from nodes where something is wrong, or that hold another
+state than the one whose tag the query has. So thousands of nodes can be asked.
 """
 
 import json
@@ -12,25 +12,25 @@ from onevalue.document.values import Value, canonical
 from onevalue.store.reports import Report, report_from_json
 from onevalue.store.state import State, shortened
 
-TROUBLE_NAME = "onevalue-trouble"
+PROBLEM_QUERY_NAME = "onevalue-trouble"
 """Name of the query that only nodes with trouble answer."""
 
 ANSWER_SIZE_MAX = 768
 """Largest answer, in bytes. With its envelope the answer must fit a packet, also when it is relayed."""
 
-TROUBLE_SIZE_MAX = 120
+PROBLEM_SIZE_MAX = 120
 """Bytes of a reason that an answer has room for."""
 
 
 @dataclass(frozen=True, slots=True)
-class Holding:
+class HostStatus:
     """What a node says of itself.
 
     Attributes:
         tag: of the state that it holds.
         report: what a program on its host has said last; None if none has.
-        trouble: why its disk takes no writes; "" if it does, or if the node does not say.
-        worry: what else is wrong on its host, in words that name the host; "" if nothing is.
+        problem: why its disk takes no writes; "" if it does, or if the node does not say.
+        warning: what else is wrong on its host, in words that name the host; "" if nothing is.
         held_s: for how long it has had the state; None if it does not say.
         knows_stages: False for early versions.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
@@ -39,22 +39,22 @@ class Holding:
 
     tag: str
     report: Report | None = None
-    trouble: str = ""
-    worry: str = ""
+    problem: str = ""
+    warning: str = ""
     held_s: float | None = None
     knows_stages: bool = True
     rollout: str = ""
     works: bool | None = None
 
 
-def encode_holding(
+def encode_host_status(
     state: State,
     *,
     learning: bool,
     held_s: float,
     report: Report | None = None,
-    trouble: str | None = None,
-    worry: str = "",
+    problem: str | None = None,
+    warning: str = "",
     rollout: str = "",
     works: bool | None = None,
 ) -> bytes:
@@ -73,9 +73,9 @@ def encode_holding(
     }
     if rollout:
         answer |= {"rollout": rollout, "works": works}
-    for name, text in (("trouble", trouble), ("worry", worry)):
+    for name, text in (("trouble", problem), ("worry", warning)):
         if text:
-            answer[name] = shortened(text, TROUBLE_SIZE_MAX)
+            answer[name] = shortened(text, PROBLEM_SIZE_MAX)
     parts: list[dict[str, Value]] = [{"origin": state.origin, "time": state.time}]
     if len(state.text) <= ANSWER_SIZE_MAX:
         parts.append({"value": state.whole})
@@ -85,7 +85,7 @@ def encode_holding(
     return canonical(answer)
 
 
-def decode_holding(payload: bytes | str) -> Holding | None:
+def decode_host_status(payload: bytes | str) -> HostStatus | None:
     """Read the answer of a member. Return None if it is not from a node of this program: anybody may answer."""
     try:
         told = json.loads(payload)
@@ -96,7 +96,7 @@ def decode_holding(payload: bytes | str) -> Holding | None:
     held_s = told.get("held_s")
     if isinstance(held_s, bool) or not isinstance(held_s, int | float) or not 0 <= held_s < inf:
         held_s = None
-    return Holding(
+    return HostStatus(
         tag,
         report_from_json(told.get("applied")),
         _text(told.get("trouble")),
@@ -109,4 +109,4 @@ def decode_holding(payload: bytes | str) -> Holding | None:
 
 
 def _text(obj: object) -> str:
-    return shortened(obj, TROUBLE_SIZE_MAX) if isinstance(obj, str) else ""
+    return shortened(obj, PROBLEM_SIZE_MAX) if isinstance(obj, str) else ""

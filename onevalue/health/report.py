@@ -4,11 +4,11 @@ from collections.abc import Callable, Iterable, Sequence
 
 from onevalue.common.members import Status
 from onevalue.common.membership import IMembership
-from onevalue.common.problems import Trouble
-from onevalue.health.checks import Health, Here, Observed, judge
+from onevalue.common.problems import Problem
+from onevalue.health.checks import Health, LocalHealth, ObservedProblem, judge
 from onevalue.health.conflicts import conflict_problems
 from onevalue.health.fleet import Fleet
-from onevalue.replication.core import Spread
+from onevalue.replication.core import Replicator
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -35,7 +35,8 @@ class HealthReport:
     Attributes:
         voters: the nodes that decide writes; none in an open cluster.
         checks: functions that return the current problems of other components. They must be cheap and never raise. A
-            problem that has `here=True` or is `Observed` is also reported to other hosts, so it must name this host.
+            problem that has `here=True` or is `ObservedProblem` is also reported to other hosts, so it must name this
+            host.
     """
 
     def __init__(
@@ -46,20 +47,20 @@ class HealthReport:
         store: Store,
         writer: Writer,
         journal: Journal,
-        spread: Spread,
+        replicator: Replicator,
         membership: IMembership,
         fleet: Fleet,
         expects_others: bool = False,
     ) -> None:
         self.voters: Sequence[str] = ()
-        self.checks: list[Callable[[], Iterable[Trouble]]] = [lambda: conflict_problems(store.current)]
+        self.checks: list[Callable[[], Iterable[Problem]]] = [lambda: conflict_problems(store.current)]
         self._seconds = seconds
         self._wall_clock = wall_clock
         self._started_s = seconds()
         self._store = store
         self._writer = writer
         self._journal = journal
-        self._spread = spread
+        self._replicator = replicator
         self._membership = membership
         self._fleet = fleet
         self._expects_others = expects_others
@@ -68,18 +69,18 @@ class HealthReport:
         """Return how the node and its fleet are. `asked`: the hosts have just been asked what they hold."""
         return judge(self.here(), self._fleet.hosts(), asked=asked)
 
-    def here(self) -> Here:
+    def here(self) -> LocalHealth:
         """Return how this node itself is."""
         up_s, written = self._seconds() - self._started_s, self._store.current.time
         is_news = up_s < RESTART_TOLD_S and 0 < written < self._wall_clock() - up_s
-        return Here(
+        return LocalHealth(
             name=self._membership.local_name,
-            learning=self._spread.learning,
+            learning=self._replicator.learning,
             not_ready=self._writer.not_ready,
-            isolated=self._membership.trouble() or self.isolated(),
+            isolated=self._membership.problem() or self.isolated(),
             missed=self.missed(),
             unreached=self._membership.unreached(),
-            disk=self._journal.trouble,
+            disk=self._journal.problem,
             problems=self._problems(),
             up_s=up_s if is_news else None,
             voters=self.voters,
@@ -87,28 +88,28 @@ class HealthReport:
 
     def missed(self) -> str | None:
         """Return which newer state this node knows of and cannot get, and from where; None if it has the newest."""
-        missed = self._spread.missed
+        missed = self._replicator.missed
         if missed is None or self._seconds() - missed.since_s < MISSED_AFTER_S:
             return None
         for member in self._membership.members():
             if member.name == missed.holder and member.is_present:  # else the state may be gone with its holder
-                contact = self._spread.contact_of(member.name)
+                contact = self._replicator.contact_of(member.name)
                 where = "as its HTTP is for its own host only" if contact is None else f"from {contact.url}"
                 what = f"generation {missed.generation} of {member.name}"
                 return f"{self._membership.local_name} has an old value: it cannot fetch {what} {where}"
         return None
 
-    def worry(self) -> str:
+    def warning(self) -> str:
         """Return what is wrong on this host besides its disk, for those who ask from elsewhere; "" if nothing is."""
-        own = [each.text for each in self._problems() if each.here or isinstance(each, Observed)]
+        own = [each.text for each in self._problems() if each.here or isinstance(each, ObservedProblem)]
         return "; ".join(filter(None, [self.missed(), self._membership.unreached(), *own]))
 
-    def _problems(self) -> list[Trouble]:
+    def _problems(self) -> list[Problem]:
         return [problem for check in self.checks for problem in check()]
 
     def isolated(self) -> str | None:
         """Return a sentence that says why this node hears no other, though it should; None if it does."""
-        if self._spread.learning:
+        if self._replicator.learning:
             return None
         members, me = self._membership.members(), self._membership.local_name
         last_contact_s = self._membership.last_contact_s()  # None if the node has heard nobody since its start

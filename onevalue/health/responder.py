@@ -7,16 +7,16 @@ from onevalue.common.members import EVENT_NAME
 from onevalue.common.membership import IMembership
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import FOLLOWING_S
-from onevalue.health.node_status import TROUBLE_NAME, encode_holding
+from onevalue.health.node_status import PROBLEM_QUERY_NAME, encode_host_status
 from onevalue.health.report import HealthReport
-from onevalue.replication.core import Spread
+from onevalue.replication.core import Replicator
 from onevalue.store.journal.journal import Journal
 from onevalue.store.reports import fails_on
 from onevalue.store.state import generation_of
 from onevalue.store.store import Change, Store
 
 
-class OwnHolding:
+class StatusResponder:
     """Says which state this node holds since when, how its host is, and what a program here has reported.
 
     Args:
@@ -31,43 +31,43 @@ class OwnHolding:
         seconds: Callable[[], float],
         membership: IMembership,
         store: Store,
-        spread: Spread,
+        replicator: Replicator,
         applied: Applied,
         journal: Journal,
         health: HealthReport,
     ) -> None:
         self._seconds = seconds
         self._store = store
-        self._spread = spread
+        self._replicator = replicator
         self._applied = applied
         self._journal = journal
         self._health = health
         self._since_s = seconds()
         store.observe(self._changed)
         membership.answer_query(EVENT_NAME, self.answer)
-        membership.answer_query(TROUBLE_NAME, self.answer_trouble)
+        membership.answer_query(PROBLEM_QUERY_NAME, self.answer_problem_query)
 
     def _changed(self, _change: Change) -> None:
         self._since_s = self._seconds()
 
     def answer(self, _payload: bytes) -> bytes:
         """Return the answer."""
-        return encode_holding(
+        return encode_host_status(
             self._store.current,
-            learning=self._spread.learning,
+            learning=self._replicator.learning,
             held_s=self._seconds() - self._since_s,
             report=self._applied.report,
-            trouble=self._journal.trouble,
-            worry=self._health.worry(),
+            problem=self._journal.problem,
+            warning=self._health.warning(),
             rollout=self._applied.rollout_id,
             works=None if self._applied.verdict is None else self._applied.verdict.ok,
         )
 
-    def answer_trouble(self, payload: bytes) -> bytes:
+    def answer_problem_query(self, payload: bytes) -> bytes:
         """Return the answer if something is wrong here, or if this node holds another state than that of this tag."""
         current, report = self._store.current, self._applied.report
-        has_trouble = self._journal.trouble or self._health.worry() or fails_on(current, self._store.host, report)
-        return self.answer(payload) if has_trouble or self._differs(payload.decode("ascii", "replace")) else b""
+        has_problem = self._journal.problem or self._health.warning() or fails_on(current, self._store.host, report)
+        return self.answer(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
 
     def _differs(self, tag: str) -> bool:
         current = self._store.current

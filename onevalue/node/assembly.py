@@ -17,18 +17,18 @@ from onevalue.gossip.service import GossipService
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
-from onevalue.health.inquiry import Inquiry
+from onevalue.health.poller import FleetPoller
 from onevalue.health.report import HealthReport
-from onevalue.health.responder import OwnHolding
+from onevalue.health.responder import StatusResponder
 from onevalue.node.config import NodeConfig
-from onevalue.node.copied import CopiedFolder
+from onevalue.node.copied_directory import CopiedDirectory
 from onevalue.node.feature import Feature, feature_modules
-from onevalue.node.self_report import exposure
+from onevalue.node.log_messages import exposure
 from onevalue.node.separation import Separation
 from onevalue.node.snapshot import Snapshotter, lost_members, peer_targets, remembered
 from onevalue.node.store_service import StoreService
 from onevalue.node.world import World
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import Broadcaster
 from onevalue.replication.first_join import FirstJoin
 from onevalue.replication.undo import Undo
@@ -53,7 +53,7 @@ class Parts(Context):
     broadcaster: Broadcaster
     snapshotter: Snapshotter
     features: Sequence[Feature]
-    copied: CopiedFolder | None
+    copied: CopiedDirectory | None
 
 
 def embed(config: NodeConfig, world: World) -> Embedded:
@@ -93,13 +93,13 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
         encrypted=world.envelope.encrypts,
     )
     separation = Separation(world.home, journal, engine, store, reactor.seconds)
-    spread = Spread(name=config.name, store=store, settings=settings, rng=world.rng, cluster=separation.name)
+    replicator = Replicator(name=config.name, store=store, settings=settings, rng=world.rng, cluster=separation.name)
     if copied is not None:
-        spread.observe_ready(partial(copied.settle, store))
+        replicator.observe_ready(partial(copied.settle, store))
     writer = Writer(
         store=store,
         journal=journal,
-        spread=spread,
+        replicator=replicator,
         clock=reactor.seconds,
         wall_clock=world.wall_clock,
         soon=partial(reactor.callLater, 0),
@@ -112,16 +112,16 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
     broadcaster = Broadcaster(
         reactor=reactor,
         exchange_states=world.exchange_states if copied is None else copied.hearing(world.exchange_states),
-        spread=spread,
+        replicator=replicator,
         membership=engine,
         writer=writer,
         interval_s=config.broadcast_interval_s,
-        somebody_to_ask=bool(targets),
+        has_peers=bool(targets),
     )
     fleet = Fleet(
         seconds=reactor.seconds,
         store=store,
-        spread=spread,
+        replicator=replicator,
         membership=engine,
         report=lambda: applied.report,
         cluster_size=config.cluster_size,
@@ -132,17 +132,17 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
         store=store,
         writer=writer,
         journal=journal,
-        spread=spread,
+        replicator=replicator,
         membership=engine,
         fleet=fleet,
         expects_others=expects_others,
     )
     health.checks.append(separation.problems)
-    OwnHolding(
+    StatusResponder(
         seconds=reactor.seconds,
         membership=engine,
         store=store,
-        spread=spread,
+        replicator=replicator,
         applied=applied,
         journal=journal,
         health=health,
@@ -151,7 +151,7 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
     features: list[Feature] = []
 
     def exposed() -> list[str]:
-        of_http = http_exposure(config.http, world.access.tokens, nodes_sign=world.envelope.demands_keys)
+        of_http = http_exposure(config.http, world.access.tokens, nodes_sign=world.envelope.requires_encryption)
         of_features = [sentence for feature in features for sentence in feature.exposure()]
         return [
             *exposure(config, world.envelope),
@@ -165,7 +165,7 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
         membership=engine,
         journal=journal,
         store=store,
-        spread=spread,
+        replicator=replicator,
         writer=writer,
         broadcaster=broadcaster,
         applied=applied,
@@ -174,7 +174,7 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
         snapshotter=Snapshotter(reactor=reactor, store=store, membership=engine, journal=journal),
         copied=copied,
         fleet=fleet,
-        inquiry=Inquiry(clock=reactor, membership=engine, fleet=fleet, store=store, rng=world.rng),
+        inquiry=FleetPoller(clock=reactor, membership=engine, fleet=fleet, store=store, rng=world.rng),
         health=health,
         signer=world.signer,
         access=world.access,

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from twisted.internet.ssl import Certificate
 
-from onevalue.common.addresses import LOOPBACK, HttpPlace, advertised_address, own_address, split_host_port
+from onevalue.common.addresses import LOOPBACK, HttpAddress, advertised_address, own_address, split_host_port
 from onevalue.common.option_text import BYTES, SECONDS
 from onevalue.common.secret_files import AuthFile, KeyFile, TokenFile, auth_file, key_file, token_file
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, HTTP_PORT_DEFAULT, Address, host_port
@@ -181,7 +181,7 @@ class NodeConfig:
     )
 
     # HTTP
-    http: HttpPlace = option(
+    http: HttpAddress = option(
         "--http WHERE: the port of HTTP, an address such as `10.0.0.1:8080`, or a"
         " [strports description](https://docs.twisted.org/en/stable/core/howto/endpoints.html): `ssl:...` for"
         " [TLS](access.md#tls), `systemd:...` for [a socket of systemd](systemd.md#socket-activation)",

@@ -18,12 +18,12 @@ from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts, join_targets
 from onevalue.node.config import NodeConfig
-from onevalue.node.copied import home_of
+from onevalue.node.copied_directory import identity_of
 from onevalue.node.http_endpoint import endpoint_of
 from onevalue.node.lag import LagProbe
+from onevalue.node.log_messages import ChangeLogger, DebugLogger, log_start, named_by_container, renamed, warn
 from onevalue.node.own_address import own_address
 from onevalue.node.reloading import make_reloader
-from onevalue.node.self_report import ChangeLines, DebugLine, log_start, named_by_container, renamed, warn
 from onevalue.node.world import World
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, call_member
@@ -64,7 +64,7 @@ def open_world(config: NodeConfig, reactor: Reactor = None) -> World:
         new_id=partial(secrets.token_hex, 8),
         wall_clock=time.time,
         journal=_open_journal(config, reactor),
-        home=home_of(config),
+        home=identity_of(config),
         transport=Sockets(
             reactor=reactor, bind=config.bind, envelope=envelope, stream_time_max_s=config.swim.stream_timeout_s
         ),
@@ -101,14 +101,16 @@ def host_services(config: NodeConfig, world: World, parts: Parts, web: WebServic
     if config.ignored:
         warn([f"unknown variables in the environment, which have no effect: {', '.join(config.ignored)}"])
     log_start(config, join_targets(config, world), parts.store.current)
-    ChangeLines(parts.store, reactor.seconds)
-    parts.spread.observe_ready(lambda: reactor.callLater(0, lambda: _LOG.info("Open {url}", url=web.url)))
+    ChangeLogger(parts.store, reactor.seconds)
+    parts.replicator.observe_ready(lambda: reactor.callLater(0, lambda: _LOG.info("Open {url}", url=web.url)))
     if config.schema is not None:
         parts.writer.schema = config.schema.read()
         warn(parts.writer.schema.warnings)
     return [
         make_reloader(config, world, parts, web),
-        DebugLine(reactor=reactor, store=parts.store, membership=parts.membership, interval_s=config.debug_interval_s),
+        DebugLogger(
+            reactor=reactor, store=parts.store, membership=parts.membership, interval_s=config.debug_interval_s
+        ),
         world.lag,
         *own_address(config, reactor, parts.membership),
     ]
@@ -119,7 +121,7 @@ def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
         return memory_journal(reactor, config.history_max)
     warn(renamed(config))
     journal = open_journal(config.data_dir, reactor, config.history_max)
-    if config.join and home_of(config).stranger(journal.contents.home):
+    if config.join and identity_of(config).stranger(journal.contents.home):
         journal.contents = replace(journal.contents, peers=())  # they may belong to another cluster
     warning = close_to_writers(config.data_dir)
     warn([] if warning is None else [warning])

@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IStreamServerEndpoint
 from twisted.internet.ssl import Certificate, CertificateOptions, DiffieHellmanParameters, PrivateCertificate
 from twisted.python.filepath import FilePath
 
-from onevalue.common.addresses import EVERYWHERE, LOOPBACK, HttpPlace, http_at, split_host_port
+from onevalue.common.addresses import EVERYWHERE, LOOPBACK, HttpAddress, http_at, split_host_port
 from onevalue.common.types import HTTP_PORT_DEFAULT, port_number
 
 _SCHEMES = {"tcp": "http", "tcp6": "http", "ssl": "https"}
@@ -27,7 +27,7 @@ _CERTIFICATE = re.compile(b"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE--
 _FAMILIES = {socket.AF_INET: "INET", socket.AF_INET6: "INET6", socket.AF_UNIX: "UNIX"}
 
 
-def read_http(text: str) -> HttpPlace:
+def read_http(text: str) -> HttpAddress:
     """Return the place that a port, an address with a port, or a strports description means.
 
     The host of a port is "": that of gossip.
@@ -39,7 +39,7 @@ def read_http(text: str) -> HttpPlace:
         port = port_number(text)
         if not port:
             raise ValueError("is no port from 1 to 65535")
-        return HttpPlace("", "http", "", port)
+        return HttpAddress("", "http", "", port)
     if text.startswith(("http://", "https://")):
         _, _, place = text.partition("://")
         raise ValueError(f"is a URL, and names no place to listen: write {place.partition('/')[0]}")
@@ -105,19 +105,19 @@ def _arguments(description: str) -> dict[str, str]:
     return {name: re.sub(r"\\(.)", r"\1", value) for name, value in named.items()}
 
 
-def described(text: str) -> HttpPlace:
+def described(text: str) -> HttpAddress:
     """Return the place of a description that `serverFromString` takes. Raise ValueError if its port is out of range."""
     kind, arguments = text.partition(":")[0], _arguments(text)
     host = arguments.get("interface") or ("::" if kind == "tcp6" else "0.0.0.0")  # noqa: S104  # as in Twisted
     if kind not in _SCHEMES:
-        return HttpPlace(text, "", "localhost" if kind == "unix" else host, 0)
+        return HttpAddress(text, "", "localhost" if kind == "unix" else host, 0)
     port = port_number(arguments["port"])
     if port is None:
         raise ValueError("has no port from 0 to 65535")
-    return HttpPlace(text, _SCHEMES[kind], host, port)
+    return HttpAddress(text, _SCHEMES[kind], host, port)
 
 
-def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpPlace:
+def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpAddress:
     """Return the place of a socket that systemd has opened.
 
     Raises:
@@ -136,10 +136,10 @@ def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpPlace:
         if endpoint.addressFamily != found.family:
             raise ValueError(f"is a socket of another kind: write domain={family}")
         if found.family == socket.AF_UNIX:
-            return HttpPlace(text, "", "localhost", 0)
+            return HttpAddress(text, "", "localhost", 0)
         host, port, *_ = found.getsockname()
         v6only = found.family == socket.AF_INET6 and found.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
-        return HttpPlace(text, "http", host, port, takes_ipv4=not v6only)
+        return HttpAddress(text, "http", host, port, takes_ipv4=not v6only)
 
 
 def _check_name(text: str) -> None:

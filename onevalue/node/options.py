@@ -201,17 +201,17 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
 
 def _with_own(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
     """Return the tags of this node: those that are given, and its own as far as they fit beside them."""
-    trouble: Exception | None = None
+    problem: Exception | None = None
     # Tags that fitted before must not end the start.
     own = ((VERSION_TAG, __version__), MERGES_BY_KEY, CALLS_AT_GOSSIP)
     for chosen in ((*tags, *own[dropped:]) for dropped in range(len(own) + 1)):
         try:
             encode_tags({**dict(chosen), HTTP_TAG: LONGEST_HTTP_TAG})
         except (ConfigError, LocalProtocolError) as error:
-            trouble = error
+            problem = error
         else:
             return chosen
-    raise ConfigError(f"--tag: too much for all members to carry: {trouble}")
+    raise ConfigError(f"--tag: too much for all members to carry: {problem}")
 
 
 def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConfig) -> None:

@@ -10,13 +10,13 @@ from twisted.logger import Logger
 
 from onevalue.common.errors import ConfigError
 from onevalue.common.key_text import fingerprint
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.common.secret_files import KeyFile, TokenFile
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
+from onevalue.node.log_messages import warn
 from onevalue.node.option import SchemaFile
-from onevalue.node.self_report import warn
 from onevalue.node.world import World
 from onevalue.web.service import WebService
 
@@ -58,10 +58,10 @@ class Reloader(Service):
                 except Exception:  # noqa: BLE001  # the other steps must still run
                     _LOG.failure("a part could not reload")
 
-    def problems(self, host: str) -> list[Trouble]:
+    def problems(self, host: str) -> list[Problem]:
         """Report rejected files. SIGHUP has no exit status, and a revoked token may still be valid."""
         remedy = "correct the file and reload again"
-        return [Trouble(f"the reload of {host} failed, {error}", remedy, here=True) for error in self.errors]
+        return [Problem(f"the reload of {host} failed, {error}", remedy, here=True) for error in self.errors]
 
 
 def make_reloader(config: NodeConfig, world: World, parts: Parts, web: WebService) -> Reloader:

@@ -8,10 +8,10 @@ from twisted.logger import Logger
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import OTHER_CLUSTER
 from onevalue.common.membership import IEngine
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.replication.cluster_name import ClusterName
 from onevalue.replication.unrelated import UnrelatedHistories
-from onevalue.store.journal.identity import Home
+from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 
@@ -31,7 +31,7 @@ class Separation:
     """
 
     def __init__(
-        self, home: Home, journal: Journal, engine: IEngine, store: Store, seconds: Callable[[], float]
+        self, home: DirectoryIdentity, journal: Journal, engine: IEngine, store: Store, seconds: Callable[[], float]
     ) -> None:
         self._cluster = home.cluster
         self._journal = journal
@@ -50,7 +50,7 @@ class Separation:
         engine.filter_members(self.name)
         engine.observe_members(lambda: self.name.members_changed(engine.members(), engine.lost()))
 
-    def problems(self) -> Iterator[Trouble]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the current problems, for the health report."""
         refusals = [*self.name.problems()]
         # The report already names the hosts in --join that belong to another cluster.
@@ -58,8 +58,8 @@ class Separation:
             yield from refusals
         yield from self._unrelated.problems()
 
-    def _warn(self, problem: Trouble) -> None:
-        self._log.warn("{text}: {remedy}", text=problem.text, remedy=problem.mend)
+    def _warn(self, problem: Problem) -> None:
+        self._log.warn("{text}: {remedy}", text=problem.text, remedy=problem.remedy)
 
     def _mode_changed(self) -> None:
         self._journal.save_enforced("" if self.name.is_lenient else self._cluster)

@@ -7,7 +7,7 @@ from twisted.logger import Logger
 from onevalue.common.logs import LimitedLog
 from onevalue.common.types import Generation
 from onevalue.node.config import NodeConfig
-from onevalue.node.copied import copied_folder
+from onevalue.node.copied_directory import copied_directory
 from onevalue.node.feature import feature_modules
 from onevalue.node.world import World
 from onevalue.store.journal.journal import CLOSE_TIMEOUT_S
@@ -34,7 +34,7 @@ class StoreService(Service):
         for module in feature_modules(config):
             if hasattr(module, "prepare"):
                 module.prepare(config, journal)
-        self.copied = copied_folder(journal, world.home, is_voter=config.name in config.voters)
+        self.copied = copied_directory(journal, world.home, is_voter=config.name in config.voters)
         saved = state_at_start(journal.contents) if self.copied is None else self.copied.first
         on_error = LimitedLog(Logger(namespace="onevalue"), world.reactor.seconds).observer_failed
         run_id = world.new_id()[:RUN_ID_LENGTH]

@@ -1,7 +1,7 @@
 """What systemd and a node say to each other.
 
-`Notices` tells systemd that the node is ready, reloading or stopping, and how it is (sd_notify(3)). It feeds the
-watchdog by a timer of the reactor, so systemd restarts a node whose reactor stands still.
+`SystemdNotifier` tells systemd that the node is ready, reloading or stopping, and how it is (sd_notify(3)). It feeds
+the watchdog by a timer of the reactor, so systemd restarts a node whose reactor stands still.
 """
 
 import os
@@ -35,7 +35,7 @@ WATCHDOG_S_MIN = 0.01
 
 
 @dataclass(frozen=True, slots=True)
-class Manager:
+class NotifySocket:
     """The systemd that started this process.
 
     Attributes:
@@ -58,7 +58,7 @@ class Manager:
         return True
 
 
-def take_manager(environ: MutableMapping[str, str], pid: int | None = None) -> Manager | None:
+def take_manager(environ: MutableMapping[str, str], pid: int | None = None) -> NotifySocket | None:
     """Return the systemd that the environment names, and remove it there; None if there is none.
 
     Programs that this process starts cannot speak for the node then. A watchdog of another process (WATCHDOG_PID) does
@@ -70,10 +70,10 @@ def take_manager(environ: MutableMapping[str, str], pid: int | None = None) -> M
         return None
     mine = watched in {"", str(os.getpid() if pid is None else pid)}
     watchdog_s = int(usec) / 1e6 if mine and usec.isascii() and usec.isdecimal() else 0.0
-    return Manager(address, watchdog_s if watchdog_s >= WATCHDOG_S_MIN else None)
+    return NotifySocket(address, watchdog_s if watchdog_s >= WATCHDOG_S_MIN else None)
 
 
-class Notices(RepeatingService):
+class SystemdNotifier(RepeatingService):
     """Tell systemd how the node is, from its start to its stop.
 
     Args:
@@ -88,7 +88,7 @@ class Notices(RepeatingService):
     def __init__(
         self,
         reactor: IReactorTime,
-        manager: Manager,
+        manager: NotifySocket,
         parts: Parts,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
@@ -155,7 +155,7 @@ class Notices(RepeatingService):
                 "ready" if not_ready is None else f"not ready: {not_ready}",
                 f"holds {value} at generation {current.generation}",
                 f"{health.hosts.up} of {health.hosts.count} hosts up",
-                *(shown(trouble.text) for trouble in health.troubles),
+                *(shown(problem.text) for problem in health.problems),
             ]
         )
 

@@ -11,7 +11,7 @@ from onevalue.node.lag import LagProbe
 from onevalue.replication.broadcaster import ExchangeStates
 from onevalue.replication.feature_calls import CallMember
 from onevalue.replication.signing import Signer
-from onevalue.store.journal.identity import Home
+from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
 from onevalue.web.security import Access
 
@@ -41,7 +41,7 @@ class World:
     new_id: Callable[[], str]
     wall_clock: Callable[[], float]
     journal: Journal
-    home: Home
+    home: DirectoryIdentity
     transport: Transport
     exchange_states: ExchangeStates
     call_member: CallMember

@@ -11,7 +11,7 @@ from itertools import islice
 from onevalue.common.errors import BusyError
 from onevalue.common.types import Generation, Rng
 from onevalue.replication.peers import Contact
-from onevalue.replication.sync_messages import Statement
+from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.merging import contains, stands
 from onevalue.store.state import State
 
@@ -46,7 +46,7 @@ class Confirmed:
     winner: State | None
 
 
-class Confirming:
+class PendingAcks:
     """The writes of this node that wait for confirmations.
 
     Args:
@@ -123,7 +123,7 @@ class Confirming:
             self._asked[contact.name] = announced
         return chosen
 
-    def holds(self, name: str, told: Statement, current: State) -> None:
+    def holds(self, name: str, told: SyncMessage, current: State) -> None:
         """Note that a member has the state that it has told on its disk. `current` is the state of this node."""
         known = current if told.digest == current.digest else told.state
         for waiting in self._waiting:
@@ -157,7 +157,7 @@ class Confirming:
 
 @dataclass(eq=False)
 class _Waiting:
-    """One write that waits. See the arguments of `Confirming` and `Confirming.begin`."""
+    """One write that waits. See the arguments of `PendingAcks` and `PendingAcks.begin`."""
 
     state: State
     writer: str
@@ -183,7 +183,7 @@ class _Waiting:
         """Return whether a confirmation by this member would count."""
         return name not in self.held and (self.names is None or name in self.names)
 
-    def is_in(self, told: Statement, known: State | None) -> bool:
+    def is_in(self, told: SyncMessage, known: State | None) -> bool:
         """Return whether the state that a member has told contains the write. `known` is that state, if it is known."""
         if known is not None:
             return contains(known, self.state, self.writer)

@@ -1,7 +1,7 @@
-"""Broadcaster: the service that carries out what `Spread` decides.
+"""Broadcaster: the service that carries out what `Replicator` decides.
 
-The broadcaster passes members, events and answers to `Spread`, and starts a round of anti-entropy at each interval.
-Whenever `Spread` has something to do, the broadcaster starts the exchanges, sends the rumours and makes the writes.
+The broadcaster passes members, events and answers to `Replicator`, and starts a round of anti-entropy at each interval.
+Whenever `Replicator` has something to do, the broadcaster starts the exchanges, sends the rumours and makes the writes.
 """
 
 from collections.abc import Callable
@@ -20,9 +20,9 @@ from onevalue.common.errors import ConflictError, RemoteProtocolError, Undeciphe
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.membership import IMembership
 from onevalue.common.scheduler import cancel
-from onevalue.replication import Rumour, Spread
+from onevalue.replication import Replicator, Rumour
 from onevalue.replication.peers import Contact
-from onevalue.replication.sync_messages import Exchange, Statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source
 from onevalue.store.writer import Writer
@@ -36,7 +36,7 @@ TIMER_PAUSE_MIN_S = 0.001
 FAULT_PAUSE_S = 1.0
 """Wait after an unexpected error, so that an error that repeats does not fill the log."""
 
-ExchangeStates = Callable[[Exchange, Statement], "Deferred[Statement | None]"]
+ExchangeStates = Callable[[Exchange, SyncMessage], "Deferred[SyncMessage | None]"]
 """Type of `http_exchange.exchange_states`, without its client and signer."""
 
 
@@ -46,11 +46,11 @@ class Broadcaster(Service):
     Args:
         reactor: clock and delayed calls.
         exchange_states: exchanges statements with one member.
-        spread: decides what to do.
+        replicator: decides what to do.
         membership: knows the members and sends value events.
         writer: writes a value again to end a tie with an original program.
         interval_s: time between two rounds of anti-entropy.
-        somebody_to_ask: True if the node must learn the value before it takes writes.
+        has_peers: True if the node must learn the value before it takes writes.
     """
 
     name = "broadcaster"
@@ -61,18 +61,18 @@ class Broadcaster(Service):
         *,
         reactor: IReactorTime,
         exchange_states: ExchangeStates,
-        spread: Spread,
+        replicator: Replicator,
         membership: IMembership,
         writer: Writer,
         interval_s: float,
-        somebody_to_ask: bool,
+        has_peers: bool,
     ) -> None:
         self._reactor = reactor
         self._exchange_states = exchange_states
-        self._spread = spread
+        self._replicator = replicator
         self._membership = membership
         self._writer = writer
-        self._somebody_to_ask = somebody_to_ask
+        self._has_peers = has_peers
         self._interval_s = interval_s
         self._rounds = LoopingCall(self._round)
         self._rounds.clock = reactor
@@ -85,24 +85,24 @@ class Broadcaster(Service):
     def startService(self) -> None:
         """Start to learn the value, and begin a round of anti-entropy at each interval."""
         super().startService()
-        self._spread.wake = self._wake
-        self._spread.tell_refused = self._tell_refused
-        self._spread.tell_whole = self._tell_whole
+        self._replicator.wake = self._wake
+        self._replicator.tell_refused = self._tell_refused
+        self._replicator.tell_whole = self._tell_whole
         self._membership.observe_members(self._members_changed)
-        self._membership.observe_events(lambda events: self._spread.receive_events(events, self._reactor.seconds()))
+        self._membership.observe_events(lambda events: self._replicator.receive_events(events, self._reactor.seconds()))
         self._membership.observe_addresses_tried(self._addresses_tried)
-        self._membership.compare_held(lambda: self._spread.held_mark, self._spread.compare)
-        if self._somebody_to_ask:
-            self._spread.observe_ready(self._tell_ready)
+        self._membership.compare_held(lambda: self._replicator.held_mark, self._replicator.compare)
+        if self._has_peers:
+            self._replicator.observe_ready(self._tell_ready)
             self.log.info("takes no writes yet: first this node asks the other members for the value")
-        self._spread.start(self._reactor.seconds(), somebody_to_ask=self._somebody_to_ask)
+        self._replicator.start(self._reactor.seconds(), has_peers=self._has_peers)
         self._rounds.start(self._interval_s, now=False).addErrback(self._failed, "a round")
 
     def stopService(self) -> Deferred[object]:
         """Cancel all exchanges. The Deferred fires when they have ended; no delayed call is left then."""
         super().stopService()
-        self._spread.wake = lambda: None
-        self._spread.give_up_confirming()
+        self._replicator.wake = lambda: None
+        self._replicator.give_up_confirming()
         if self._rounds.running:
             self._rounds.stop()
         for call in (self._pumping, self._timer):
@@ -111,10 +111,10 @@ class Broadcaster(Service):
 
     def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
         """Ask the member that made a write which state stood before it; None if the member is gone or does not know."""
-        contact = self._spread.contact_of(origin)
+        contact = self._replicator.contact_of(origin)
         if contact is None:
             return succeed(None)
-        question = replace(self._spread.statement(), before=tag)
+        question = replace(self._replicator.sync_message(), before=tag)
         asked = self._exchange(Exchange(contact, Source.ANTI_ENTROPY), question)
         return asked.addCallbacks(_state_before, lambda _: None)
 
@@ -123,10 +123,10 @@ class Broadcaster(Service):
         if self._silent:
             names = {member.name for member in members}
             self._silent = {name: unproven for name, unproven in self._silent.items() if name in names}
-        self._spread.members_changed(members, self._reactor.seconds())
+        self._replicator.members_changed(members, self._reactor.seconds())
 
     def _addresses_tried(self, nobody_else: bool) -> None:
-        self._spread.addresses_tried(self._reactor.seconds(), nobody_else=nobody_else)
+        self._replicator.addresses_tried(self._reactor.seconds(), nobody_else=nobody_else)
 
     def _wake(self) -> None:
         """Call `_pump` in the next turn of the reactor: once, however many changes there are in this turn."""
@@ -135,29 +135,29 @@ class Broadcaster(Service):
 
     def _round(self) -> None:
         try:
-            self._spread.round(self._reactor.seconds())
+            self._replicator.round(self._reactor.seconds())
             self._wake()
         except Exception:  # noqa: BLE001  # a LoopingCall would end at its first error
             self._failed(Failure(), "a round")
 
     def _pump(self) -> None:
-        """Carry out all that `Spread` has decided, and wait for its next deadline."""
+        """Carry out all that `Replicator` has decided, and wait for its next deadline."""
         cancel(self._pumping)
         self._pumping = None
         now, faultless = self._reactor.seconds(), True
         try:
-            self._spread.handle_timer(now)
-            for rumour in self._spread.rumours_to_send(now):
+            self._replicator.handle_timer(now)
+            for rumour in self._replicator.rumours_to_send(now):
                 self._send(rumour)
-            for exchange in self._spread.exchanges_to_start():
+            for exchange in self._replicator.exchanges_to_start():
                 self._start(exchange)
-            for state in self._spread.writes_to_make(now):
+            for state in self._replicator.writes_to_make(now):
                 # No client writes this: the state is there already. So the schema must not refuse it.
                 self._writer.write(state.value, Condition.of(state.tag), force=True).addErrback(self._not_raised)
         except Exception:  # noqa: BLE001  # the node must go on after any error
             self._failed(Failure(), "spreading")
             faultless = False
-        self._arm(self._spread.next_deadline() if faultless else now + FAULT_PAUSE_S)
+        self._arm(self._replicator.next_deadline() if faultless else now + FAULT_PAUSE_S)
 
     def _arm(self, deadline: float | None) -> None:
         """Replace the delayed call by one for this deadline."""
@@ -175,33 +175,33 @@ class Broadcaster(Service):
             self._membership.copy_value_event(rumour.direct, rumour.raw)
 
     def _start(self, exchange: Exchange) -> None:
-        """Exchange states with a member, and pass the answer or the failure to `Spread`."""
-        # Every error must reach `Spread`, also one before the first Deferred: otherwise the member stays busy.
+        """Exchange states with a member, and pass the answer or the failure to `Replicator`."""
+        # Every error must reach `Replicator`, also one before the first Deferred: otherwise the member stays busy.
 
-        def ended(result: Statement | Failure | None) -> None:
+        def ended(result: SyncMessage | Failure | None) -> None:
             now = self._reactor.seconds()
             if isinstance(result, Failure):
                 if result.check(UndecipherableError):
-                    self._spread.counters["answers_unauthenticated"] += 1
+                    self._replicator.counters["answers_unauthenticated"] += 1
                 self._tell_silent(exchange.contact, result)
-                self._spread.failed(exchange, now)
+                self._replicator.failed(exchange, now)
             else:
                 self._tell_answering(exchange.contact.name)
                 self._membership.exchanged(exchange.contact.name)
-                self._spread.answered(exchange, result, now)
+                self._replicator.answered(exchange, result, now)
 
-        asked = self._exchange(exchange, self._spread.statement_for(exchange))
+        asked = self._exchange(exchange, self._replicator.statement_for(exchange))
         asked.addBoth(ended).addErrback(self._failed, "an exchange")
 
-    def _exchange(self, exchange: Exchange, statement: Statement) -> "Deferred[Statement | None]":
+    def _exchange(self, exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
         """Exchange states with a member within EXCHANGE_TIME_MAX_S, unless the service stops meanwhile."""
-        under_way = maybeDeferred(self._exchange_states, exchange, statement)
+        under_way = maybeDeferred(self._exchange_states, exchange, sync_message)
         return self._under_way.add(under_way.addTimeout(EXCHANGE_TIME_MAX_S, self._reactor, _no_answer))
 
     def _tell_ready(self) -> None:
         not_ready = self._writer.not_ready  # other than learning, that is for want of voters
         ready = "ready for writes" if not_ready is None else "the value is known"
-        self.log.info("{ready}: {why}", ready=ready, why=self._spread.ready_because)
+        self.log.info("{ready}: {why}", ready=ready, why=self._replicator.ready_because)
 
     def _tell_refused(self, who: str, why: str) -> None:
         self._refusals.info("a state that {who} pushed was refused: {why}", who=who or "somebody", why=why)
@@ -236,7 +236,7 @@ class Broadcaster(Service):
         self.log.failure("{what} failed, and goes on", failure, what=what)
 
 
-def _state_before(answer: Statement | None) -> State | None:
+def _state_before(answer: SyncMessage | None) -> State | None:
     before = None if answer is None else answer.before
     return before if isinstance(before, State) else None
 

@@ -12,7 +12,7 @@ own. Checking all three means that a Serf agent, which relays everything, cannot
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
-from onevalue.common.escaping import harmless
+from onevalue.common.escaping import escape_controls
 from onevalue.common.members import (
     CLUSTER_TAG,
     HTTP_TAG,
@@ -23,7 +23,7 @@ from onevalue.common.members import (
     Status,
     all_merge_by_key,
 )
-from onevalue.common.problems import NAMED_MAX, Trouble
+from onevalue.common.problems import NAMED_MAX, Problem
 from onevalue.document.values import tag_of
 from onevalue.store.state import shortened
 
@@ -63,7 +63,7 @@ class ClusterName:
     """
 
     def __init__(self, node: str = "", name: str = "", *, is_new: bool = False, is_lenient: bool = False) -> None:
-        self.on_refused: Callable[[Trouble], None] = lambda _problem: None
+        self.on_refused: Callable[[Problem], None] = lambda _problem: None
         self.on_mode: Callable[[], None] = lambda: None
         self.on_mixed: Callable[[str], None] = lambda _sentence: None
         self._node = node
@@ -76,7 +76,7 @@ class ClusterName:
         self._is_uniform = False  # all known members are upgraded, and have at most one name
         self._uniform_since: float | None = None
         self._foreign: set[str] = set()  # unnamed members of the last cluster that was refused
-        self._refused: dict[str, tuple[Trouble, float]] = {}  # by node, with the time of the last refusal
+        self._refused: dict[str, tuple[Problem, float]] = {}  # by node, with the time of the last refusal
         self._now = 0.0  # of the last `tick`
 
     @property
@@ -158,7 +158,7 @@ class ClusterName:
         elif now - self._uniform_since >= SETTLE_S:
             self._set_lenient(is_lenient=False)
 
-    def problems(self) -> Iterator[Trouble]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the most recent refusals, for the health report."""
         return (problem for problem, _ in [*self._refused.values()][-NAMED_MAX:])
 
@@ -167,7 +167,7 @@ class ClusterName:
         names = sorted({_name_in(token) for token in (self.tag, *self._tokens) if token})
         if len(names) < 2 or (self.token and not self.is_lenient):  # several
             return []
-        listed = harmless(", ".join(names[:NAMED_MAX])) + ", ..." * (len(names) > NAMED_MAX)
+        listed = escape_controls(", ".join(names[:NAMED_MAX])) + ", ..." * (len(names) > NAMED_MAX)
         return [f"cluster names are not enforced, as the members have several ({listed}): give all one --cluster-name"]
 
     def _matches(self, sender: str, token: str, own: str) -> bool:
@@ -186,9 +186,10 @@ class ClusterName:
 
     def _refuse(self, name: str, who: str, token: str) -> str:
         """Record a refusal, and return its reason as a predicate."""
-        why = f"{OTHER_CLUSTER}, {harmless(_short(_name_in(token)))}" if token else OTHER_CLUSTER
-        text = f"{self._node} of cluster {harmless(_name_in(self.token))} refused {harmless(who)}, which {why}"
-        problem = Trouble(text, "correct --join or --cluster-name on the host that is in the wrong cluster", here=True)
+        why = f"{OTHER_CLUSTER}, {escape_controls(_short(_name_in(token)))}" if token else OTHER_CLUSTER
+        cluster = escape_controls(_name_in(self.token))
+        text = f"{self._node} of cluster {cluster} refused {escape_controls(who)}, which {why}"
+        problem = Problem(text, "correct --join or --cluster-name on the host that is in the wrong cluster", here=True)
         if self._refused.pop(name, None) is None:
             self.on_refused(problem)
         self._refused[name] = problem, self._now

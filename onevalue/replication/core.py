@@ -6,8 +6,8 @@ A value spreads in three ways:
 2. Anti-entropy: every 2 s the node exchanges states with random members over HTTP (`peers`).
 3. Join: a node that starts asks the others for their state before it takes writes (`bootstrap`).
 
-`Spread` has no clock, socket or timer. `Broadcaster` passes in what happened, with the time `now`, and collects what is
-to be done: `exchanges_to_start`, `rumours_to_send`, `writes_to_make` and `next_deadline`.
+`Replicator` has no clock, socket or timer. `Broadcaster` passes in what happened, with the time `now`, and collects
+what is to be done: `exchanges_to_start`, `rumours_to_send`, `writes_to_make` and `next_deadline`.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,18 +19,18 @@ from onevalue.common.members import Member, UserEvent
 from onevalue.common.signals import Signal
 from onevalue.common.types import Rng
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.replication.acknowledgements import Confirmed, Confirming
+from onevalue.replication.acknowledgements import Confirmed, PendingAcks
 from onevalue.replication.admission import refuse_pulled
 from onevalue.replication.bootstrap import Learning
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.comparing import Comparing, mark_of
+from onevalue.replication.digest_comparison import DigestComparison, mark_of
 from onevalue.replication.dissemination import Dissemination
 from onevalue.replication.fetching import Missed
 from onevalue.replication.original_program import TieWatch
-from onevalue.replication.peers import Contact, Contacts, Holdings
-from onevalue.replication.pending_exchanges import Agenda
+from onevalue.replication.peers import Contact, Contacts, PeerStates
+from onevalue.replication.pending_exchanges import PendingExchanges
 from onevalue.replication.rumours import Rumour
-from onevalue.replication.sync_messages import NO_TAG, Exchange, PushOutcome, Statement, stating
+from onevalue.replication.sync_messages import NO_TAG, Exchange, PushOutcome, SyncMessage, stating
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Change, Source, Store
 
@@ -40,16 +40,16 @@ COUNTERS = (
     *("answers_unauthenticated", "statements_unauthenticated", "originals_refused"),
 )
 """Names of the counters. `Broadcaster` and the routes count the last three: they check signatures before they call
-`Spread`.
+`Replicator`.
 """
 
 
-class Spread:
+class Replicator:
     """Decides for one node.
 
     Args:
         name: name of this node.
-        store: holds the value; `Spread` observes it.
+        store: holds the value; `Replicator` observes it.
         settings: limits and rates.
         rng: source of random choices.
         cluster: checks the cluster name of sync messages and events. By default the cluster has no name.
@@ -60,7 +60,7 @@ class Spread:
         tell_refused: called with the name of a node that pushed a state ("" if unknown) and the reason why the state
             was refused.
         annotate: adds the fields of features to each statement of this node.
-        on_statement: called with each statement of another node, after its state was merged.
+        on_sync_message: called with each statement of another node, after its state was merged.
         counters: number of events since the start, by the names in COUNTERS.
     """
 
@@ -72,8 +72,8 @@ class Spread:
         self.wake: Callable[[], None] = lambda: None
         self.tell_whole: Callable[[State], None] = lambda _state: None
         self.tell_refused: Callable[[str, str], None] = lambda _name, _reason: None
-        self.annotate: Callable[[Statement], Statement] = lambda statement: statement
-        self.on_statement: Callable[[Statement], None] = lambda _statement: None
+        self.annotate: Callable[[SyncMessage], SyncMessage] = lambda sync_message: sync_message
+        self.on_sync_message: Callable[[SyncMessage], None] = lambda _statement: None
         self.counters = dict.fromkeys(COUNTERS, 0)
         self._store = store
         self._settings = settings
@@ -81,10 +81,10 @@ class Spread:
         self._ready: Signal[[]] = Signal(store.on_error)
         self._learning = Learning(settings, self._ready.send)
         self._ties = TieWatch(settings.tie_patience_s)
-        self._confirming = Confirming(rng, store.writer)
-        self._holdings = Holdings()
-        self._agenda = Agenda(self._contacts)
-        self._comparing = Comparing()
+        self._confirming = PendingAcks(rng, store.writer)
+        self._holdings = PeerStates()
+        self._pending_exchanges = PendingExchanges(self._contacts)
+        self._comparing = DigestComparison()
         self._push = Dissemination(
             name=name,
             store=store,
@@ -92,7 +92,7 @@ class Spread:
             rng=rng,
             cluster=self._cluster,
             contacts=self._contacts,
-            agenda=self._agenda,
+            agenda=self._pending_exchanges,
             counters=self.counters,
             wake=lambda: self.wake(),  # noqa: PLW0108  # the owner replaces these three later
             on_whole=lambda state: self.tell_whole(state),  # noqa: PLW0108
@@ -140,40 +140,40 @@ class Spread:
 
     # What this node says --------------------------------------------------------------------------------------------
 
-    def statement(self, *, whole: bool = False) -> Statement:
+    def sync_message(self, *, whole: bool = False) -> SyncMessage:
         """Return this node's statement. A large value is in it only if `whole`; else its tag is."""
-        return self._completed(Statement(self.name, self.learning, **stating(self._store.current, whole=whole)))
+        return self._completed(SyncMessage(self.name, self.learning, **stating(self._store.current, whole=whole)))
 
-    def statement_for(self, exchange: Exchange) -> Statement:
+    def statement_for(self, exchange: Exchange) -> SyncMessage:
         """Return the statement that begins an exchange, with a large value only if the member needs to be sent it."""
         name, current = exchange.contact.name, self._store.current
         # A member that is to confirm a write cannot do so before it has the value.
         wanted = exchange.confirm or self._holdings.lacks(name, current)
         whole = exchange.contact.original or (wanted and not self._holdings.has(name, current))
-        return replace(self.statement(whole=whole), confirm=exchange.confirm)
+        return replace(self.sync_message(whole=whole), confirm=exchange.confirm)
 
     @property
     def held_mark(self) -> bytes:
         """What acks of probes say of the state that this node holds; nothing while it learns."""
         return b"" if self.learning else mark_of(self._store.current)
 
-    def answer_to(self, statement: Statement, held: State, *, durable: bool = False) -> Statement:
+    def answer_to(self, sync_message: SyncMessage, held: State, *, durable: bool = False) -> SyncMessage:
         """Return the answer to another node's statement, with the whole state if the other node has an older one.
 
         Args:
-            statement: what the other node said; `receive_statement` has dealt with it.
+            sync_message: what the other node said; `receive_sync_message` has dealt with it.
             held: the state that this node held after that.
             durable: True if `held` is on this node's disk and the other node asked for that.
         """
-        if self._cluster.refuse_message(statement.name, statement.cluster):  # reveal nothing but the name
-            return Statement(self.name, learning=True, state=None, named=NO_TAG, cluster=self._cluster.token)
+        if self._cluster.refuse_message(sync_message.name, sync_message.cluster):  # reveal nothing but the name
+            return SyncMessage(self.name, learning=True, state=None, named=NO_TAG, cluster=self._cluster.token)
         # An old node can never agree on a deep context, and would be sent the whole state in every exchange.
-        is_comparable = statement.merges_by_key or not context_of(held).is_deep
-        differs = statement.tag != held.tag or (is_comparable and statement.digest not in {"", held.digest})
-        lacks = statement.generation <= held.generation and differs
-        if self._contacts.knows(statement.name):
-            self._holdings.answered(statement.name, held.tag if lacks else statement.tag, held.tag)
-        return self._completed(Statement(self.name, self.learning, durable=durable, **stating(held, whole=lacks)))
+        is_comparable = sync_message.merges_by_key or not context_of(held).is_deep
+        differs = sync_message.tag != held.tag or (is_comparable and sync_message.digest not in {"", held.digest})
+        lacks = sync_message.generation <= held.generation and differs
+        if self._contacts.knows(sync_message.name):
+            self._holdings.answered(sync_message.name, held.tag if lacks else sync_message.tag, held.tag)
+        return self._completed(SyncMessage(self.name, self.learning, durable=durable, **stating(held, whole=lacks)))
 
     def contact_of(self, name: str) -> Contact | None:
         """Return how to reach a member that runs OneValue; None if there is none of this name."""
@@ -185,9 +185,9 @@ class Spread:
 
     # Inputs ---------------------------------------------------------------------------------------------------------
 
-    def start(self, now: float, *, somebody_to_ask: bool) -> None:
-        """Start: take writes at once, or learn first if there is `somebody_to_ask`."""
-        if somebody_to_ask:
+    def start(self, now: float, *, has_peers: bool) -> None:
+        """Start: take writes at once, or learn first if there is `has_peers`."""
+        if has_peers:
             self._learning.start(now)
         else:
             self._ready.send()
@@ -207,21 +207,23 @@ class Spread:
         self._holdings.keep([contact.name for contact in self._contacts.tagged()])
         if was_alone and not self.learning:
             for contact in self._contacts.tagged()[:1]:
-                self._agenda.want(contact, Source.JOIN)
+                self._pending_exchanges.want(contact, Source.JOIN)
         self._settle(now)
         self.wake()
 
-    def receive_statement(self, statement: Statement, now: float) -> PushOutcome:
+    def receive_sync_message(self, sync_message: SyncMessage, now: float) -> PushOutcome:
         """Take the state that another node pushed with `POST /notify`, or fetch it if the node sent only its tag."""
-        if refused := self._cluster.refuse_message(statement.name, statement.cluster):
+        if refused := self._cluster.refuse_message(sync_message.name, sync_message.cluster):
             return PushOutcome(changed=False, refused=refused)
-        if statement.state is not None:
-            outcome = self._push.receive_push(statement.state, now)
+        if sync_message.state is not None:
+            outcome = self._push.receive_push(sync_message.state, now)
         else:
-            outcome = PushOutcome(changed=False, refused=self._push.refuse(statement.generation, statement.name, now))
+            outcome = PushOutcome(
+                changed=False, refused=self._push.refuse(sync_message.generation, sync_message.name, now)
+            )
             if outcome.refused is None:
-                self._push.fetch(statement.tag, [statement.name], Source.NOTIFY, now)
-        self.on_statement(statement)
+                self._push.fetch(sync_message.tag, [sync_message.name], Source.NOTIFY, now)
+        self.on_sync_message(sync_message)
         return outcome
 
     def receive_original(self, state: State, now: float) -> PushOutcome:
@@ -238,26 +240,26 @@ class Spread:
         """Handle one event that arrived by gossip, or all those of a push/pull."""
         self._push.receive_events(events, now)
 
-    def answered(self, exchange: Exchange, statement: Statement | None, now: float) -> None:
+    def answered(self, exchange: Exchange, sync_message: SyncMessage | None, now: float) -> None:
         """Take a member's answer. None: the member answered as the original program does, with 200 and no state."""
         contact = exchange.contact
-        is_foreign = statement is not None and self._cluster.refuse_message(statement.name, statement.cluster)
-        if is_foreign or (statement is None and not contact.original):
+        is_foreign = sync_message is not None and self._cluster.refuse_message(sync_message.name, sync_message.cluster)
+        if is_foreign or (sync_message is None and not contact.original):
             self.failed(exchange, now)
             return
-        self._agenda.end(exchange)
-        if statement is None:
+        self._pending_exchanges.end(exchange)
+        if sync_message is None:
             self._contacts.confirm_original(contact)
-        elif refuse_pulled(statement.generation) is None:
-            self._learn(exchange, statement, now)
+        elif refuse_pulled(sync_message.generation) is None:
+            self._learn(exchange, sync_message, now)
         else:
             self.counters["states_refused"] += 1
             self._learning.failed(contact, now)  # this node has not got what the member knows
-        self._over(contact, None if statement is None else statement.tag, now)
+        self._over(contact, None if sync_message is None else sync_message.tag, now)
 
     def failed(self, exchange: Exchange, now: float) -> None:
         """Note that a member did not answer in time, or answered with nonsense."""
-        self._agenda.end(exchange)
+        self._pending_exchanges.end(exchange)
         self.counters["failures"] += 1
         self._contacts.doubt_original(exchange.contact)
         self._learning.failed(exchange.contact, now)
@@ -311,7 +313,7 @@ class Spread:
         if mark == mark_of(current):
             self._holdings.answered(name, current.tag, current.tag)
         else:
-            self._agenda.want(contact, Source.ANTI_ENTROPY)
+            self._pending_exchanges.want(contact, Source.ANTI_ENTROPY)
             self.wake()
 
     def round(self, now: float) -> None:
@@ -321,7 +323,7 @@ class Spread:
         # An original program says nothing in acks, and is not to be called less often because others do.
         count = wanted if self._contacts.originals else self._comparing.left(wanted)
         for contact in self._contacts.pick(count, now, originals=integer):
-            self._agenda.want(contact, Source.ANTI_ENTROPY)
+            self._pending_exchanges.want(contact, Source.ANTI_ENTROPY)
         if not integer:
             self.counters["originals_skipped"] += self._contacts.originals
         self.wake()
@@ -332,26 +334,32 @@ class Spread:
         if (late := self._push.fetching.overdue(now)) is not None:
             self._push.take_whole(late)
         self._confirming.expire(now)
-        for contact in self._confirming.whom_to_ask(self._agenda.idle(), self._store.current.generation, now):
-            self._agenda.want(contact, Source.ANTI_ENTROPY, confirm=True)
-        fetch = self._push.fetching.whom_to_ask(self._agenda.idle(), now)
+        for contact in self._confirming.whom_to_ask(
+            self._pending_exchanges.idle(), self._store.current.generation, now
+        ):
+            self._pending_exchanges.want(contact, Source.ANTI_ENTROPY, confirm=True)
+        fetch = self._push.fetching.whom_to_ask(self._pending_exchanges.idle(), now)
         if fetch is not None:
             self.counters["fetches"] += 1
-            self._agenda.want(*fetch)
+            self._pending_exchanges.want(*fetch)
 
     # Outputs --------------------------------------------------------------------------------------------------------
 
     def next_deadline(self) -> float | None:
         """Return when to call `handle_timer` next, in seconds of `now`; None if there is nothing to wait for."""
-        question = self._learning.next_question(self._agenda.idle(), self._agenda.questions) if self.learning else None
+        question = (
+            self._learning.next_question(self._pending_exchanges.idle(), self._pending_exchanges.questions)
+            if self.learning
+            else None
+        )
         tie = None if self.learning else self._ties.deadline
         parts = self._learning, self._push.outgoing, self._push.fetching, self._confirming
         return earliest(question, tie, *(part.deadline for part in parts))
 
     def exchanges_to_start(self) -> list[Exchange]:
         """Return the exchanges to start now. The caller ends each with `answered` or `failed`."""
-        wanted = self._agenda.take_wanted(self._store.current)
-        self.counters["exchanges"] = self._agenda.begun
+        wanted = self._pending_exchanges.take_wanted(self._store.current)
+        self.counters["exchanges"] = self._pending_exchanges.begun
         return wanted
 
     def rumours_to_send(self, now: float) -> list[Rumour]:
@@ -370,28 +378,30 @@ class Spread:
 
     # Inside ---------------------------------------------------------------------------------------------------------
 
-    def _completed(self, statement: Statement) -> Statement:
-        return self.annotate(replace(statement, cluster=self._cluster.token))
+    def _completed(self, sync_message: SyncMessage) -> SyncMessage:
+        return self.annotate(replace(sync_message, cluster=self._cluster.token))
 
-    def _learn(self, exchange: Exchange, statement: Statement, now: float) -> None:
+    def _learn(self, exchange: Exchange, sync_message: SyncMessage, now: float) -> None:
         """Take the state that a member answered with, and note what the member holds."""
         contact = exchange.contact
         source = Source.JOIN if self.learning else exchange.source
         was_sent_whole = self._holdings.lacks(contact.name, self._store.current)
-        self._holdings.answered(contact.name, statement.tag, exchange.our_tag)
-        if statement.state is not None:
-            self._store.merge(statement.state, source)
+        self._holdings.answered(contact.name, sync_message.tag, exchange.our_tag)
+        if sync_message.state is not None:
+            self._store.merge(sync_message.state, source)
             self._push.patches.retry()
         else:
-            self._push.fetch(statement.tag, [contact.name], source, now)
-        self.on_statement(statement)
-        self._learning.answered(contact, learning=statement.learning, now=now)
+            self._push.fetch(sync_message.tag, [contact.name], source, now)
+        self.on_sync_message(sync_message)
+        self._learning.answered(contact, learning=sync_message.learning, now=now)
         # By now another node, or this one, may have the member's address: its disk must not count as the member's.
-        if statement.durable and statement.name == contact.name:
-            self._confirming.holds(contact.name, statement, self._store.current)
+        if sync_message.durable and sync_message.name == contact.name:
+            self._confirming.holds(contact.name, sync_message, self._store.current)
         lacks = self._holdings.lacks(contact.name, self._store.current)
         if lacks and not was_sent_whole and not self._contacts.reaches_us(contact):
-            self._agenda.want(contact, exchange.source)  # the member cannot fetch the state from here, so send it
+            self._pending_exchanges.want(
+                contact, exchange.source
+            )  # the member cannot fetch the state from here, so send it
 
     def _over(self, contact: Contact, tag: str | None, now: float) -> None:
         """Go on after an exchange. `tag` names the state that the member holds; None if that is not known."""
@@ -405,8 +415,10 @@ class Spread:
         if self.learning:
             self._learning.check(self._contacts.tagged(), now, others=self._contacts.any_plain())
         if self.learning:
-            for contact in self._learning.whom_to_ask(self._agenda.idle(), self._agenda.questions, now):
-                self._agenda.ask(contact)
+            for contact in self._learning.whom_to_ask(
+                self._pending_exchanges.idle(), self._pending_exchanges.questions, now
+            ):
+                self._pending_exchanges.ask(contact)
 
     def _changed(self, change: Change) -> None:
         self._push.changed(change)

@@ -22,7 +22,7 @@ KNOWN_MAX = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Basis:
+class DeltaBase:
     """What an event says about the context of its state.
 
     Attributes:
@@ -36,12 +36,12 @@ class Basis:
     intent: Intent = PERMANENT
 
     @property
-    def bare(self) -> "Basis":
+    def bare(self) -> "DeltaBase":
         """The shortest form, which makes receivers fetch the context."""
-        return Basis("", self.start, Intent(deepens=self.intent.deepens))
+        return DeltaBase("", self.start, Intent(deepens=self.intent.deepens))
 
 
-class Bases:
+class KnownBases:
     """The states on which events may build, at one node.
 
     Args:
@@ -72,7 +72,7 @@ class Bases:
         """The base of this node's next event."""
         return self._shared
 
-    def base_of(self, basis: Basis) -> State | None:
+    def base_of(self, basis: DeltaBase) -> State | None:
         """Return the base that an event names; None if this node does not know it."""
         return next((each for each in self._known if each.digest == basis.on), None) if basis.on else None
 
@@ -80,11 +80,11 @@ class Bases:
         """Return whether a write of this node is part of a state."""
         return leads_to(write, self._writer, current)
 
-    def basis_of(self, state: State) -> Basis | None:
+    def basis_of(self, state: State) -> DeltaBase | None:
         """Return what the event of an own write says about its context; None in a strict cluster."""
         if state.context is None:
             return None
-        basis = Basis(self._shared.digest, self._start, intent_of(self._shared, state, self._writer))
+        basis = DeltaBase(self._shared.digest, self._start, intent_of(self._shared, state, self._writer))
         derived = context_of(_derived(self._shared, state, basis))
         if derived == state.context:
             return basis
@@ -93,7 +93,7 @@ class Bases:
         is_own = all(stamp.writer == self._writer for stamp in also.values())
         return basis if is_own and _derived(self._shared, state, basis).context == state.context else basis.bare
 
-    def derived(self, state: State, basis: Basis) -> State | None:
+    def derived(self, state: State, basis: DeltaBase) -> State | None:
         """Return the state of an event with its past; None if this node does not know the base."""
         base = self.base_of(basis)
         if base is None:
@@ -103,12 +103,12 @@ class Bases:
         return _derived(base, state, basis)
 
 
-def _derived(base: State, state: State, basis: Basis) -> State:
+def _derived(base: State, state: State, basis: DeltaBase) -> State:
     intent = replace(basis.intent, at=state.time) if basis.intent.at is None else basis.intent
     return apply_write(base, state, writer_of(state.origin, basis.start), intent)
 
 
-def basis_texts(basis: Basis) -> dict[str, bytes]:
+def basis_texts(basis: DeltaBase) -> dict[str, bytes]:
     """Return a basis as fields of an event, each as canonical JSON. Release 0.2 only reads `on`, not `base`."""
     intent = basis.intent
     optional: dict[str, Value] = {
@@ -122,7 +122,7 @@ def basis_texts(basis: Basis) -> dict[str, bytes]:
     return {name: canonical(each) for name, each in (*fields.items(), *optional.items()) if each or name in fields}
 
 
-def basis_from_json(obj: Mapping[str, Value]) -> Basis | None:
+def basis_from_json(obj: Mapping[str, Value]) -> DeltaBase | None:
     """Return the basis in an event; None for an event of a release before 0.2.
 
     Raises:
@@ -141,4 +141,4 @@ def basis_from_json(obj: Mapping[str, Value]) -> Basis | None:
         at=seconds_from_json(obj["at"]) if "at" in obj else None,
         also=stamps_from_json(obj.get("also", ())),
     )
-    return Basis(on, start, intent)
+    return DeltaBase(on, start, intent)

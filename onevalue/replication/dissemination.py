@@ -8,12 +8,12 @@ from onevalue.common.types import Generation, Rng
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication.admission import refuse_pushed
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.delta_bases import Bases
-from onevalue.replication.fetching import Fetching
-from onevalue.replication.patches import IncomingPatches, Outcome, Patched
+from onevalue.replication.delta_bases import KnownBases
+from onevalue.replication.fetching import Fetcher
+from onevalue.replication.patches import IncomingPatches, Patched, PatchResult
 from onevalue.replication.peers import Contacts
-from onevalue.replication.pending_exchanges import Agenda
-from onevalue.replication.rumours import Announced, OutgoingRumour, Told, decode_event
+from onevalue.replication.pending_exchanges import PendingExchanges
+from onevalue.replication.rumours import Announced, FullState, OutgoingRumour, decode_event
 from onevalue.replication.sync_messages import PushOutcome
 from onevalue.store.state import ERA_SIZE, State, with_context
 from onevalue.store.store import Change, Source, Store
@@ -26,7 +26,7 @@ PULL_PAUSE_S = 1.0
 
 
 class Dissemination:
-    """The push half of `Spread`, which documents the arguments.
+    """The push half of `Replicator`, which documents the arguments.
 
     Attributes:
         members: all members, sorted by name.
@@ -35,7 +35,7 @@ class Dissemination:
         patches: patches that wait for their base.
     """
 
-    def __init__(  # noqa: PLR0913  # the parts that it shares with `Spread`
+    def __init__(  # noqa: PLR0913  # the parts that it shares with `Replicator`
         self,
         *,
         name: str,
@@ -44,19 +44,19 @@ class Dissemination:
         rng: Rng,
         cluster: ClusterName,
         contacts: Contacts,
-        agenda: Agenda,
+        agenda: PendingExchanges,
         counters: dict[str, int],
         wake: Callable[[], None],
         on_whole: Callable[[State], None],
         on_refused: Callable[[str, str], None],
     ) -> None:
         self._name, self._store, self._rng, self._cluster = name, store, rng, cluster
-        self._contacts, self._agenda, self._counters = contacts, agenda, counters
+        self._contacts, self._pending_exchanges, self._counters = contacts, agenda, counters
         self._wake, self._on_whole, self._on_refused = wake, on_whole, on_refused
         self._next_pull = 0.0
-        self._bases = Bases(name, store.start, store.current)
+        self._bases = KnownBases(name, store.start, store.current)
         self.members: Sequence[Member] = ()
-        self.fetching = Fetching(rng)
+        self.fetching = Fetcher(rng)
         self.outgoing = OutgoingRumour(name, settings, rng, self._bases, cluster)
         self.patches = IncomingPatches(store, self._bases)
 
@@ -67,7 +67,7 @@ class Dissemination:
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
         """Take the newest of these value events: one that came by gossip, or all those of a push/pull."""
         admitted = [(news, event) for event in events if (news := self._admitted(event, now)) is not None]
-        states = [(news, event) for news, event in admitted if isinstance(news, Told)]
+        states = [(news, event) for news, event in admitted if isinstance(news, FullState)]
         tags = [(news, event) for news, event in admitted if isinstance(news, Announced)]
         # DEPARTURE (newest-only): Serf relays all events; here one that has been overtaken is dropped.
         if states:
@@ -97,7 +97,7 @@ class Dissemination:
         elif not self.outgoing.waits:
             self._bases.share(change.new)
 
-    def _take_state(self, news: Told, now: float, *, is_fresh: bool) -> bool:
+    def _take_state(self, news: FullState, now: float, *, is_fresh: bool) -> bool:
         """Merge the state of an event. Return whether to relay it: it is the newest, or it changed ours.
 
         A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
@@ -121,9 +121,9 @@ class Dissemination:
     def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
         """Apply a patch or schedule a fetch. Relay it either way: other nodes may hold a base that this one lacks."""
         outcome = self.patches.receive(patched)
-        is_newest = outcome is Outcome.NEWEST
-        if outcome in {Outcome.KEPT, Outcome.WRONG}:
-            current, count, kept = self._store.current, len(self.members), outcome is Outcome.KEPT
+        is_newest = outcome is PatchResult.NEWEST
+        if outcome in {PatchResult.KEPT, PatchResult.WRONG}:
+            current, count, kept = self._store.current, len(self.members), outcome is PatchResult.KEPT
             holders = [patched.holder]
             is_newest = self.fetching.heard(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
         if event.relay_wanted:
@@ -135,7 +135,7 @@ class Dissemination:
         if self._store.merge(state, Source.EVENT):
             self._on_whole(state)
 
-    def _admitted(self, event: UserEvent, now: float) -> Told | Patched | Announced | None:
+    def _admitted(self, event: UserEvent, now: float) -> FullState | Patched | Announced | None:
         """Return what a value event carries; None if the event is another one, malformed or refused."""
         if event.name != EVENT_NAME:
             return None
@@ -167,9 +167,9 @@ class Dissemination:
             self._on_refused(sender, refused)
         if now >= self._next_pull:
             self._next_pull = now + PULL_PAUSE_S
-            idle = self._agenda.idle()  # no originals: they cannot report their state
+            idle = self._pending_exchanges.idle()  # no originals: they cannot report their state
             for contact in self._rng.sample(idle, min(PULLS_AFTER_REFUSAL, len(idle))):
-                self._agenda.want(contact, Source.ANTI_ENTROPY)
+                self._pending_exchanges.want(contact, Source.ANTI_ENTROPY)
             self._wake()
         return refused
 

@@ -9,8 +9,8 @@ from twisted.internet.error import ConnectError
 
 from onevalue.common.errors import NotReadyError, RemoteProtocolError
 from onevalue.document.values import VALUE_SIZE_MAX
-from onevalue.replication import Spread
-from onevalue.replication.http_exchange import Answered, call
+from onevalue.replication import Replicator
+from onevalue.replication.http_exchange import CallResponse, call
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, Signer
 
@@ -32,19 +32,19 @@ class CallMember(Protocol):
 class MemberCalls:
     """Calls to members, by their names."""
 
-    spread: Spread
+    replicator: Replicator
     call_member: CallMember
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
         """Call a member as `call_member` does. Fail with ConnectError if there is none of this name."""
-        contact = self.spread.contact_of(name)
+        contact = self.replicator.contact_of(name)
         if contact is None:
             return fail(ConnectError(string=f"{name} is no member"))
         return self.call_member(contact, body, once=once)
 
     def is_present(self, name: str) -> bool:
         """Return whether gossip calls the member alive."""
-        return self.spread.is_present(name)
+        return self.replicator.is_present(name)
 
 
 def call_member(
@@ -65,7 +65,7 @@ def call_member(
     """
     signed = signer.request(body)
 
-    def understand(answer: Answered) -> bytes:
+    def understand(answer: CallResponse) -> bytes:
         if answer.status != 200:
             if did_nothing(answer.status):
                 raise NotReadyError(answer.why, 1.0)

@@ -96,7 +96,7 @@ class Missed:
     since_s: float
 
 
-class Fetching:
+class Fetcher:
     """The newest state that this node has heard of and does not hold.
 
     Attributes:

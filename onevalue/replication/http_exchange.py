@@ -30,17 +30,17 @@ from onevalue.common.errors import RemoteProtocolError, UndecipherableError
 from onevalue.common.http_client import QuietPool, Url, read_body
 from onevalue.common.logs import shown
 from onevalue.gossip.wire.encryption import ENVELOPE_SIZE_MAX, Envelope
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.certificates import Authorities
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.sync_messages import (
-    STATEMENT_SIZE_MAX,
+    SYNC_MESSAGE_SIZE_MAX,
     Exchange,
-    Statement,
-    decode_statement,
+    SyncMessage,
+    decode_sync_message,
     encode_answer,
-    encode_statement,
+    encode_sync_message,
     stating,
 )
 from onevalue.replication.undo import layered_line, state_before
@@ -89,7 +89,7 @@ class NumericEndpoints:
         return wrapClientTLS(self._authorities.connection_to(host), plain)
 
 
-class Answered(NamedTuple):
+class CallResponse(NamedTuple):
     """The answer to a call: its status, what it says, and the header with its signature."""
 
     status: int
@@ -110,8 +110,8 @@ def call(
     body: bytes | None = None,
     signed: Mapping[str, str] | None = None,
     *,
-    size_max: int = STATEMENT_SIZE_MAX,
-) -> Deferred[Answered]:
+    size_max: int = SYNC_MESSAGE_SIZE_MAX,
+) -> Deferred[CallResponse]:
     """Post to a member. The Deferred fails if there is no whole answer; to cancel it closes the connection.
 
     Args:
@@ -130,23 +130,23 @@ def call(
         content["data"] = envelope.seal_request(body) if contact.sealed else body
     requested = client.post(Url.from_text(contact.url + path), **content, allow_redirects=False, unbuffered=True)
 
-    def answered(response: IResponse) -> Deferred[Answered]:
+    def answered(response: IResponse) -> Deferred[CallResponse]:
         room = size_max + ENVELOPE_SIZE_MAX if contact.sealed else size_max
         return read_body(response, room).addCallback(understand, response)
 
-    def understand(answer: bytes, response: IResponse) -> Answered:
+    def understand(answer: bytes, response: IResponse) -> CallResponse:
         if contact.sealed and response.code == 200:  # a refusal is plain: the member may have another key
             answer = envelope.open_reply(answer)
         signatures = response.headers.getRawHeaders(SIGNATURE_HEADER)
-        return Answered(response.code, answer, None if signatures is None else ",".join(signatures))
+        return CallResponse(response.code, answer, None if signatures is None else ",".join(signatures))
 
-    done: Deferred[Answered] = requested.addCallback(answered).addErrback(raise_reason)
+    done: Deferred[CallResponse] = requested.addCallback(answered).addErrback(raise_reason)
     return done
 
 
 def exchange_states(
-    client: HTTPClient, signer: Signer, exchange: Exchange, statement: Statement
-) -> Deferred[Statement | None]:
+    client: HTTPClient, signer: Signer, exchange: Exchange, sync_message: SyncMessage
+) -> Deferred[SyncMessage | None]:
     """Send a statement to a member. The Deferred fires with the member's answer; None from an original program.
 
     The Deferred fails with UndecipherableError if the signature, the key or the certificate is refused, and with other
@@ -154,19 +154,19 @@ def exchange_states(
     """
     contact = exchange.contact
     signed: dict[str, str] = {}  # an original's form has no body to sign
-    notifier = quote(statement.name, safe="")
+    notifier = quote(sync_message.name, safe="")
     if contact.original:
-        state = statement.state
+        state = sync_message.state
         assert state is not None, "originals get integers only, and an integer is in every statement"
         path = f"/notify/{state.value}/{state.generation}?notifier={notifier}"
         asked = call(client, signer.envelope, contact, path)
     else:
-        body = encode_statement(statement)
+        body = encode_sync_message(sync_message)
         signed = signer.request(body)
         path = "/notify" if contact.sealed else f"/notify?notifier={notifier}"
         asked = call(client, signer.envelope, contact, path, body, signed)
 
-    def understand(answer: Answered) -> Statement | None:
+    def understand(answer: CallResponse) -> SyncMessage | None:
         if answer.status != 200:
             raise RemoteProtocolError(
                 f"the answer has status {answer.status}" + (f": {answer.why}" if answer.why else "")
@@ -195,7 +195,7 @@ def raise_reason(failure: Failure) -> NoReturn:
 
 
 def answer_statement(
-    spread: Spread,
+    replicator: Replicator,
     signer: Signer,
     journal: Journal,
     nonce: str | None,
@@ -208,7 +208,7 @@ def answer_statement(
     If the other node asks for a confirmation, the answer waits until this node's state is on its disk.
 
     Args:
-        spread: takes the statement.
+        replicator: takes the statement.
         signer: checks the request and signs the answer.
         journal: knows what is on the disk.
         nonce: header of the request.
@@ -221,21 +221,21 @@ def answer_statement(
         RemoteProtocolError: the body is no statement. Nothing has changed.
     """
     signer.check_request(nonce, signature, body)
-    statement = decode_statement(body)
-    outcome = spread.receive_statement(statement, now)
-    held = spread.held
+    sync_message = decode_sync_message(body)
+    outcome = replicator.receive_sync_message(sync_message, now)
+    held = replicator.held
 
     def answer(before: State | None = None) -> tuple[bytes, dict[str, str]]:
-        durable = statement.confirm and journal.durable is not None and held <= journal.durable
-        told = spread.answer_to(statement, held, durable=durable)
+        durable = sync_message.confirm and journal.durable is not None and held <= journal.durable
+        told = replicator.answer_to(sync_message, held, durable=durable)
         if before is not None:  # a node does not read two large values in one answer
             told = replace(told, before=before, **stating(held, whole=False))
         encoded = encode_answer(told, changed=outcome.changed, refused=outcome.refused)
         return encoded, signer.answer(nonce, encoded)
 
-    if isinstance(statement.before, str) and outcome.refused is None:
-        return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, statement.before).addCallback(answer)
-    if not statement.confirm or outcome.refused is not None or journal.trouble is not None:
+    if isinstance(sync_message.before, str) and outcome.refused is None:
+        return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, sync_message.before).addCallback(answer)
+    if not sync_message.confirm or outcome.refused is not None or journal.problem is not None:
         return succeed(answer())
     # Answer after a failure too: the answer then lacks `durable`.
     return journal.when_durable(held).addBoth(lambda _: answer())
@@ -247,7 +247,7 @@ def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | 
 
 def understand_answer(
     body: bytes, signed: Mapping[str, str], signature: str | None, contact: Contact, signer: Signer
-) -> Statement | None:
+) -> SyncMessage | None:
     """Return the statement in a member's answer; None if the member answered as the original program does.
 
     Args:
@@ -264,8 +264,8 @@ def understand_answer(
     signer.check_answer(signed.get(NONCE_HEADER), signature, body)
     if contact.original and not body:
         return None
-    statement = decode_statement(body)
-    if signer.demands_signatures and statement.name != contact.name:
+    sync_message = decode_sync_message(body)
+    if signer.requires_signatures and sync_message.name != contact.name:
         # Without this check, somebody between the nodes could pass our request on to another member, or back to us.
-        raise UndecipherableError(f"the answer is signed by {shown(statement.name)}, who was not asked")
-    return statement
+        raise UndecipherableError(f"the answer is signed by {shown(sync_message.name)}, who was not asked")
+    return sync_message

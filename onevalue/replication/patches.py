@@ -18,7 +18,7 @@ from enum import Enum, auto
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, is_same
-from onevalue.replication.delta_bases import Bases, Basis
+from onevalue.replication.delta_bases import DeltaBase, KnownBases
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
@@ -44,7 +44,7 @@ class Patched:
     tag: str
     header: State
     patch: Value
-    basis: Basis | None
+    basis: DeltaBase | None
     after: str = ""
 
     @property
@@ -67,7 +67,7 @@ class Patched:
         return state if state.tag == self.tag and len(state.text) <= VALUE_SIZE_MAX else None
 
 
-class Outcome(Enum):
+class PatchResult(Enum):
     """What became of a patch."""
 
     NEWEST = auto()
@@ -86,25 +86,25 @@ class Outcome(Enum):
 class IncomingPatches:
     """Applies patches to the store, and keeps the last PATCHES_KEPT_MAX whose base is missing."""
 
-    def __init__(self, store: Store, bases: Bases) -> None:
+    def __init__(self, store: Store, bases: KnownBases) -> None:
         self._store = store
         self._bases = bases
         self._kept: deque[Patched] = deque(maxlen=PATCHES_KEPT_MAX)
 
-    def receive(self, patched: Patched) -> Outcome:
+    def receive(self, patched: Patched) -> PatchResult:
         """Merge the state that a patch produces, or keep the patch. Call `retry` afterwards."""
         base = self._base_of(patched)
         if base is None:
             self._kept.append(patched)
-            return Outcome.KEPT
+            return PatchResult.KEPT
         state = patched.applied_to(base)
         if state is not None and patched.basis is not None:
             state = self._bases.derived(state, patched.basis)
         if state is None:
-            return Outcome.WRONG
+            return PatchResult.WRONG
         is_news = self._store.merge(state, Source.EVENT) or state == self._store.current
         is_last = all(each.generation <= patched.generation for each in self._kept)
-        return Outcome.NEWEST if is_news and is_last else Outcome.SUPERSEDED
+        return PatchResult.NEWEST if is_news and is_last else PatchResult.SUPERSEDED
 
     def retry(self) -> None:
         """Apply the kept patches whose base has arrived. Must not be called from an observer of the store."""

@@ -1,4 +1,4 @@
-"""The other members as peers: how to call them (`Contacts`), and the state that each of them holds (`Holdings`).
+"""The other members as peers: how to call them (`Contacts`), and the state that each of them holds (`PeerStates`).
 
 Nodes call each other by HTTP. A member with the tag `ov-calls` takes calls at its port of gossip, so that one port is
 enough between hosts. Older nodes, and nodes beside a Serf agent, take them where programs read the value: their tag
@@ -193,7 +193,7 @@ class Contacts:
         return name not in self._confirmed and name not in self._in_flight and now >= self._next_trial.get(name, now)
 
 
-class Holdings:
+class PeerStates:
     """What each member holds, so that a large value is sent only to members that need it.
 
     For each member there are two tags: of the state that it last named, and of the state that this node had announced

@@ -8,7 +8,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source
 
 
-class Agenda:
+class PendingExchanges:
     """The exchanges of one node, with the members that `contacts` knows.
 
     Attributes:

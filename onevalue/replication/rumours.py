@@ -25,7 +25,7 @@ from onevalue.common.types import Generation, Rng
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.delta_bases import Bases, Basis, basis_from_json, basis_texts
+from onevalue.replication.delta_bases import DeltaBase, KnownBases, basis_from_json, basis_texts
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
@@ -84,7 +84,7 @@ class OutgoingRumour:
         sent: number of events that this node has made since its start.
     """
 
-    def __init__(self, name: str, settings: SpreadSettings, rng: Rng, bases: Bases, cluster: ClusterName) -> None:
+    def __init__(self, name: str, settings: SpreadSettings, rng: Rng, bases: KnownBases, cluster: ClusterName) -> None:
         self.sent = 0
         self._bases = bases
         self._cluster = cluster
@@ -192,12 +192,12 @@ class Announced:
 
 
 @dataclass(frozen=True, slots=True)
-class Told:
+class FullState:
     """A state that has come with an event. Its past follows from `basis`; an older version says nothing of it."""
 
     state: State
     holder: str
-    basis: Basis | None
+    basis: DeltaBase | None
 
     @property
     def generation(self) -> Generation:
@@ -208,7 +208,7 @@ class Told:
 def encode_event(
     state: State,
     sender: str = "",
-    basis: Basis | None = None,
+    basis: DeltaBase | None = None,
     patch: bytes = b"",
     base_tag: str = "",
     *,
@@ -249,7 +249,7 @@ def encode_event(
     return object_text({"tag": canonical(state.tag), "origin": holder, "time": canonical(state.time), **named})
 
 
-def decode_event(payload: bytes, cluster: ClusterName | None = None) -> Told | Patched | Announced:
+def decode_event(payload: bytes, cluster: ClusterName | None = None) -> FullState | Patched | Announced:
     """Return the state that a value event carries or announces.
 
     Raises:
@@ -265,11 +265,11 @@ def decode_event(payload: bytes, cluster: ClusterName | None = None) -> Told | P
     return news
 
 
-def _decode_fields(obj: Value) -> Told | Patched | Announced:
+def _decode_fields(obj: Value) -> FullState | Patched | Announced:
     if not isinstance(obj, dict) or "value" in obj or "tag" not in obj:
         state = state_from_json(obj)
         told = obj if isinstance(obj, dict) else {}
-        return Told(state, _holder(told.get("from", state.origin)), basis_from_json(told))
+        return FullState(state, _holder(told.get("from", state.origin)), basis_from_json(told))
     if "patch" in obj and (patched := _decode_patched(obj)) is not None:
         return patched
     tag = obj["tag"]

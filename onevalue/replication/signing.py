@@ -42,7 +42,7 @@ class Signer:
 
     Args:
         envelope: has the node's label and keyring, and whether the node signs (`encrypts`) and demands signatures
-            (`demands_keys`). The keyring may change while the node runs, so each call reads it anew.
+            (`requires_encryption`). The keyring may change while the node runs, so each call reads it anew.
         entropy: returns n unpredictable bytes, as `os.urandom` does.
 
     Attributes:
@@ -56,9 +56,9 @@ class Signer:
         self._keys: Sequence[bytes] = ()  # signing keys, derived from `_ring`
 
     @property
-    def demands_signatures(self) -> bool:
+    def requires_signatures(self) -> bool:
         """True if unsigned requests and answers are refused."""
-        return self.envelope.demands_keys
+        return self.envelope.requires_encryption
 
     def request(self, body: bytes) -> dict[str, str]:
         """Return the headers for a request with this body: a new nonce and, if this node signs, a signature.
@@ -99,7 +99,7 @@ class Signer:
         self._check(Direction.ANSWER, "the answer", nonce, signature, body)
 
     def _check(self, direction: Direction, what: str, nonce: str | None, signature: str | None, body: bytes) -> None:
-        if not self.demands_signatures:
+        if not self.requires_signatures:
             return
         # Check the form first, so that the length of what is hashed and compared is bounded.
         if signature is None:

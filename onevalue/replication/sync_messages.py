@@ -31,7 +31,7 @@ from onevalue.store.crdt.causal_parser import seconds_from_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, context_of, generation_of, is_text, state_from_json
 from onevalue.store.store import Source
 
-STATEMENT_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_MAX + 8 * 1024
+SYNC_MESSAGE_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_MAX + 8 * 1024
 """Largest statement or answer that a node reads, in bytes of JSON."""
 
 STATE_SENT_SIZE_MAX = 1024
@@ -44,7 +44,7 @@ _DEPTH_MAX = VALUE_DEPTH_MAX + 6  # an override is nested so deep in a statement
 
 
 @dataclass(frozen=True, slots=True)
-class Statement:
+class SyncMessage:
     """What a node says about itself.
 
     Attributes:
@@ -125,17 +125,17 @@ def stating(state: State, *, whole: bool) -> dict[str, Any]:
     return {"state": None, "named": state.tag, "named_digest": state.digest, "is_deep": context_of(state).is_deep}
 
 
-def encode_statement(statement: Statement) -> bytes:
+def encode_sync_message(sync_message: SyncMessage) -> bytes:
     """Return the JSON body of a request."""
-    return object_text(_fields(statement))
+    return object_text(_fields(sync_message))
 
 
-def encode_answer(statement: Statement, *, changed: bool, refused: str | None) -> bytes:
+def encode_answer(sync_message: SyncMessage, *, changed: bool, refused: str | None) -> bytes:
     """Return the JSON body of an answer."""
-    return object_text({**_fields(statement), "changed": canonical(changed), "refused": canonical(refused)})
+    return object_text({**_fields(sync_message), "changed": canonical(changed), "refused": canonical(refused)})
 
 
-def decode_statement(body: bytes) -> Statement:
+def decode_sync_message(body: bytes) -> SyncMessage:
     """Return the statement in the body of a request or of an answer. Unknown fields are ignored.
 
     Raises:
@@ -153,7 +153,7 @@ def decode_statement(body: bytes) -> Statement:
     )
 
 
-def _statement(obj: dict[str, Value]) -> Statement:
+def _statement(obj: dict[str, Value]) -> SyncMessage:
     name, learning = obj.get("name"), obj.get("learning")
     confirm, durable = obj.get("confirm", False), obj.get("durable", False)
     if not is_text(name, ORIGIN_LENGTH_MAX) or not name:
@@ -162,12 +162,12 @@ def _statement(obj: dict[str, Value]) -> Statement:
         raise RemoteProtocolError("learning, confirm and durable must be true or false")
     before = _before(obj["before"]) if "before" in obj else None
     if "state" in obj:
-        return Statement(name, learning, state_from_json(obj["state"]), "", confirm, durable, before)
+        return SyncMessage(name, learning, state_from_json(obj["state"]), "", confirm, durable, before)
     tag, digest = obj.get("tag"), obj.get("context_digest", obj.get("digest", ""))
     generation_of(tag)  # raises if this is no tag
     if not is_text(digest, DIGEST_LENGTH):
         raise RemoteProtocolError(f"digest must be a text of {DIGEST_LENGTH} characters")
-    return Statement(name, learning, None, str(tag), confirm, durable, before, digest, "context_digest" in obj)
+    return SyncMessage(name, learning, None, str(tag), confirm, durable, before, digest, "context_digest" in obj)
 
 
 def _before(found: Value) -> str | State:
@@ -177,7 +177,7 @@ def _before(found: Value) -> str | State:
     return found
 
 
-def load_json(body: bytes, what: str, size_max: int = STATEMENT_SIZE_MAX) -> Value:
+def load_json(body: bytes, what: str, size_max: int = SYNC_MESSAGE_SIZE_MAX) -> Value:
     """Return the JSON value that a peer sent. `what` names it in errors.
 
     Raises:
@@ -191,24 +191,24 @@ def load_json(body: bytes, what: str, size_max: int = STATEMENT_SIZE_MAX) -> Val
         raise RemoteProtocolError(f"{what} must be JSON: {error}") from None
 
 
-def _fields(statement: Statement) -> dict[str, bytes]:
+def _fields(sync_message: SyncMessage) -> dict[str, bytes]:
     """Return the fields of the JSON object, each as its canonical text."""
-    fields = {"name": canonical(statement.name), "learning": canonical(statement.learning)}
-    if statement.state is not None:
-        fields["state"] = statement.state.json_with_context
+    fields = {"name": canonical(sync_message.name), "learning": canonical(sync_message.learning)}
+    if sync_message.state is not None:
+        fields["state"] = sync_message.state.json_with_context
     else:
-        fields["tag"] = canonical(statement.named)
-        if statement.named_digest:
-            fields["context_digest" if statement.is_deep else "digest"] = canonical(statement.named_digest)
-    if statement.before is not None:
-        before = statement.before
+        fields["tag"] = canonical(sync_message.named)
+        if sync_message.named_digest:
+            fields["context_digest" if sync_message.is_deep else "digest"] = canonical(sync_message.named_digest)
+    if sync_message.before is not None:
+        before = sync_message.before
         fields["before"] = canonical(before) if isinstance(before, str) else before.json_with_context
-    if statement.merges_by_key:
+    if sync_message.merges_by_key:
         fields["keys"] = b"true"
-    if statement.remainders:
-        fields["remainders"] = canonical(dict(statement.remainders))
-    if statement.cluster:
-        fields["cluster"] = canonical(statement.cluster)
-    if statement.clock is not None:
-        fields["clock"] = canonical(statement.clock)
-    return fields | {key: b"true" for key in ("confirm", "durable") if getattr(statement, key)}
+    if sync_message.remainders:
+        fields["remainders"] = canonical(dict(sync_message.remainders))
+    if sync_message.cluster:
+        fields["cluster"] = canonical(sync_message.cluster)
+    if sync_message.clock is not None:
+        fields["clock"] = canonical(sync_message.clock)
+    return fields | {key: b"true" for key in ("confirm", "durable") if getattr(sync_message, key)}

@@ -7,9 +7,9 @@ notices; the others see the problem in its health report.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from onevalue.common.escaping import harmless
+from onevalue.common.escaping import escape_controls
 from onevalue.common.members import Member
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Store
@@ -24,16 +24,16 @@ class UnrelatedHistories:
         warn: called with each new problem.
     """
 
-    def __init__(self, store: Store, members: Callable[[], Sequence[Member]], warn: Callable[[Trouble], None]) -> None:
+    def __init__(self, store: Store, members: Callable[[], Sequence[Member]], warn: Callable[[Problem], None]) -> None:
         self._host = store.host
         self._members = members
         self._warn = warn
         self._founders: set[str] = set()  # the members at the time of the first write that this node saw
-        self._problem: Trouble | None = None
+        self._problem: Problem | None = None
         self._merged: Mapping[str, int] = {}  # the version vector after the merge
         store.observe_merges(self._merging)
 
-    def problems(self) -> Iterator[Trouble]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the current problem, if any."""
         if self._problem is not None:
             yield self._problem
@@ -43,9 +43,9 @@ class UnrelatedHistories:
         if not ours.versions:
             self._founders = {member.name for member in self._members()}
         elif _are_unrelated(ours, theirs) and not self._are_founders([*ours.versions, *theirs.versions]):
-            peer = harmless(state.origin) or "the other node"
+            peer = escape_controls(state.origin) or "the other node"
             self._merged = {**ours.versions, **theirs.versions}
-            self._problem = Trouble(
+            self._problem = Problem(
                 f"unrelated histories: {self._host} merged its value {current.tag} with {state.tag} of {peer}",
                 "check the value, and write to accept it. To roll back, stop the hosts of the wrong cluster, and run"
                 f" `onevalue set --from-history TAG` with {current.tag} on {self._host}, or with {state.tag} on {peer}",

@@ -34,11 +34,11 @@ from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
 from onevalue.replication.http_exchange import answer_statement, understand_answer
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.sync_messages import Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
 from onevalue.simulation.network import Endpoint, HttpAnswer, Link, Network
-from onevalue.store.journal.identity import Home
+from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal
 from onevalue.store.state import State
@@ -199,7 +199,7 @@ class Cluster:
             exchange_states=partial(_exchange_states, endpoint, signer),
             call_member=partial(_call_member, endpoint),
             new_id=lambda: entropy(8).hex(),
-            home=Home(host.name),
+            home=DirectoryIdentity(host.name),
             signer=signer,
             transport=endpoint,
             lag=LagProbe(cast("Reactor", clock)),
@@ -261,13 +261,13 @@ class Cluster:
 
 
 def _exchange_states(
-    endpoint: Endpoint, signer: Signer, exchange: Exchange, statement: Statement
-) -> Deferred[Statement | None]:
+    endpoint: Endpoint, signer: Signer, exchange: Exchange, sync_message: SyncMessage
+) -> Deferred[SyncMessage | None]:
     """Do as `replication.http_exchange` does, on the simulated network."""
-    body = encode_statement(statement)
+    body = encode_sync_message(sync_message)
     signed = signer.request(body)
 
-    def answered(answer: HttpAnswer) -> Statement | None:
+    def answered(answer: HttpAnswer) -> SyncMessage | None:
         code, headers, answered_body = answer
         if code != 200:
             raise RemoteProtocolError(f"the answer has status {code}")
@@ -311,7 +311,7 @@ def _notify(
         return deciding.addCallbacks(lambda answer: (200, {}, answer), lambda _: (503, {}, b""))
     nonce, signature = headers.get(NONCE_HEADER), headers.get(SIGNATURE_HEADER)
     try:
-        answering = answer_statement(parts.spread, signer, journal, nonce, signature, body, clock.seconds())
+        answering = answer_statement(parts.replicator, signer, journal, nonce, signature, body, clock.seconds())
     except UndecipherableError:
         return succeed((403, {}, b""))
     return answering.addCallback(lambda answer: (200, answer[1], answer[0]))

@@ -14,13 +14,13 @@ from typing import TextIO
 
 from twisted.logger import globalLogBeginner
 
-from onevalue.cli.verb import Verb
+from onevalue.cli.subcommand import Subcommand
 from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.node.config import PROFILES
 from onevalue.simulation.cluster import Settings
 from onevalue.simulation.key_change import WRITES, compare
 from onevalue.simulation.network import LATENCIES
-from onevalue.simulation.planning import CRASH_AT, WRITE_AT, Outcome, Plan, simulate
+from onevalue.simulation.planning import CRASH_AT, WRITE_AT, Plan, SimulationResult, simulate
 
 NODES_MAX = 10_000
 
@@ -101,7 +101,7 @@ def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return 0
 
 
-def timed(plan: Plan, err: TextIO) -> Outcome:
+def timed(plan: Plan, err: TextIO) -> SimulationResult:
     """Return the outcome of a plan, with the real time that it took. Write progress to `err` meanwhile."""
     began = time.monotonic()
     with _running(err, f" of {plan.duration_s:g}") as progress:
@@ -161,7 +161,7 @@ def quiet() -> None:
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False, discardBuffer=True)
 
 
-def table(outcome: Outcome) -> str:
+def table(outcome: SimulationResult) -> str:
     """Return the outcome as people read it."""
     plan, figures = outcome.plan, outcome.to_json()
     spread, detect = figures["spread_s"], figures["detect_s"]
@@ -228,4 +228,4 @@ def _seconds(text: str) -> float:
     return number
 
 
-SIMULATE = Verb(add_options, run)
+SIMULATE = Subcommand(add_options, run)

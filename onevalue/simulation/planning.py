@@ -74,7 +74,7 @@ class Plan:
 
 
 @dataclass(slots=True)
-class Outcome:
+class SimulationResult:
     """What happened. Times are virtual seconds.
 
     Attributes:
@@ -136,7 +136,7 @@ def reached(times: Sequence[float], nodes: int, share: float) -> float | None:
     return sorted(times)[wanted - 1] if 0 < wanted <= len(times) else None
 
 
-def simulate(plan: Plan, progress: Callable[[float], None] = lambda _: None) -> Outcome:
+def simulate(plan: Plan, progress: Callable[[float], None] = lambda _: None) -> SimulationResult:
     """Carry out a plan. Call `progress` with the virtual time after each second of it."""
     return _Run(plan, progress).run()
 
@@ -148,12 +148,12 @@ class _Run:
         self._rng = Random(f"{plan.seed} plan")
         link = Link(LATENCIES[plan.latency], loss=plan.loss)
         self._cluster = Cluster(plan.seed, plan.nodes, link, plan.settings, self._starting)
-        self._outcome = Outcome(plan)
+        self._outcome = SimulationResult(plan)
         self._crashed: Host | None = None
         self._incidents: dict[str, float] = {}
         self._counted: dict[str, tuple[int, int]] = {}
 
-    def run(self) -> Outcome:
+    def run(self) -> SimulationResult:
         plan, cluster, outcome = self._plan, self._cluster, self._outcome
         self._start()
         writer, victim = self._choose()

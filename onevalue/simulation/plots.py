@@ -6,14 +6,14 @@ from pathlib import Path
 import matplotlib as mpl
 from matplotlib.figure import Figure
 
-from onevalue.simulation.planning import Outcome
+from onevalue.simulation.planning import SimulationResult
 
 mpl.use("agg")
 
 SIZE_INCH = (8.0, 8.0)
 
 
-def draw(outcome: Outcome, path: Path) -> None:
+def draw(outcome: SimulationResult, path: Path) -> None:
     """Write the picture to `path`. Raise OSError or ValueError if that fails."""
     plan = outcome.plan
     figure = Figure(figsize=SIZE_INCH, layout="constrained")

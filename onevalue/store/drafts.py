@@ -8,9 +8,9 @@ from onevalue.document.values import (
     VALUE_SIZE_DEFAULT,
     VALUE_SIZE_MAX,
     Value,
-    demand_length,
     parse_json,
     refuse_far_too_large,
+    require_length,
 )
 from onevalue.store.state import State
 
@@ -39,7 +39,7 @@ class Drafts:
     def of(self, value: "Value | State", *, force: bool = False) -> State:
         """Return the draft of a value; a draft stays as it is. Raise TooLargeError if the value is too large."""
         draft = value if isinstance(value, State) else State(Generation(0), value)
-        demand_length(draft.text, VALUE_SIZE_MAX if force else self.size_max)
+        require_length(draft.text, VALUE_SIZE_MAX if force else self.size_max)
         return draft
 
     def of_change(self, value: Value, base: State, *, force: bool = False) -> State:

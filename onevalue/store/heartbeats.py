@@ -1,6 +1,6 @@
 """Detect programs that are stuck on an old value.
 
-`Progress` runs in `onevalue watch --exec` and judges its own program. `Monitor` runs in the node, keeps the last
+`Progress` runs in `onevalue watch --exec` and judges its own program. `WatcherMonitor` runs in the node, keeps the last
 heartbeat of each watcher, and also notices a watcher that has frozen or died without signing off.
 """
 
@@ -71,7 +71,7 @@ class _Watcher:
     replaced: bool = False  # another watcher of the same program has started since
 
 
-class Monitor:
+class WatcherMonitor:
     """The watchers of one node.
 
     Args:

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 from onevalue.common.errors import OneValueError, RemoteProtocolError
 from onevalue.document.paths import Path
-from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, demand_size, is_deeper, tag_of
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper, require_size, tag_of
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"
@@ -134,7 +134,7 @@ def staged(value: Value, stage: Stage) -> Value:
     if stage.id:
         rollout |= {"id": stage.id, "start": [*stage.start]}
     result: Value = {**value, ROLLOUT: rollout}
-    demand_size(result, VALUE_SIZE_MAX)
+    require_size(result, VALUE_SIZE_MAX)
     if is_deeper(canonical(result), VALUE_DEPTH_MAX):
         raise UnfitRolloutError(
             f"in a rollout a value has at most {VALUE_DEPTH_MAX - 2} arrays and objects in each other"

@@ -16,10 +16,10 @@ from onevalue.document.values import (
     VALUE_SIZE_MAX,
     Value,
     canonical,
-    demand_length,
     is_deeper,
     is_integer,
     object_text,
+    require_length,
     tag_of,
 )
 from onevalue.store.crdt.causal import CausalContext
@@ -62,7 +62,7 @@ def author_named(text: str) -> str:
     return shortened(text, AUTHOR_SIZE_MAX)
 
 
-class Facts(TypedDict, total=False):
+class Metadata(TypedDict, total=False):
     """What a state has besides its value."""
 
     generation: Generation
@@ -232,7 +232,7 @@ class State:
     def __le__(self, other: "State") -> bool:
         return self.order <= other.order
 
-    def changed(self, **changes: Unpack[Facts]) -> "State":
+    def changed(self, **changes: Unpack[Metadata]) -> "State":
         """Return a copy with other metadata. It shares the serialized value and its hash."""
         state, cached = replace(self, **changes), vars(self)
         vars(state).update({name: cached[name] for name in _VALUE_PROPERTIES if name in cached}, text=self.text)
@@ -300,7 +300,7 @@ def state_from_json(obj: object) -> State:
         raise RemoteProtocolError("time must be a number of seconds since 1970")
     context = next((context_from_json(obj[name]) for name in CONTEXT_NAMES if name in obj), None)
     state = State(Generation(generation), value, origin, float(time), author, message, context)
-    demand_length(state.text, VALUE_SIZE_MAX)
+    require_length(state.text, VALUE_SIZE_MAX)
     if is_deeper(state.text, VALUE_DEPTH_MAX):
         raise RemoteProtocolError(f"a value has at most {VALUE_DEPTH_MAX} arrays and objects in each other")
     return state

@@ -113,7 +113,7 @@ class WriteQueue:
         self._size = 0
         self._busy = False  # a commit is running, or starts in the next turn
         self._idle: Waiters[None] = Waiters()
-        journal.observe_trouble(self._refuse_during_stall)
+        journal.observe_problem(self._refuse_during_stall)
 
     def submit(self, write: WaitingWrite) -> None:
         """Queue a write. Raise NotDurableError if the queue is full."""

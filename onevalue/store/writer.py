@@ -58,7 +58,7 @@ class Voters(Protocol):
 
 
 class Replication(Protocol):
-    """The part of `replication.Spread` that the writer uses.
+    """The part of `replication.Replicator` that the writer uses.
 
     Attributes:
         name: name of this node.
@@ -80,7 +80,7 @@ class Writer:
     Args:
         store: the value, shared by all services.
         journal: makes states durable.
-        spread: knows whether this node may take writes yet.
+        replicator: knows whether this node may take writes yet.
         clock: returns the seconds of the reactor.
         wall_clock: returns seconds since 1970, for the `time` of states.
         soon: see `WriteQueue`.
@@ -102,7 +102,7 @@ class Writer:
         *,
         store: Store,
         journal: Journal,
-        spread: Replication,
+        replicator: Replication,
         clock: Callable[[], float],
         wall_clock: Callable[[], float],
         soon: Callable[[Callable[[], object]], object],
@@ -110,7 +110,7 @@ class Writer:
     ) -> None:
         self._store = store
         self._journal = journal
-        self._spread = spread
+        self._replicator = replicator
         self._clock = clock
         self._wall_clock = wall_clock
         self._queue = WriteQueue(store, journal, clock, soon, self._validated)
@@ -277,7 +277,7 @@ class Writer:
 
     def _credited(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
         """Return a draft as a write of this node. Raise as `schema_checked`."""
-        origin, time = self._spread.name, self._wall_clock()
+        origin, time = self._replicator.name, self._wall_clock()
         draft = draft.changed(
             generation=Generation(generation), origin=origin, time=time, author=author, message=message
         )
@@ -290,7 +290,7 @@ class Writer:
         """Why this node refuses writes, apart from disk problems; None if it accepts them."""
         if self._closed:
             return "this node is stopping; write on another"
-        if self._spread.learning:
+        if self._replicator.learning:
             return "this node is still learning what its cluster holds"
         if (why := self.blocked()) is not None:
             return why
@@ -313,7 +313,7 @@ class Writer:
 
     def _check_ready(self) -> None:
         if (why := self.not_ready) is not None:
-            raise NotReadyError(why, self._spread.retry_after_s(self._clock()))
+            raise NotReadyError(why, self._replicator.retry_after_s(self._clock()))
         if self._journal.refusal is not None:
             raise NotDurableError(self._journal.refusal)
 

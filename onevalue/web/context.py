@@ -11,9 +11,9 @@ from onevalue.common.metrics import LagFigures
 from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
-from onevalue.health.inquiry import Inquiry
+from onevalue.health.poller import FleetPoller
 from onevalue.health.report import HealthReport
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
@@ -30,7 +30,7 @@ class Context:
     Attributes:
         store: the value.
         writer: writes a new value: to the journal first, then to the store.
-        spread: decides about states from other nodes, and knows whether this node is still learning the value.
+        replicator: decides about states from other nodes, and knows whether this node is still learning the value.
         membership: the members of the cluster.
         fleet: knows the hosts.
         inquiry: asks the hosts what they hold.
@@ -57,10 +57,10 @@ class Context:
 
     store: Store
     writer: Writer
-    spread: Spread
+    replicator: Replicator
     membership: IMembership
     fleet: Fleet
-    inquiry: Inquiry
+    inquiry: FleetPoller
     health: HealthReport
     journal: Journal
     countdown: Countdown

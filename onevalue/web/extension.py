@@ -12,7 +12,7 @@ from onevalue.document.values import Value
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.openapi.schemas import Description
-from onevalue.web.views.stale_switches import LeftOff
+from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import Watchers
 from onevalue.web.writes import Writes
 
@@ -20,7 +20,7 @@ AnswerCall = Callable[[bytes], Coroutine[Any, Any, bytes]]
 """Handles a call from another node and returns the response. May raise JournalError or NotReadyError."""
 
 
-class Routes(Protocol):
+class RouteGroup(Protocol):
     """A group of HTTP routes."""
 
     def add_to(self, app: Klein) -> None:
@@ -36,7 +36,7 @@ class HttpParts:
     traffic: Traffic
     served: Served
     last_change: LastChangingWrite
-    left_off: LeftOff
+    left_off: StaleSwitches
     extensions: "Sequence[Extension]"
 
 
@@ -56,7 +56,7 @@ class Extension:
         written: returns a Deferred that fires when its exported files show the newest state, or soon if they cannot.
     """
 
-    routes: Callable[[Context, HttpParts], Sequence[Routes]] = lambda *_: ()
+    routes: Callable[[Context, HttpParts], Sequence[RouteGroup]] = lambda *_: ()
     description: Callable[[], Description] = Description
     warnings: Callable[[Value], Sequence[str]] | None = None
     calls: Mapping[str, AnswerCall] = field(default_factory=dict)

@@ -146,7 +146,7 @@ MERGE_PATCH = "application/merge-patch+json"
 """Type of a JSON merge patch (RFC 7396)."""
 
 
-def demand_json(request: IRequest, special: str | None = None) -> None:
+def require_json(request: IRequest, special: str | None = None) -> None:
     """Raise ProblemError (415) if the body has a type that is neither JSON nor `special`. Without a type it passes.
 
     A part of a body is refused with 400.
@@ -188,7 +188,7 @@ class Body:
     """
 
     def __init__(self, request: IRequest, admitted: tuple[str, ...]) -> None:
-        demand_json(request)
+        require_json(request)
         fields = parse_value(request.content.read(), FIELDS_SIZE_MAX)
         if not isinstance(fields, dict):
             raise ProblemError(400, f"the body must be a JSON object of {', '.join(admitted)}")

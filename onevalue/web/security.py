@@ -6,7 +6,7 @@
 2. `Access` checks the token: see `need_of` for what each route needs.
 3. `refuse_cross_site` refuses writes that a page of another site makes through a visitor's browser.
 
-`OpenToSites` stands in front of it if pages of some other sites may read.
+`CorsResource` stands in front of it if pages of some other sites may read.
 """
 
 import re
@@ -25,7 +25,7 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IRequest
 from twisted.web.resource import IResource, Resource
 
-from onevalue.common.addresses import ADDRESSES_JUDGED_MAX, HttpPlace, is_loopback
+from onevalue.common.addresses import ADDRESSES_JUDGED_MAX, HttpAddress, is_loopback
 from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right, Tokens, agree, digest_of
 from onevalue.web.counters import Traffic
@@ -197,7 +197,7 @@ def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
     return ProblemError(401, detail, {"WWW-Authenticate": REALM})
 
 
-def http_exposure(http: HttpPlace, tokens: Tokens | None, *, nodes_sign: bool) -> list[str]:
+def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool) -> list[str]:
     """Return a sentence for each thing that the HTTP service leaves open.
 
     Args:
@@ -380,7 +380,7 @@ PREFLIGHT_TIME_S = 600
 """Seconds for which a browser remembers that it may ask."""
 
 
-class OpenToSites(Resource):
+class CorsResource(Resource):
     """Tells browsers that pages of some other sites may read the answers (CORS: WHATWG Fetch, 3.3).
 
     It stands in front of `Guard`, so that those pages can read refusals, too. `Guard` still refuses what they write.

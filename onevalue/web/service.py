@@ -24,20 +24,20 @@ from onevalue.web.openapi.document import OpenApiRoutes
 from onevalue.web.responses import ErrorLog, answer_errors
 from onevalue.web.routes.cluster import ClusterRoutes
 from onevalue.web.routes.conflicts import ConflictRoutes
-from onevalue.web.routes.feature_calls import GuestRoutes
+from onevalue.web.routes.feature_calls import FeatureCallRoutes
 from onevalue.web.routes.fleet import FleetRoutes
 from onevalue.web.routes.node_calls import CallRoutes
 from onevalue.web.routes.original import OriginalRoutes
 from onevalue.web.routes.status import StatusRoutes
 from onevalue.web.routes.undo import UndoRoutes
 from onevalue.web.routes.value import HistoryRoutes, ValueRoutes
-from onevalue.web.security import Guard, HostCheck, OpenToSites, refuse_cross_site
+from onevalue.web.security import CorsResource, Guard, HostCheck, refuse_cross_site
 from onevalue.web.server.caching_connection import CachingChannel
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite, callers_admitted
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, ResponseCache
-from onevalue.web.views.stale_switches import LeftOff
+from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
 
@@ -137,7 +137,7 @@ def make_site(
     )
     writes = Writes(context)
     last_change = LastChangingWrite(context.store, context.journal.contents.changed)
-    left_off = LeftOff(context.clock, context.wall_clock, context.store, context.journal)
+    left_off = StaleSwitches(context.clock, context.wall_clock, context.store, context.journal)
     http = HttpParts(
         watchers=watchers,
         writes=writes,
@@ -150,7 +150,7 @@ def make_site(
     app = Routes()
     for routes in (
         OriginalRoutes(context),
-        GuestRoutes(context.signer, context.clock, calls_of(extensions)),
+        FeatureCallRoutes(context.signer, context.clock, calls_of(extensions)),
         ValueRoutes(context, contact, watchers, writes, extensions),
         HistoryRoutes(context.journal),
         UndoRoutes(context.undo, context.store, context.writer, context.countdown, writes),
@@ -171,7 +171,7 @@ def make_site(
 
     host_check = HostCheck([context.name, *context.host_names])
     guard = Guard(app.resource(), [host_check, context.access, refuse_cross_site], reactor, traffic)
-    sites = OpenToSites(guard, context.cors_origins)
+    sites = CorsResource(guard, context.cors_origins)
     return LimitedSite(
         sites if context.cors_origins else guard,
         reactor,
@@ -192,8 +192,8 @@ def make_call_site(
     """Return the server for calls of other nodes at the port of gossip. It counts answers as `site` does."""
     traffic = Traffic(connections_max=callers_admitted(site.traffic.connections_max))
     app = Routes()
-    features = GuestRoutes(context.signer, context.clock, calls_of(extensions))
-    CallRoutes(context.signer, context.spread, context.clock, OriginalRoutes(context), features).add_to(app)
+    features = FeatureCallRoutes(context.signer, context.clock, calls_of(extensions))
+    CallRoutes(context.signer, context.replicator, context.clock, OriginalRoutes(context), features).add_to(app)
     answer_errors(app, context.store, site.error_log)
     return LimitedSite(
         Guard(app.resource(), [HostCheck([]), refuse_cross_site], reactor, traffic),

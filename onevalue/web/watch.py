@@ -15,7 +15,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from onevalue.common.scheduler import Rounds, cancel
+from onevalue.common.scheduler import FanOut, cancel
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.web.counters import Traffic
@@ -151,8 +151,8 @@ class Watchers:
         self._written = written
         self._topics = (NewestState(store),)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
-        self._telling: Rounds[EventStream | Waiter] = Rounds(reactor, lambda: self._watchers, lambda each: each.tell())
-        self._beating: Rounds[EventStream | Waiter] = Rounds(reactor, lambda: self._watchers, lambda each: each.beat())
+        self._telling: FanOut[EventStream | Waiter] = FanOut(reactor, lambda: self._watchers, lambda each: each.tell())
+        self._beating: FanOut[EventStream | Waiter] = FanOut(reactor, lambda: self._watchers, lambda each: each.beat())
         self._heart = LoopingCall(self._beating.news)
         self._heart.clock = reactor
         store.observe(lambda _: self.news())

@@ -36,7 +36,7 @@ class Writes:
         context = self._context
         quorum = quorum_of(request, context.cluster_size)
         author, message = credit_of(request, context.access)
-        if quorum is not None and not context.spread.confirms:
+        if quorum is not None and not context.replicator.confirms:
             raise ProblemError(503, "too many writes wait for other nodes; nothing was written", {"Retry-After": "1"})
         written = ensureDeferred(write(author=author, message=message))
         if quorum is None:  # most writes; a coroutine would take a twentieth of their time
@@ -63,7 +63,7 @@ class Writes:
             self._context.clock.callLater(0, done.callback, confirmed)
 
         try:
-            self._context.spread.confirm(
+            self._context.replicator.confirm(
                 state,
                 quorum.nodes,
                 by_all=quorum.by_all,

@@ -124,8 +124,8 @@ def run(command: Sequence[str], *, admitted: Sequence[int] = (0,)) -> None:
     """Run the command. Raise DrillError if it ends with another status."""
     done = subprocess.run(command, check=False, capture_output=True, text=True)
     if done.returncode not in admitted:
-        complaint = (done.stderr.strip() or done.stdout.strip() or f"exit status {done.returncode}").splitlines()[0]
-        raise DrillError(f"{Path(command[0]).name}: {complaint}")
+        violation = (done.stderr.strip() or done.stdout.strip() or f"exit status {done.returncode}").splitlines()[0]
+        raise DrillError(f"{Path(command[0]).name}: {violation}")
 
 
 @contextmanager

@@ -31,11 +31,11 @@ SETTLE_S = 40.0
 """Seconds after a lost disk within which the new one must vote."""
 
 
-class Referee:
-    """Checks all answers. `complaints` is empty while every promise is kept."""
+class Checker:
+    """Checks all answers. `violations` is empty while every promise is kept."""
 
     def __init__(self) -> None:
-        self.complaints: list[str] = []
+        self.violations: list[str] = []
         self.answers: dict[int, int] = {}  # by HTTP status; 0: none came
         self.told = 0  # the largest generation that a client was told
         self._written: dict[int, object] = {}
@@ -58,24 +58,26 @@ class Referee:
                 generation = state["generation"]
                 assert isinstance(generation, int)
                 if generation < floor + (value is not None):
-                    self._complain(f"{value or 'a read'} has generation {generation}, after a client was told {floor}")
+                    self._report_violation(
+                        f"{value or 'a read'} has generation {generation}, after a client was told {floor}"
+                    )
                 if base is not None and generation != base + 1:
-                    self._complain(f"{value} stands at {generation}, not upon {base}")
+                    self._report_violation(f"{value} stands at {generation}, not upon {base}")
                 self._keep(generation, state["value"])
                 self.told = max(self.told, generation)
             elif value is not None and status in {412, 503}:
                 self._refused[value] = None
                 if value in self._written.values():
-                    self._complain(f"{value} was refused with {status}, and is there")
+                    self._report_violation(f"{value} was refused with {status}, and is there")
 
     def _keep(self, generation: int, value: object) -> None:
         if self._written.setdefault(generation, value) != value:
-            self._complain(f"generation {generation} has {self._written[generation]} and {value}")
+            self._report_violation(f"generation {generation} has {self._written[generation]} and {value}")
         if value in self._refused:
-            self._complain(f"{value} was refused, and is there")
+            self._report_violation(f"{value} was refused, and is there")
 
-    def _complain(self, what: str) -> None:
-        self.complaints.append(what)
+    def _report_violation(self, what: str) -> None:
+        self.violations.append(what)
         print(f"COMPLAINT: {what}", flush=True)
 
 
@@ -83,7 +85,7 @@ class Drill:
     """The nodes, their clients, and what happens to them."""
 
     def __init__(self, folder: Path, stack: ExitStack, seed: int) -> None:
-        self.referee = Referee()
+        self.checker = Checker()
         self._over = Event()
         self._rng = random.Random(seed)
         self._network = Network()
@@ -107,13 +109,13 @@ class Drill:
         for client in clients:
             client.start()
         end, told = time.monotonic() + seconds, time.monotonic()
-        while time.monotonic() < end and not self.referee.complaints:
+        while time.monotonic() < end and not self.checker.violations:
             time.sleep(self._rng.uniform(1, 6))
             fault = self._rng.choice((self._kill, self._kill, self._stop, self._cut, self._cut, self._fill, self._lose))
             fault()
             if time.monotonic() - told > 60:
                 told = time.monotonic()
-                print(f"{end - told:.0f} s left; answers by status: {self.referee.answers}", flush=True)
+                print(f"{end - told:.0f} s left; answers by status: {self.checker.answers}", flush=True)
         self._over.set()
         for client in clients:
             client.join(2 * ANSWER_TIME_MAX_S)
@@ -122,7 +124,7 @@ class Drill:
         rng, count = random.Random(number), 0
         while not self._over.is_set():
             count += 1
-            node, floor = rng.choice(self.nodes), self.referee.told
+            node, floor = rng.choice(self.nodes), self.checker.told
             value = None if rng.random() < 0.2 else f"{number}-{count}"
             base = None
             headers: dict[str, str] = {}
@@ -135,9 +137,9 @@ class Drill:
                 else:
                     body = json.dumps(value).encode()
                     answer = node.ask("/v1/value", "PUT", body, timeout_s=ANSWER_TIME_MAX_S, headers=headers)
-                self.referee.judge(answer.status, answer.json() if answer.status == 200 else {}, value, floor, base)
+                self.checker.judge(answer.status, answer.json() if answer.status == 200 else {}, value, floor, base)
             except (OSError, HTTPException, ValueError):
-                self.referee.judge(0, {}, None, floor, None)  # open
+                self.checker.judge(0, {}, None, floor, None)  # open
 
     # Faults -----------------------------------------------------------------------------------------------------------
 
@@ -209,9 +211,9 @@ def main() -> int:
     with TemporaryDirectory(prefix="onevalue-strict-") as folder, ExitStack() as stack:
         drill = Drill(Path(folder), stack, options.seed)
         drill.play(60 * options.minutes)
-        answers = drill.referee.answers
-        print(f"{sum(answers.values())} operations; by status: {answers}; {len(drill.referee.complaints)} complaints")
-        return int(bool(drill.referee.complaints))
+        answers = drill.checker.answers
+        print(f"{sum(answers.values())} operations; by status: {answers}; {len(drill.checker.violations)} complaints")
+        return int(bool(drill.checker.violations))
 
 
 if __name__ == "__main__":

@@ -51,7 +51,7 @@ def browser(chromium: Browser) -> Generator[Browser, None, None]:
     """The shared browser. The page is closed after the test, or it would keep reconnecting to its node."""
     yield chromium
     chromium.driver.get("about:blank")
-    chromium.complaints()
+    chromium.console_errors()
 
 
 @pytest.fixture

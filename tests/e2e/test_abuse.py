@@ -64,11 +64,11 @@ async def test_a_stranger_cannot_freeze_the_value(house: House) -> None:
         assert (answer["changed"], answer["value"]) == (False, 5)
         assert "ahead of ours" in answer["refused"]
     state = {"value": 666, "generation": 2**62, "origin": "stranger", "time": 0.0}
-    statement = {"name": "stranger", "learning": False, "state": state}
-    answer = (await one.call("POST", "/notify", json=statement)).json()
+    sync_message = {"name": "stranger", "learning": False, "state": state}
+    answer = (await one.call("POST", "/notify", json=sync_message)).json()
     assert (answer["changed"], answer["state"]["value"]) == (False, 5)
     state["generation"] = GENERATION_MAX + 1
-    assert (await one.call("POST", "/notify", json=statement)).status == 400
+    assert (await one.call("POST", "/notify", json=sync_message)).status == 400
 
     so_far = await refused(one)
     await send_datagrams(one.host, [value_event(State(Generation(2**62), 666))])

@@ -228,7 +228,7 @@ async def test_an_agent_with_a_key_and_another_name_are_told_in_clear_words(hous
         house.nodes.append(made)
         return made
 
-    async def trouble(made: Beside) -> str:
+    async def problem(made: Beside) -> str:
         async def check() -> str:
             return str((await made.engine())["trouble"] or "")
 
@@ -236,7 +236,7 @@ async def test_an_agent_with_a_key_and_another_name_are_told_in_clear_words(hous
         return await eventually(check, 10, "it says what is wrong")
 
     without = node("a1")
-    assert "Authentication required" in await trouble(without)
+    assert "Authentication required" in await problem(without)
     await without.stop()
     other = node("other", "--agent-auth-file", str(key))
     await other.start(ready=False)

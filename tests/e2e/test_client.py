@@ -20,8 +20,8 @@ from twisted.web.client import BrowserLikePolicyForHTTPS
 
 from onevalue.client import Client, Reading, UnreachableError
 from onevalue.client import http as wire
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost, NotSent, Request
+from onevalue.client.responses import Response
 from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, run
 from tests.support.harness import House
 from tests.support.page_blocks import blocks_of
@@ -233,7 +233,7 @@ async def test_an_exchange_is_bounded(house: House) -> None:  # noqa: ARG001  # 
     assert await in_thread(NOBODY, request, 5.0) == NotSent("Connection refused")
     assert isinstance(await in_thread("http://no.such.name.invalid", request, 5.0), NotSent)
     with scripted_node(lambda connection, _: connection.sendall(answer(404, {}))) as node:
-        assert await in_thread(node.url + "/base/", request, 5.0) == Answer(404, None, b"{}")
+        assert await in_thread(node.url + "/base/", request, 5.0) == Response(404, None, b"{}")
         assert node.requests[0].startswith(b"GET /base/v1/value HTTP/1.1\r\n")
         assert isinstance(await in_thread(f"https://127.0.0.1:{node.port}", request, 0.5), NotSent)
 
@@ -251,7 +251,7 @@ def test_each_address_of_a_name_is_tried(monkeypatch: pytest.MonkeyPatch) -> Non
             found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", port)) for port in ports]
             monkeypatch.setattr(socket, "getaddrinfo", lambda *_, found=found, **__: found)
             outcome = wire.exchange("http://onevalue.example:8080", request, 20.0 if answers else 0.5)
-            assert isinstance(outcome, Answer if answers else NotSent), (ports, outcome)
+            assert isinstance(outcome, Response if answers else NotSent), (ports, outcome)
 
 
 @contextmanager

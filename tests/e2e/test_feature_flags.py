@@ -122,7 +122,7 @@ async def test_a_web_page_of_another_site_hears_of_a_switch(house: House) -> Non
         await browser.says("sale", "sale: true")
         assert (await run(node, house, "set", ".sale=false"))[0] == 0
         await browser.says("sale", "sale: false")
-        assert browser.complaints() == []
+        assert browser.console_errors() == []
     finally:
         browser.close()
         await server.kill()

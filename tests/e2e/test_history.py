@@ -12,7 +12,7 @@ import pytest
 from onevalue.common.key_text import decode_key
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.replication.signing import Signer
-from onevalue.replication.sync_messages import Statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State, state_from_json
 from tests.e2e.test_cluster import all_hold_one_state
 from tests.e2e.test_encryption import key_file, new_key
@@ -185,7 +185,7 @@ async def test_a_value_file_that_cannot_be_is_one_line(house: House) -> None:
 
 def recorded(state: State, key: str) -> dict[str, Any]:
     """Return a signed call of a node of the cluster, as somebody may have recorded it."""
-    body = encode_statement(Statement(name="n1", learning=False, state=state))
+    body = encode_sync_message(SyncMessage(name="n1", learning=False, state=state))
     keyring = Keyring([decode_key(key)], os.urandom)
     return {"data": body, "headers": {**Signer(Envelope(b"", keyring), os.urandom).request(body)}}
 

@@ -38,7 +38,7 @@ def make(request: pytest.FixtureRequest, house: House) -> Generator[Make, None, 
         watched = await ENGINES[request.param](house, "mine", partner, key)
         running.append(watched)
         await sees(watched, mine="alive", partner="alive")
-        await until(lambda: watched.engine.trouble() is None, "the engine can do its work")
+        await until(lambda: watched.engine.problem() is None, "the engine can do its work")
         await partner.sees({"mine": "alive", "partner": "alive"})
         return watched, partner
 
@@ -80,7 +80,7 @@ async def test_members_are_listed_by_name_with_where_they_are_and_their_tags(mak
     assert not first.suspect
     await eventually(lambda: _has_tag(partner), 10, "the partner sees the tag")
     assert list(mine.engine.lost()) == []
-    assert mine.engine.trouble() is None
+    assert mine.engine.problem() is None
     assert mine.changes > 0
 
 

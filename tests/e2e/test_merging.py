@@ -52,7 +52,7 @@ class Fleet:
             if host is not self.hosts[at - 1]:
                 await self.network.drop(host, self.hosts[at - 1])
 
-    async def mend(self, at: int) -> None:
+    async def remedy(self, at: int) -> None:
         """Let it reach the others again."""
         for host in self.hosts:
             if host is not self.hosts[at - 1]:
@@ -78,7 +78,7 @@ async def test_a_hotfix_stands_after_a_cut(house: House, network: Network, count
         await fleet.command(1, "set", f'.release="{release}"', "-m", "hotfix")
         await fleet.command(3, "set", f".percent={percent - 1}")
         await fleet.command(3, "set", f".percent={percent}", "-m", "faster")
-        await fleet.mend(3)
+        await fleet.remedy(3)
         await fleet.hold({"checkout": True, "percent": percent, "release": release})
     for at in (1, 2, 3):
         assert "at the same time" not in await fleet.command(at, "status")
@@ -99,7 +99,7 @@ async def test_of_two_changes_of_one_part_the_later_one_stands_and_the_other_is_
     await fleet.command(3, "set", ".checkout=null")
     await fleet.command(3, "set", '.checkout="beta"')
     await fleet.command(1, "set", ".checkout=false", "-m", "INC-412")
-    await fleet.mend(3)
+    await fleet.remedy(3)
     await fleet.hold({"checkout": False, "percent": 20, "release": "v1.4"})
 
     async def named(at: int) -> bool:
@@ -127,13 +127,13 @@ async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(house: House,
     await eventually(lambda: fleet.command(3, "set", "1"), 20, "web-3 gives up joining")
     for value in ('{"probe": 2}', ".probe=3"):
         await fleet.command(3, "set", value)
-    await fleet.mend(3)
+    await fleet.remedy(3)
     await fleet.hold({**document, "probe": 3})
 
     await fleet.cut(3)
     await fleet.command(1, "set", ".pay.limits.eu=0")
     await fleet.command(3, "set", ".pay.limits.us=500")
-    await fleet.mend(3)
+    await fleet.remedy(3)
     document["pay"]["limits"] = {"eu": 0, "us": 500}
     await fleet.hold({**document, "probe": 3})
     for at in (1, 2, 3):
@@ -150,7 +150,7 @@ async def test_a_number_that_both_sides_have_given_undoes_nothing(house: House, 
     await fleet.cut(3)
     tag = (await fleet.command(1, "set", '.release="v1.5"', "-m", "hotfix")).strip()
     other = (await fleet.command(3, "set", ".percent=20")).strip()
-    await fleet.mend(3)
+    await fleet.remedy(3)
     await fleet.hold({**FIRST, "percent": 20, "release": "v1.5"})
     assert tag.partition("-")[0] == other.partition("-")[0] == "2"
     for at, own, host in ((1, tag, "web-3"), (3, other, "web-1")):

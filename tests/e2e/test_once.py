@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 
-from onevalue.client.task_turn import BUSY, FAILED
+from onevalue.client.task_attempt import BUSY, FAILED
 from tests.support.harness import House, free_address
 from tests.support.namespaces import Host, HostNode, Network
 from tests.support.processes import Process

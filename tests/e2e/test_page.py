@@ -117,7 +117,7 @@ async def test_it_shows_the_cluster_as_it_is(house: House, browser: Browser) -> 
         return "cut off" in str(browser.script("return document.getElementById('announcer').textContent"))
 
     await eventually(is_spoken, 10, "who cannot see that is told, too")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -146,7 +146,7 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
     await nodes[0].stop()
     await nodes[0].start()
     await browser.says("mends", f"check whether {nodes[2].host} is running and reachable, or remove it from --join")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -196,7 +196,7 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(house: Ho
     assert await nodes[0].get() == "42"
     browser.press("e", Keys.ESCAPE)
     assert not browser.shown("writing")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -217,7 +217,7 @@ async def test_nothing_is_written_over_that_was_not_seen(house: House, browser: 
     await write(browser)
     await browser.says("value", '"a": 2')
     assert (await node.value())["value"] == {"a": 2, "b": 1, "c": 5}
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -234,7 +234,7 @@ async def test_of_a_change_that_cannot_be_undone_the_states_before_are_offered(h
     await browser.says("diff", "- 9")
     await write(browser)
     await browser.says("by", "back to")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 async def writes_to_silence(house: House, browser: Browser) -> tuple[Node, Program]:
@@ -262,7 +262,7 @@ async def test_a_write_that_was_left_does_not_touch_the_next(house: House, brows
     await browser.says("writing-news", "meanwhile")
     assert browser.shown("writing")
     assert browser.script("return document.getElementById('writing-text').value") == "8"
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -280,7 +280,7 @@ async def test_the_focus_stays_on_a_button_that_waits(house: House, browser: Bro
     assert (browser.focused(), browser.usable("edit")) == ("edit", False)
     browser.press(Keys.ENTER)
     assert not browser.shown("writing")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -311,7 +311,7 @@ async def test_a_large_value_folds_and_can_be_searched(house: House, browser: Br
     assert '-   "name": "x"\n+   "name": "y"' in browser.text("diff")
     await write(browser)
     await browser.says("history", 'name: "x" → "y"')
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -334,7 +334,7 @@ async def test_a_node_that_is_not_heard_is_said_to_be_so(house: House, browser: 
     await browser.says("connection", "disconnected", DISCONNECTED_WITHIN_S)
     node.process.signal("CONT")
     await browser.says("connection", "live", 15)
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -346,7 +346,7 @@ async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(house: 
     await browser.says("headline", "This host is asking the others for the value.")
     await nobody.start(ready=False)
     await browser.says("headline", "Both hosts have it.", 30)
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
@@ -405,7 +405,7 @@ async def test_a_token_is_asked_for(house: House, browser: Browser) -> None:
     browser.tab_to("forget-token", 60)
     browser.press(Keys.ENTER)
     await browser.says("headline", "asks for a token")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @pytest.mark.parametrize(
@@ -431,7 +431,7 @@ async def test_everybody_can_use_it(house: House, browser: Browser, looks: list[
         await browser.says("diff", "+ 42")
         assert violations(browser) == [], (width, dark)
         browser.press(Keys.ESCAPE)
-        assert browser.complaints() == []
+        assert browser.console_errors() == []
     await node.call("PUT", "/v1/value", json="long " * 3000)
     await browser.says("value", "long long")
     assert violations(browser) == []
@@ -466,4 +466,4 @@ async def test_what_a_schema_refuses_can_be_written_all_the_same(house: House, b
     await browser.says("diff", "+ 250")
     await write(browser)  # a way back is not refused
     await browser.says("value", "250")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

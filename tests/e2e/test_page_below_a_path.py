@@ -85,4 +85,4 @@ async def test_the_page_works_below_a_path(house: House, browser: Browser) -> No
         await hosts_are(browser, {"n1": "has it"})
         links = browser.script("return [...document.querySelectorAll('#for-programs a')].map((link) => link.href)")
         assert [(await request("GET", link)).status for link in links] == [200, 200, 200]
-        assert browser.complaints() == []
+        assert browser.console_errors() == []

@@ -55,4 +55,4 @@ async def test_a_switch_that_was_left_off_is_named(house: House, browser: Browse
     await node.call("PATCH", "/v1/value", json={"checkout": True})
     await browser.says("value", "true")
     assert not browser.shown("left-off")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

@@ -44,4 +44,4 @@ async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser)
     await browser.says("value", "v1.5")
     assert not browser.shown("lost")
     assert (await node.value())["message"] == "back to the change by ann (for 1 h)"
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

@@ -49,7 +49,7 @@ async def test_a_rollout_is_seen_and_taken_back(house: House, browser: Browser) 
     await browser.says("history", "rollout: taken back")
     assert (await node.value())["value"] == OLD
     assert not browser.shown("rollout")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -66,7 +66,7 @@ async def test_who_writes_during_a_rollout_is_told_that_it_ends(house: House, br
     await write(browser)
     await browser.says("value", "25")
     assert (await node.value())["value"] == {**OLD, "percent": 25}
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -83,7 +83,7 @@ async def test_a_rollout_may_go_on_while_somebody_takes_it_back(house: House, br
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)
     await browser.says("writing-news", "The rollout was ended by ann meanwhile.")
     assert not browser.usable("writing-go")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -100,7 +100,7 @@ async def test_of_a_large_value_too_the_page_shows_what_most_hosts_read(house: H
     replace(browser, '"v1.2"', '"v1.4"')
     assert "rollout" not in browser.text("diff")
     assert '+   "release": "v1.4"' in browser.text("diff")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -114,7 +114,7 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(house: Ho
     await browser.says("hosts", "no database")
     await browser.says("headline", "A program on n2 failed with the value: no database.")
     assert violations(browser) == []
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -142,4 +142,4 @@ async def test_other_writes_leave_a_rollout_with_an_id_running(house: House, bro
     await write(browser)
     await browser.says("history", "rollout: taken back")
     assert (await node.value())["value"] == {**OLD, "percent": 50}
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

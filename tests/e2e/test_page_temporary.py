@@ -39,4 +39,4 @@ async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> N
     await browser.says("value", '"level": 1')
     assert '"debug": false' in browser.text("value")
     assert not browser.shown("temporary")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

@@ -58,7 +58,7 @@ async def test_a_member_that_nobody_touched_stays(house: House, browser: Browser
     await write(browser)
     await browser.says("value", "debug")
     assert (await node.value())["value"] == {"checkout": False, "debug": False, "limit": 100, "payments": True}
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -76,7 +76,7 @@ async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(house: Ho
     browser.press(Keys.ENTER)
     assert "Both changes are kept." in browser.text("writing-news")
     assert browser.text("diff") == '  {\n    "checkout": false,\n-   "limit": 100\n+   "limit": 200\n  }'
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -97,7 +97,7 @@ async def test_who_writes_at_the_same_moment_as_another_is_told_who_has_won(hous
     await browser.says("value", '"a": 2')
     assert (await node.value())["value"] == {"a": 2, "b": 5}
     assert not browser.shown("writing")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -123,7 +123,7 @@ async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(house: Hous
     await write(browser)
     await browser.says("history", "a: 1 → 2")
     assert (await node.value())["value"] == {**LARGE, "a": 2, "b": 5}
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -145,7 +145,7 @@ async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(h
     await write(browser)
     await browser.says("writing-go", "Write it all the same")
     assert (await node.value())["value"] == {"a": 1, "b": 5}
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -159,7 +159,7 @@ async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(house: H
     await browser.says("value", "It could not be fetched: the node does not answer. Trying again.")
     browser.script("fetch = node")
     await browser.says("value", "k000")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -181,7 +181,7 @@ async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(house: House, 
     assert browser.script("return window.copied") is None
     browser.script("document.getElementById('copy').click()")
     assert '"release": "new"' in browser.script("return window.copied")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @pytest.mark.without("cluster-name")  # the title of the tab begins with the name of the node then
@@ -206,7 +206,7 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(house: House, bro
         await browser.says("more", "All below is as it was 60 min ago.")
     finally:
         browser.close_tabs()
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -228,7 +228,7 @@ async def test_who_writes_a_flag_with_a_mistake_hears_of_it(house: House, browse
     await browser.says("value", "ENABLED")
     assert (await node.value())["value"] == {"flags": {"sale": flag}}
     assert not browser.shown("writing")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []
 
 
 @ensure_deferred
@@ -268,4 +268,4 @@ async def test_a_host_in_trouble_stands_first_with_its_reason(house: House, brow
         "return [...document.querySelectorAll('#hosts li b, #hosts li a')].map((e) => e.textContent)"
     )
     assert names == [missing, "n2", "n1"]
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

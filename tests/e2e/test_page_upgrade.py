@@ -31,4 +31,4 @@ async def test_a_page_that_was_open_says_that_it_is_old(house: House, browser: B
     await browser.says("value", "43")
     browser.driver.refresh()
     await browser.says("headline", "This host has it.")
-    assert browser.complaints() == []
+    assert browser.console_errors() == []

@@ -50,7 +50,7 @@ async def cut(network: Network, left: Sequence[Host], right: Sequence[Host]) -> 
             await network.drop(one, other)
 
 
-async def mend(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
+async def remedy(network: Network, left: Sequence[Host], right: Sequence[Host]) -> None:
     """All passes again."""
     for one in left:
         for other in right:
@@ -92,7 +92,7 @@ async def test_a_cluster_cut_in_two_for_longer_than_every_timeout_heals_by_itsel
     await left[1].start()
     await left[1].sees({left[0].name: "alive"})
 
-    await mend(network, rest[:2], rest[2:])
+    await remedy(network, rest[:2], rest[2:])
     await at_once(*(node.sees(dict.fromkeys(names, "alive"), HEALED_WITHIN_S) for node in others))
     await at_once(*(node.holds(21) for node in others))
     assert (await right[1].set(99)).status == 200

@@ -45,7 +45,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import PUSH_PULL_NODES_MAX, STREAM_SIZE_MAX, encode_stream
-from onevalue.replication.sync_messages import Statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State
 from tests.support.harness import GOSSIP_PORT, House, Node
 from tests.support.prober import HTTP, UDP, Sample, read_samples
@@ -394,7 +394,7 @@ async def test_large_values(house: House) -> None:
 
         async def push(value: Value, generation: int) -> None:
             state = State(Generation(generation), value, "n2", 1.0)
-            body = encode_statement(Statement("n2", learning=False, state=state))
+            body = encode_sync_message(SyncMessage("n2", learning=False, state=state))
             answer = await node.call("POST", "/notify", data=body, timeout_s=60)
             assert answer.status == 200, answer.text[:200]
 

@@ -100,8 +100,8 @@ async def test_a_host_whose_clock_is_two_hours_ahead(house: House) -> None:
     assert time.monotonic() - begun >= 2
 
     async def is_named() -> bool:
-        troubles = (await one.call("GET", "/v1/fleet")).json()["health"]["troubles"]
-        return [each["text"] for each in troubles] == ["the clock of fast is 2 h ahead of the other hosts"]
+        problems = (await one.call("GET", "/v1/fleet")).json()["health"]["troubles"]
+        return [each["text"] for each in problems] == ["the clock of fast is 2 h ahead of the other hosts"]
 
     await eventually(is_named, 60.0, "n1 names the host with the wrong clock")
 

@@ -17,7 +17,7 @@ from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import KeyringChange, LeaveDone, QueryReceived
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.members import LOST_MAX
-from onevalue.gossip.serf.own_queries import Question
+from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.serf.query_answers import RELAYS_PER_ANSWER_MAX
 from onevalue.gossip.swim.probe import RELAYS_MAX
 from onevalue.gossip.swim.states import QUEUE_MAX
@@ -147,7 +147,7 @@ class _Node:
                 case b"e":
                     self.serf.user_event(name, payload, coalesce=False, now=self.now)
                 case b"q":
-                    self.serf.ask(Question(name, payload, ack=True, relay_factor=2), self.now)
+                    self.serf.ask(OutgoingQuery(name, payload, ack=True, relay_factor=2), self.now)
                 case b"k":
                     self.serf.ask_about_keys(KeyAction.LIST, b"", 1, self.now)
                 case b"f":

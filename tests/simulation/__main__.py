@@ -19,7 +19,7 @@ def main(arguments: Iterable[str] | None = None) -> int:
     parser.add_argument("--rollouts", action="store_true", help="roll values out in stages with every seed")
     options = parser.parse_args(None if arguments is None else list(arguments))
     if options.seed is not None:
-        return int(again(options.seed, sys.stdout, rollouts=options.rollouts).complaint is not None)
+        return int(again(options.seed, sys.stdout, rollouts=options.rollouts).violation is not None)
     first = secrets.randbelow(FRESH_SEEDS) if options.first is None else options.first
     seeds = range(first, first + options.seeds)
     return int(bool(campaign(seeds, options.jobs, sys.stdout, rollouts=options.rollouts)))

@@ -50,9 +50,9 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
             steps += verdict.steps
             if verdict.settled_s is not None:
                 settled.append(verdict.settled_s)
-            if verdict.complaint is not None:
+            if verdict.violation is not None:
                 failed.append(verdict)
-                print(f"seed {verdict.scenario.seed}: {verdict.complaint}", file=out)
+                print(f"seed {verdict.scenario.seed}: {verdict.violation}", file=out)
                 print(f"  {verdict.scenario}", file=out)
                 how = f"--seed {verdict.scenario.seed}{' --rollouts' * rollouts}"
                 print(f"  again: python -m tests.simulation {how}", file=out, flush=True)
@@ -77,7 +77,7 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
 
     def write(event: Mapping[str, Any]) -> None:
         source = event.get("log_source")
-        name = getattr(source, "local_name", None) or getattr(getattr(source, "_spread", None), "name", "")
+        name = getattr(source, "local_name", None) or getattr(getattr(source, "_replicator", None), "name", "")
         print(f"{run.cluster.clock.now:10.4f} {name:6} {formatEvent(dict(event))}", file=out)
 
     globalLogBeginner.beginLoggingTo([write], redirectStandardIO=False, discardBuffer=True)
@@ -85,7 +85,7 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
     print(run.scenario, file=out)
     verdict = run.play()
     print(f"digest {verdict.digest:08x}, {verdict.steps} steps, {verdict.writes} writes", file=out)
-    print(verdict.complaint or f"no complaint; all agreed {verdict.settled_s:g} s after the last fault", file=out)
+    print(verdict.violation or f"no complaint; all agreed {verdict.settled_s:g} s after the last fault", file=out)
     return verdict
 
 

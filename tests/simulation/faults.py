@@ -10,7 +10,7 @@ from random import Random
 from onevalue.common.types import Generation
 from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.simulation.cluster import Cluster, Host
-from tests.simulation.referee import Referee
+from tests.simulation.checker import Checker
 from tests.simulation.scenario import NETWORK_FAULTS, Scenario
 
 STAYS_DOWN = 0.15
@@ -32,7 +32,7 @@ class Faults:
     Args:
         scenario: which kinds, and how often.
         cluster: has the hosts and nodes.
-        referee: must know of lost disks.
+        checker: must know of lost disks.
         start: starts a node on a host again.
         tell: called with a line for each fault.
     """
@@ -41,13 +41,13 @@ class Faults:
         self,
         scenario: Scenario,
         cluster: Cluster,
-        referee: Referee,
+        checker: Checker,
         start: Callable[[Host], None],
         tell: Callable[[str], object],
     ) -> None:
         self._scenario = scenario
         self._cluster = cluster
-        self._referee = referee
+        self._checker = checker
         self._start = start
         self._tell = tell
         self._rng = Random(f"{scenario.seed} faults")
@@ -203,7 +203,7 @@ class Faults:
         if host.node is not None:
             self._go_down(host)
             host.disk.wipe()
-            self._referee.wiped(host)
+            self._checker.wiped(host)
 
     def _move(self) -> None:
         """Give a host another address. Those that all nodes join keep theirs, or nobody would find them."""
@@ -272,8 +272,8 @@ class Faults:
     def _leap(self) -> None:
         """Push a state, as the original program does, whose generation is as far ahead as is admitted."""
         node = self._any_host().node
-        if node is not None and not node.parts.spread.learning:
+        if node is not None and not node.parts.replicator.learning:
             leap = GENERATION_LEAP_MAX if self._rng.random() < 0.5 else self._rng.randrange(1, GENERATION_LEAP_MAX)
             state_class = type(node.current)  # that of the node's release
             state = state_class(Generation(node.current.generation + leap), self._rng.randrange(10))
-            node.clock.callLater(0, node.parts.spread.receive_original, state, node.clock.seconds())
+            node.clock.callLater(0, node.parts.replicator.receive_original, state, node.clock.seconds())

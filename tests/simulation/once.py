@@ -1,6 +1,6 @@
 """`python -m tests.simulation.once`: all hosts call `onevalue once` at the same moment, under faults, in virtual time.
 
-The clients are the shipped ones (`client/task_turn.py`), and so are the nodes. Only processes, disks and the network
+The clients are the shipped ones (`client/task_attempt.py`), and so are the nodes. Only processes, disks and the network
 are simulated. In each round a task has a new name. Its command must never run twice, and must run once, unless the very
 client was killed that had got the task.
 """
@@ -19,21 +19,21 @@ from twisted.internet.error import ConnectError
 from twisted.logger import globalLogPublisher
 from twisted.python.failure import Failure
 
-from onevalue.client.task_turn import (
+from onevalue.client.task_attempt import (
     FAILED,
     LIVE_INTERVAL_S,
     SILENCE_MAX_S,
-    Ask,
     Fault,
     Pause,
-    Say,
+    Print,
+    SendRequest,
     Start,
     Step,
-    Turn,
+    TaskAttempt,
     Wait,
 )
 from onevalue.common.errors import NotReadyError
-from onevalue.features.tasks.register import RefusedTaskError, Request
+from onevalue.features.tasks.register import RefusedTaskError, TaskRequest
 from onevalue.features.tasks.service import Tasks
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
 from onevalue.simulation.clock import NodeClock
@@ -72,7 +72,7 @@ class Calls:
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:  # noqa: ARG002  # as in the simulator
         """See strict.voting.Calls."""
-        contact, endpoint = self.node.parts.spread.contact_of(name), self.node.endpoint
+        contact, endpoint = self.node.parts.replicator.contact_of(name), self.node.endpoint
         if contact is None or endpoint.network.is_cut(endpoint.host, contact.host):
             lost: Deferred[bytes] = Deferred()
             self.node.clock.callLater(CALL_TIME_MAX_S, lost.errback, ConnectError())
@@ -87,7 +87,7 @@ class Calls:
 
     def is_present(self, name: str) -> bool:
         """See strict.voting.Calls."""
-        return self.node.parts.spread.is_present(name)
+        return self.node.parts.replicator.is_present(name)
 
 
 @dataclass(eq=False)
@@ -122,7 +122,7 @@ class Game:
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(f"{seed} once")
-        self.complaint: str | None = None
+        self.violation: str | None = None
         self.runs = self.lost = 0
         self.tasks: dict[str, Tasks] = {}
         self._disks = [Disk(Random(f"{seed} tasks {index}")) for index in range(HOSTS)]
@@ -208,14 +208,14 @@ class Game:
 
     def _client(self, name: str, host: Host, takes_s: float, *, again: bool = False) -> Client:
         clock, run = NodeClock(self.cluster.clock), self.rng.randbytes(6).hex()
-        turn = Turn(name, run, clock.seconds, Random(run), again=again)
+        turn = TaskAttempt(name, run, clock.seconds, Random(run), again=again)
         return Client(name, host, turn.play(), clock, takes_s)
 
     def _must(self, holds: object, what: str, clients: list[Client]) -> None:
         """Complain if something does not hold."""
-        if not holds and self.complaint is None:
+        if not holds and self.violation is None:
             said = "; ".join(f"{each.host.name} {each.status}: {' '.join(each.said)}" for each in clients)
-            self.complaint = f"at {self.cluster.clock.now:.3f} s: {what}. {said}"
+            self.violation = f"at {self.cluster.clock.now:.3f} s: {what}. {said}"
 
     # Clients ----------------------------------------------------------------------------------------------------------
 
@@ -230,7 +230,7 @@ class Game:
                 return
             result = None
             match step:
-                case Ask(request):
+                case SendRequest(request):
                     self._ask(client, request)
                     return
                 case Pause(seconds):
@@ -244,7 +244,7 @@ class Game:
                     status = STATUS if left_s <= seconds else None
                     clock.callLater(min(seconds, left_s), self._go_on, client, status)
                     return
-                case Say(sentence):
+                case Print(sentence):
                     client.said.append(sentence)
 
     def _ask(self, client: Client, request: Mapping[str, Any]) -> None:
@@ -263,7 +263,7 @@ class Game:
         client.clock.callLater(10, end, Fault("no answer in time"))
 
         def ask() -> None:
-            asked = Deferred.fromCoroutine(self.tasks[client.host.name].ask(Request(**request)))
+            asked = Deferred.fromCoroutine(self.tasks[client.host.name].ask(TaskRequest(**request)))
             asked.addCallbacks(answer, refuse)
 
         def answer(run: Any) -> None:
@@ -331,11 +331,11 @@ def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
         game = Game(seed)
         for number in range(rounds):
             game.round(number)
-            if game.complaint or broken:
+            if game.violation or broken:
                 break
     finally:
         globalLogPublisher.removeObserver(look)
-    played = seed, game.complaint or next(iter(broken), None), game.runs, game.lost
+    played = seed, game.violation or next(iter(broken), None), game.runs, game.lost
     del game
     gc.collect()
     return played

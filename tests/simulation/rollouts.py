@@ -16,29 +16,29 @@ from onevalue.features.rollouts.hosts import QUERY_TIME_S
 from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
     TAKEN_BACK,
-    Ask,
+    Abort,
     Begin,
     EmptyStageError,
     Finish,
     Observe,
+    QueryMembers,
+    RollBack,
     Step,
-    Stop,
-    TakeBack,
     plan,
     stages_of,
 )
-from onevalue.features.rollouts.plan import Cluster as Answers
+from onevalue.features.rollouts.plan import MemberResponses as Answers
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
-from onevalue.health.node_status import decode_holding
-from onevalue.simulation.cluster import Cluster, Host, SimNode
+from onevalue.health.node_status import decode_host_status
+from onevalue.simulation.cluster import Host, MemberResponses, SimNode
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.reports import Report
 from onevalue.store.stage import ROLLOUT, Stage
 from onevalue.store.state import State, context_of
 from onevalue.store.store import Condition
-from tests.simulation.referee import Complaint, Referee
-from tests.simulation.rollout_referee import FAILS_ON, RELEASE, RolloutReferee, fails_on
+from tests.simulation.checker import Checker, Violation
+from tests.simulation.rollout_checker import FAILS_ON, RELEASE, RolloutChecker, fails_on
 from tests.simulation.scenario import Scenario
 
 PAUSE_S = 8.0
@@ -76,10 +76,10 @@ FINISHED, KILLED, INTERRUPTED = "finished", "killed", "interrupted"
 class Program:
     """The program of one host. It reads the value that holds there, and says later whether it works with it."""
 
-    def __init__(self, node: SimNode, rng: Random, referee: RolloutReferee) -> None:
+    def __init__(self, node: SimNode, rng: Random, checker: RolloutChecker) -> None:
         self._node = node
         self._rng = rng
-        self._referee = referee
+        self._checker = checker
         self._tag = ""
         self._run: IDelayedCall | None = None
         node.parts.store.observe(lambda _: self._look())
@@ -95,7 +95,7 @@ class Program:
 
     def _report(self, read: State) -> None:
         ok = self._node.name not in fails_on(read.value)
-        self._referee.reported(self._node, read.value, ok=ok)
+        self._checker.reported(self._node, read.value, ok=ok)
         self._node.parts.applied.take(Report(read.value_tag, ok, "" if ok else "it fails here"))
 
 
@@ -105,8 +105,8 @@ class Commander:
     Args:
         node: the node of this host. If it crashes, so does the command.
         write: carries a write out, and has the referee check it.
-        referee: of rollouts.
-        complain: called with each complaint.
+        checker: of rollouts.
+        report_violation: called with each complaint.
         rollout_id: "" to follow tags, so that any write ends the rollout.
 
     Attributes:
@@ -118,8 +118,8 @@ class Commander:
         self,
         node: SimNode,
         write: Callable[[SimNode, Awaitable[State]], Awaitable[State]],
-        referee: RolloutReferee,
-        complain: Callable[[str], None],
+        checker: RolloutChecker,
+        report_violation: Callable[[str], None],
         rollout_id: str,
     ) -> None:
         self.id = rollout_id
@@ -127,8 +127,8 @@ class Commander:
         self.outcome = ""
         self._node = node
         self._write = write
-        self._referee = referee
-        self._complain = complain
+        self._checker = checker
+        self._report_violation = report_violation
         self._old: Value = None
         self._new: dict[str, Value] = {}
         self._tag = ""
@@ -179,15 +179,15 @@ class Commander:
                 case Observe():
                     await self._pause(every_s)
                     self._look()
-                case Ask():
+                case QueryMembers():
                     outcome = await self._ask()
                     if self.id:
                         self._look()
-                case TakeBack(why):
+                case RollBack(why):
                     return await self._take_back(why)
                 case Finish():
                     return await self._finish()
-                case Stop():
+                case Abort():
                     return self._overtaken()
         return KILLED if self.end == KILLED else await self._take_back("stopped by hand")
 
@@ -201,7 +201,7 @@ class Commander:
         return f"overtaken: {self._node.current.message or 'another write'}"
 
     async def _begin(self, on: tuple[str, ...]) -> str:
-        self._referee.goes_on(self._on, self._reporting, self._new)
+        self._checker.goes_on(self._on, self._reporting, self._new)
         writer = self._node.parts.writer
         if not self.id:
             begin = begin_stage(writer, Stage(on, self._new), Condition.of(self._tag))
@@ -214,7 +214,7 @@ class Commander:
         return self._tag
 
     async def _finish(self) -> str:
-        self._referee.goes_on(self._on, self._reporting, self._new)
+        self._checker.goes_on(self._on, self._reporting, self._new)
         writer = self._node.parts.writer
         write = promote(writer, self.id) if self.id else writer.write(dict(self._new), Condition.of(self._tag))
         await self._write(self._node, write)
@@ -224,7 +224,7 @@ class Commander:
         await self._pause(ASK_PAUSE_S)
         engine = self._node.parts.membership
         result = await engine.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
-        found = {name: decode_holding(payload) for name, payload in result.answers}
+        found = {name: decode_host_status(payload) for name, payload in result.answers}
         present = [member.name for member in engine.members() if member.status is not Status.LEFT]
         return Answers(
             self._node.clock.seconds(),
@@ -243,7 +243,7 @@ class Commander:
         except WriteRefusedError as error:
             return f"left as it is: {error}"
         if present is None or present.key != self._key:
-            self._complain(f"{self._node.name} takes back a rollout of somebody else")
+            self._report_violation(f"{self._node.name} takes back a rollout of somebody else")
         return f"taken back: {why}"
 
     def _pause(self, seconds: float) -> Deferred[None]:
@@ -258,18 +258,20 @@ class Rollouts:
     Args:
         scenario: whether there are rollouts.
         cluster: has the hosts and nodes.
-        referee: checks each write.
+        checker: checks each write.
         tell: called with a line for each event.
     """
 
-    def __init__(self, scenario: Scenario, cluster: Cluster, referee: Referee, tell: Callable[[str], object]) -> None:
+    def __init__(
+        self, scenario: Scenario, cluster: MemberResponses, checker: Checker, tell: Callable[[str], object]
+    ) -> None:
         self._scenario = scenario
         self._cluster = cluster
-        self._referee = referee
+        self._checker = checker
         self._tell = tell
         self._rng = Random(f"{scenario.seed} rollouts at work")
         self._programs = [host.name for host in cluster.hosts if self._rng.random() >= WITHOUT_PROGRAM]
-        self._of_rollouts = RolloutReferee(cluster, self._programs, referee.complain)
+        self._of_rollouts = RolloutChecker(cluster, self._programs, checker.report_violation)
         self._count = 0
         self._stopped = False
 
@@ -290,14 +292,14 @@ class Rollouts:
         self._stopped = True
 
     def unsettled(self) -> str | None:
-        """See RolloutReferee."""
+        """See RolloutChecker."""
         return self._of_rollouts.unsettled()
 
     def finale(self) -> Iterator[None]:
         """Play what must work in a whole cluster where all nodes agree. Yield each time a second should pass.
 
         Raises:
-            Complaint: it did not work.
+            Violation: it did not work.
         """
         if self._scenario.rollouts:
             yield from self._kill_switch()
@@ -322,7 +324,7 @@ class Rollouts:
         for _ in range(HOLD_S):
             yield
         if (why := next(filter(None, map(self._of_rollouts.holds, written)), None)) is not None:
-            raise Complaint(f"after a kill switch: {why}")
+            raise Violation(f"after a kill switch: {why}")
         if commander is not None:  # its rollout may have survived
             commander.end = INTERRUPTED
         self._back(node)
@@ -342,14 +344,14 @@ class Rollouts:
         """Expect all nodes to agree soon after the kill switch."""
         for _ in range(HOLD_S):
             yield
-        why = self._referee.unsettled()
+        why = self._checker.unsettled()
         for _ in range(int(RETRY_MAX_S)):  # a journal may still rest after the last failure of its disk
-            if why is None or not any(each.parts.journal.trouble for each in self._cluster.nodes):
+            if why is None or not any(each.parts.journal.problem for each in self._cluster.nodes):
                 break
             yield
-            why = self._referee.unsettled()
+            why = self._checker.unsettled()
         if why is not None:
-            raise Complaint(f"{HOLD_S} s after a kill switch: {why}")
+            raise Violation(f"{HOLD_S} s after a kill switch: {why}")
 
     def _good_value(self) -> Iterator[None]:
         """Roll out a value that works everywhere while another key changes every second, and expect both everywhere."""
@@ -366,9 +368,9 @@ class Rollouts:
         for _ in range(HOLD_S):
             yield
         if written and (why := self._of_rollouts.holds(written[-1])) is not None:
-            raise Complaint(f"after a rollout under a steady writer: {why}")
+            raise Violation(f"after a rollout under a steady writer: {why}")
         if commander.outcome != FINISHED and not commander.outcome.startswith(REFUSED):
-            raise Complaint(f"a good value does not reach all hosts: {commander.outcome or 'the rollout takes long'}")
+            raise Violation(f"a good value does not reach all hosts: {commander.outcome or 'the rollout takes long'}")
 
     def _is_upgrade_pending(self, node: SimNode) -> bool:
         """Return whether a concurrent write may still end a rollout (docs/guarantees.md, "During an upgrade").
@@ -404,7 +406,7 @@ class Rollouts:
     # What people and programs do
 
     def _commander(self, node: SimNode, rollout_id: str) -> Commander:
-        return Commander(node, self._write, self._of_rollouts, self._referee.complain, rollout_id)
+        return Commander(node, self._write, self._of_rollouts, self._checker.report_violation, rollout_id)
 
     def _roll_out(self, node: SimNode, end_s: float | None = None) -> Commander | None:
         """Roll a value out from a node. After `end_s` the command may be killed or interrupted."""
@@ -446,7 +448,7 @@ class Rollouts:
 
         def written(_: State) -> None:
             if rolls:
-                self._referee.complain(f"{node.name} lets a program change what only some hosts read")
+                self._checker.report_violation(f"{node.name} lets a program change what only some hosts read")
 
         self._tell(f"the program on {node.name} changes what it reads: {number}")
         self._play(self._write(node, node.parts.writer.write(value, Condition.of(store.here.tag))), written)
@@ -458,17 +460,17 @@ class Rollouts:
 
     async def _write(self, node: SimNode, write: Awaitable[State]) -> State:
         """Carry a write out, and have the referee check it."""
-        known = self._referee.known(node)
+        known = self._checker.known(node)
         state = await write
         host = next(host for host in self._cluster.hosts if host.name == node.name)
-        self._referee.acknowledged(node, host, state, known)
+        self._checker.acknowledged(node, host, state, known)
         return state
 
     def _play(self, doing: Coroutine[Any, Any, Any], done: Callable[[Any], object] = lambda _: None) -> None:
         """Do something. A refusal ends it."""
 
         def bug(failure: Failure) -> None:
-            self._referee.complain(f"a fault: {failure.getTraceback()}")
+            self._checker.report_violation(f"a fault: {failure.getTraceback()}")
 
         def refused(failure: Failure) -> None:
             failure.trap(WriteRefusedError, NoRolloutError)

@@ -20,9 +20,9 @@ from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX
 from onevalue.simulation.cluster import Host, SimNode
 from onevalue.store.state import State
 from onevalue.store.store import Condition
+from tests.simulation.checker import Checker, Violation
 from tests.simulation.faults import Faults
 from tests.simulation.parts import Parts
-from tests.simulation.referee import Complaint, Referee
 from tests.simulation.rollouts import Rollouts
 from tests.simulation.scenario import Scenario
 from tests.simulation.upgrade import UpgradingCluster
@@ -52,7 +52,7 @@ class Verdict:
 
     Attributes:
         scenario: what was run.
-        complaint: what did not hold; None if everything held.
+        violation: what did not hold; None if everything held.
         settled_s: virtual seconds from the last fault until all nodes agreed; None if they did not.
         writes: how many were acknowledged.
         steps: calls that the simulation made.
@@ -60,7 +60,7 @@ class Verdict:
     """
 
     scenario: Scenario
-    complaint: str | None
+    violation: str | None
     settled_s: float | None
     writes: int
     steps: int
@@ -91,11 +91,11 @@ class Run:
         self._writes = 0
         self._rng = Random(f"{scenario.seed} run")
         self.cluster = UpgradingCluster(scenario, self._starting)
-        self._referee = Referee(self.cluster, fault_free=scenario.fault_free)
-        self._faults = Faults(scenario, self.cluster, self._referee, self._start, self._say)
-        self._rollouts = Rollouts(scenario, self.cluster, self._referee, self._say)
+        self._checker = Checker(self.cluster, fault_free=scenario.fault_free)
+        self._faults = Faults(scenario, self.cluster, self._checker, self._start, self._say)
+        self._rollouts = Rollouts(scenario, self.cluster, self._checker, self._say)
         self._parts = Parts(self.cluster)
-        self._referee.observe_wipes(self._parts.wiped)
+        self._checker.observe_wipes(self._parts.wiped)
         self._writing = True
         self._of_writes = Random(f"{scenario.seed} of writes")
 
@@ -107,17 +107,17 @@ class Run:
             if (fault := own_fault(event)) is not None:
                 broken.append(fault)
 
-        complaint: str | None = None
+        violation: str | None = None
         globalLogPublisher.addObserver(look)
         try:
             self._run()
-        except Complaint as made:
-            complaint = str(made)
+        except Violation as made:
+            violation = str(made)
         finally:
             globalLogPublisher.removeObserver(look)
         return Verdict(
             scenario=self.scenario,
-            complaint=complaint or next(iter(broken), None),
+            violation=violation or next(iter(broken), None),
             settled_s=self._settled_s,
             writes=self._writes,
             steps=self.cluster.clock.steps,
@@ -138,19 +138,19 @@ class Run:
         self._rollouts.stop()
         self.cluster.stop_upgrade()
         self._faults.stop()
-        self._referee.calm()
+        self._checker.calm()
         stopped = clock.now
         settle_s = SETTLE_S[scenario.profile]
         while (why := self._unsettled()) is not None:
             if clock.now - stopped >= settle_s:
-                raise Complaint(f"{settle_s:g} s after the last fault: {why}")
+                raise Violation(f"{settle_s:g} s after the last fault: {why}")
             self._pass(1.0)
         self._settled_s = clock.now - stopped
         for _ in self._rollouts.finale():
             self._pass(1.0)
 
     def _unsettled(self) -> str | None:
-        return self._referee.unsettled() or self._rollouts.unsettled() or self._parts.unsettled()
+        return self._checker.unsettled() or self._rollouts.unsettled() or self._parts.unsettled()
 
     def _say(self, text: str) -> None:
         self.tell(text)
@@ -159,12 +159,12 @@ class Run:
         clock = self.cluster.clock
         end = clock.now + seconds
         while clock.now < end:
-            clock.run_until(min(end, clock.now + 1.0), self._referee.after)
+            clock.run_until(min(end, clock.now + 1.0), self._checker.after)
             if self._faults.disturbed():
-                self._referee.disturbed()
-            self._referee.second()
-            if self._referee.complaint is not None:
-                raise Complaint(self._referee.complaint)
+                self._checker.disturbed()
+            self._checker.second()
+            if self._checker.violation is not None:
+                raise Violation(self._checker.violation)
 
     @property
     def _seeds(self) -> list[Host]:
@@ -175,7 +175,7 @@ class Run:
             self.cluster.start(host, [seed.address for seed in self._seeds])
 
     def _starting(self, node: SimNode, host: Host) -> None:
-        self._referee.starting(node, host, [seed for seed in self._seeds if seed is not host])
+        self._checker.starting(node, host, [seed for seed in self._seeds if seed is not host])
         self._rollouts.starting(node, host)
         if self._writing and self._rng.random() < EAGER:
             node.clock.callLater(self._rng.uniform(0, EAGER_S), self._write, host, self._rng.randrange(10))
@@ -201,7 +201,7 @@ class Run:
         node = host.node
         if node is None or not node.service.running:
             return
-        known = self._referee.known(node)
+        known = self._checker.known(node)
         if self._of_writes.random() < self.scenario.large:
             value = [value, LARGE]
         if self.scenario.rollouts:
@@ -211,7 +211,7 @@ class Run:
 
         def acknowledged(state: State) -> None:
             self._writes += 1
-            self._referee.acknowledged(node, host, state, known)
+            self._checker.acknowledged(node, host, state, known)
             if self.scenario.parts:
                 self._parts.acknowledged(host, path, number, state)
             if needed:
@@ -226,12 +226,12 @@ class Run:
 
     def _confirm(self, node: SimNode, state: State, needed: int) -> None:
         """Have this many nodes confirm a write, the writer included; 1 stands for all that it knows."""
-        node.parts.spread.confirm(
+        node.parts.replicator.confirm(
             state,
             needed,
             by_all=needed == 1,
             until=node.clock.seconds() + CONFIRMED_S,
-            done=lambda confirmed: self._referee.confirmed(node, state, confirmed),
+            done=lambda confirmed: self._checker.confirmed(node, state, confirmed),
         )
 
     def _change(

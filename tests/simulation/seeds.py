@@ -30,11 +30,11 @@ def play_all(options: argparse.Namespace, play: Callable[[int], tuple[int, str |
     failed = one = other = 0
     began = time.monotonic()
     with get_context("spawn").Pool(options.jobs, prepare) as pool:
-        for seed, complaint, *counts in pool.imap_unordered(play, range(first, first + options.seeds)):
+        for seed, violation, *counts in pool.imap_unordered(play, range(first, first + options.seeds)):
             one, other = one + counts[0], other + counts[1]
-            if complaint is not None:
+            if violation is not None:
                 failed += 1
-                print(f"seed {seed}: {complaint}", flush=True)
+                print(f"seed {seed}: {violation}", flush=True)
     took = time.monotonic() - began
     print(f"{options.seeds} seeds from {first}: {failed} failed; {told.format(one, other)}; {took:.0f} s")
     return int(failed > 0)

@@ -19,8 +19,8 @@ from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
+from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
-from tests.simulation.referee import Complaint
 from tests.simulation.run import own_fault
 from tests.simulation.scenario import Scenario, draw
 from tests.simulation.seeds import parser_for, play_all
@@ -98,7 +98,7 @@ class Run:
         self._refused: dict[object, None] = {}
         self._under_way: dict[int, SimNode] = {}
         self._writing = True
-        self.complaint: str | None = None
+        self.violation: str | None = None
         self.ended = self.open = 0
 
     def play(self) -> str | None:
@@ -112,11 +112,11 @@ class Run:
         globalLogPublisher.addObserver(look)
         try:
             self._run()
-        except Complaint as complaint:
-            self.complaint = str(complaint)
+        except Violation as violation:
+            self.violation = str(violation)
         finally:
             globalLogPublisher.removeObserver(look)
-        return self.complaint or next(iter(broken), None)
+        return self.violation or next(iter(broken), None)
 
     def _run(self) -> None:
         clock = self.cluster.clock
@@ -129,11 +129,11 @@ class Run:
         stopped, told = clock.now, self._told
         self._pass(SETTLE_S / 2)  # clients go on
         if self._told <= told:
-            raise Complaint(f"{SETTLE_S / 2:g} s after the last fault no write has succeeded")
+            raise Violation(f"{SETTLE_S / 2:g} s after the last fault no write has succeeded")
         self._writing = False
         while (why := self._unsettled()) is not None:
             if clock.now - stopped >= SETTLE_S:
-                raise Complaint(f"{SETTLE_S:g} s after the last fault: {why}")
+                raise Violation(f"{SETTLE_S:g} s after the last fault: {why}")
             self._pass(1.0)
 
     def _unsettled(self) -> str | None:
@@ -160,7 +160,7 @@ class Run:
             return
         self._ask_later()
         node = self.cluster.hosts[self._rng.randrange(len(self.cluster.hosts))].node
-        if node is not None and node.service.running and not node.parts.spread.learning:
+        if node is not None and node.service.running and not node.parts.replicator.learning:
             node.clock.callLater(0, self._call, node)
 
     def _call(self, node: SimNode) -> None:
@@ -181,15 +181,15 @@ class Run:
 
     def _read(self, state: State, floor: int) -> None:
         if state.generation < floor:
-            self._complain(f"a read has generation {state.generation}, after a client was told {floor}")
+            self._report_violation(f"a read has generation {state.generation}, after a client was told {floor}")
         self._told = max(self._told, state.generation)
         self.ended += 1
 
     def _wrote(self, state: State, number: int, floor: int, base: State | None) -> None:
         if state.generation <= floor:
-            self._complain(f"write {number} has generation {state.generation}, after a client was told {floor}")
+            self._report_violation(f"write {number} has generation {state.generation}, after a client was told {floor}")
         if base is not None and state.generation != base.generation + 1:
-            self._complain(f"write {number} stands at {state.generation}, not upon {base.generation}")
+            self._report_violation(f"write {number} stands at {state.generation}, not upon {base.generation}")
         self._keep(state)
         self._told = max(self._told, state.generation)
         self.ended += 1
@@ -202,13 +202,13 @@ class Run:
             if failure.check(ConflictError):
                 self.ended += 1
             if any(value == number for value in self._written.values()):
-                self._complain(f"write {number} was refused, and is there: {failure.value}")
+                self._report_violation(f"write {number} was refused, and is there: {failure.value}")
 
     # What must hold
 
     def _after(self, clock: NodeClock) -> None:
-        if self.complaint is not None:
-            raise Complaint(self.complaint)
+        if self.violation is not None:
+            raise Violation(self.violation)
         node = next((node for node in self.cluster.nodes if node.clock is clock), None)
         if node is not None:
             self._keep(node.current)
@@ -218,17 +218,19 @@ class Run:
         if not state.is_strict or self._written.get(state.generation) == state.value:
             return
         if state.generation in self._written:
-            self._complain(f"generation {state.generation} has {self._written[state.generation]} and {state.value}")
+            self._report_violation(
+                f"generation {state.generation} has {self._written[state.generation]} and {state.value}"
+            )
         if state.value in self._refused:
-            self._complain(f"write {state.value} was refused, and is there")
+            self._report_violation(f"write {state.value} was refused, and is there")
         self._written[state.generation] = state.value
         place = state.generation % ERA_SIZE  # a new era does not change it
         if self._places.setdefault(state.value, place) != place:
-            self._complain(f"write {state.value} was made twice")
+            self._report_violation(f"write {state.value} was made twice")
 
-    def _complain(self, what: str) -> None:
-        if self.complaint is None:
-            self.complaint = f"at {self.cluster.clock.now:.3f} s: {what}"
+    def _report_violation(self, what: str) -> None:
+        if self.violation is None:
+            self.violation = f"at {self.cluster.clock.now:.3f} s: {what}"
 
 
 def play(seed: int) -> tuple[int, str | None, int, int]:

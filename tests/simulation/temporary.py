@@ -15,8 +15,8 @@ from twisted.internet.defer import Deferred
 from onevalue.features.ttl.schedule import GRACE_S
 from onevalue.simulation.cluster import Cluster
 from onevalue.store.state import context_of
+from tests.simulation.checker import Violation
 from tests.simulation.faults import Faults
-from tests.simulation.referee import Complaint
 from tests.simulation.scenario import draw
 from tests.simulation.seeds import parser_for, play_all
 from tests.simulation.strict import Wiped
@@ -62,8 +62,8 @@ class Run:
             self._settle(max(FOR_S) + GRACE_S * (self.scenario.nodes + 1))
             self._judge({part: self._value().get(part) for part in PARTS}, "of the faults")
             self._calm()
-        except Complaint as complaint:
-            return str(complaint)
+        except Violation as violation:
+            return str(violation)
         return None
 
     def _calm(self):
@@ -79,26 +79,26 @@ class Run:
         self._settle(max(FOR_S) + GRACE_S)
         self._judge(wanted | {"a": self._value()["a"]}, "of the calm")
         if self._value()["a"] not in {"by hand", wanted["a"]}:
-            raise Complaint(f"a is {self._value()['a']}")
+            raise Violation(f"a is {self._value()['a']}")
 
     def _settle(self, within_s):
         """Wait until nothing goes back any more."""
         clock = self.cluster.clock
         clock.run_until(clock.now + within_s + 5)
         if self._early:
-            raise Complaint(self._early[0])
+            raise Violation(self._early[0])
         states = {node.current.digest: node.current for node in self.cluster.nodes}
         if len(states) != 1:
-            raise Complaint(f"the nodes hold {[*states.values()]}")
+            raise Violation(f"the nodes hold {[*states.values()]}")
         if left := context_of(next(iter(states.values()))).timers:
-            raise Complaint(f"{within_s:g} s later this is still there: {left}")
+            raise Violation(f"{within_s:g} s later this is still there: {left}")
 
     def _judge(self, wanted, when):
         value = self._value()
         if wrong := {part: value.get(part) for part in PARTS if value.get(part) != wanted[part]}:
-            raise Complaint(f"at the end {when}: {wrong}, not {wanted}")
+            raise Violation(f"at the end {when}: {wrong}, not {wanted}")
         if wrong := {part: value.get(part) for part in PARTS if value.get(part) not in self._for_good}:
-            raise Complaint(f"at the end {when} this was only to be for a while: {wrong}")
+            raise Violation(f"at the end {when} this was only to be for a while: {wrong}")
 
     def _value(self):
         value = self.cluster.nodes[0].current.value

@@ -36,7 +36,7 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
 def test_nothing_is_complained_about(seed: int) -> None:
     """Keep every promise at every step, and agree in time."""
     verdict = play(seed)
-    assert verdict.complaint is None, f"python -m tests.simulation --seed {seed}"
+    assert verdict.violation is None, f"python -m tests.simulation --seed {seed}"
     assert verdict.settled_s is not None
 
 
@@ -46,7 +46,7 @@ def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> Non
     if not is_importable(TWO_LEVEL):
         pytest.skip(NO_HISTORY)
     run = Run(draw(seed))
-    assert run.play().complaint is None, f"python -m tests.simulation --seed {seed}"
+    assert run.play().violation is None, f"python -m tests.simulation --seed {seed}"
     assert run.cluster.old_generation > 0
     assert any(map(is_old, run.cluster.nodes)) != is_finished
     assert {context_of(converted(node.current)).is_deep for node in run.cluster.nodes} == {is_finished}
@@ -54,7 +54,7 @@ def test_a_rolling_upgrade_loses_nothing(seed: int, *, is_finished: bool) -> Non
 
 def test_first_writes_after_a_restart_merge_by_key() -> None:
     """A new cluster restarts before its first write, so that its nodes know each other's names but not their tags."""
-    assert play(122534617).complaint is None
+    assert play(122534617).violation is None
 
 
 def test_the_seeds_have_all_kinds_of_faults_and_none() -> None:

@@ -7,20 +7,20 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
-from onevalue.features.consensus.messages import Asked, encode_call
-from onevalue.features.consensus.register import Look
-from onevalue.features.tasks.register import Document, Request, decide
+from onevalue.features.consensus.messages import IncomingCall, encode_call
+from onevalue.features.consensus.register import Read
+from onevalue.features.tasks.register import Document, TaskRequest, decide
 from tests.simulation.once import Game, play
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_each_command_runs_once(seed: int) -> None:
     """Whatever is killed or cut off."""
-    _, complaint, runs, _ = play(seed, 2)
-    assert (complaint, runs) == (None, 2), f"python -m tests.simulation.once --seeds 1 --rounds 2 --first {seed}"
+    _, violation, runs, _ = play(seed, 2)
+    assert (violation, runs) == (None, 2), f"python -m tests.simulation.once --seeds 1 --rounds 2 --first {seed}"
 
 
-def careless(document: Document, request: Request, host: str, now: int) -> Document:
+def careless(document: Document, request: TaskRequest, host: str, now: int) -> Document:
     """Give the task to everybody who asks."""
     return decide({} if request.do == "begin" else document, request, host, now)
 
@@ -37,5 +37,5 @@ class CallTests(SynchronousTestCase):
     def test_a_call_to_the_voters_of_the_value_is_refused(self) -> None:
         """Somebody may have recorded it. The signature does not say to which route it belongs."""
         tasks = Game(0).tasks["n00000"]
-        receiving = Deferred.fromCoroutine(tasks.receive(encode_call(Asked("n00001", 1, Look()))))
+        receiving = Deferred.fromCoroutine(tasks.receive(encode_call(IncomingCall("n00001", 1, Read()))))
         self.failureResultOf(receiving, RemoteProtocolError)

@@ -12,8 +12,8 @@ from tests.simulation.temporary import play
 @pytest.mark.parametrize("seed", [0, 4])  # 4 has crashes and power failures
 def test_each_change_goes_back(seed):
     """And nothing else does, whatever happens to hosts, network and clocks."""
-    _, complaint, made, _ = play(seed)
-    assert (complaint, made > 20) == (None, True), f"python -m tests.simulation.temporary --seeds 1 --first {seed}"
+    _, violation, made, _ = play(seed)
+    assert (violation, made > 20) == (None, True), f"python -m tests.simulation.temporary --seeds 1 --first {seed}"
 
 
 def test_a_host_that_forgets_them_is_found():

@@ -8,6 +8,7 @@ import json
 from collections.abc import Callable, Sequence
 from dataclasses import astuple, fields, is_dataclass
 from functools import partial
+from operator import attrgetter
 from random import Random
 from typing import Any
 
@@ -99,7 +100,10 @@ class UpgradingCluster(Cluster):
         module = old_module("simulation.cluster")
         old = module.Cluster(self.seed, 0, self.network.link, _old_settings(self.settings))
         old.clock, old.network = self.clock, self.network
-        node: SimNode = old._build(host, join)
+        node: Any = old._build(host, join)
+        # Today's names of the attributes that checkers and faults use.
+        type(node.parts).replicator = property(attrgetter("spread"))
+        type(node.parts.journal).problem = property(attrgetter("trouble"))
         self._old_nodes.append(node)
         return node
 

@@ -47,7 +47,7 @@ class Browser:
         self.driver.get(urljoin(url, "/healthz"))
         self.driver.execute_script("sessionStorage.clear(); localStorage.clear()")
         self.look(width, dark=dark)
-        self.complaints()
+        self.violations()
         self.driver.get(url)
 
     def open_tab(self, url: str, *, hidden_max_ms: int) -> str:
@@ -127,7 +127,7 @@ class Browser:
         """Return by how many pixels the page is wider than the window."""
         return int(self.script("return document.documentElement.scrollWidth - window.innerWidth"))
 
-    def complaints(self) -> list[str]:
+    def console_errors(self) -> list[str]:
         """Return the messages of the console since the last call, but for requests that failed."""
         log: list[dict[str, str]] = self.driver.get_log("browser")
         return [entry["message"] for entry in log if entry["source"] != "network"]

@@ -23,8 +23,8 @@ from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.state import State
 from onevalue.store.store import Change, Condition
+from tests.simulation.checker import Checker, Violation
 from tests.simulation.faults import CALM_LOSS_MAX
-from tests.simulation.referee import Complaint, Referee
 from tests.simulation.run import own_fault
 
 SETTLE_S = 150.0
@@ -47,7 +47,7 @@ class Ask:
     Attributes:
         node: the run of the node that it was sent to.
         value: unlike all others.
-        known: the state that the write must exceed, see `Referee.known`.
+        known: the state that the write must exceed, see `Checker.known`.
         named: the state that the write demands; None if any will do.
         state: what was acknowledged.
         error: why the write was refused.
@@ -72,14 +72,14 @@ class Clients:
     """What clients do and see. They know each value by its writer, because all values are different.
 
     Attributes:
-        complaint: the first thing that clients must not see.
+        violation: the first thing that clients must not see.
         acknowledged: by host, the newest state that its disk must hold.
     """
 
-    def __init__(self, cluster: Cluster, referee: Referee) -> None:
-        self.complaint: str | None = None
+    def __init__(self, cluster: Cluster, checker: Checker) -> None:
+        self.violation: str | None = None
         self._cluster = cluster
-        self._referee = referee
+        self._checker = checker
         self.last: Ask
         self._count = 0
         self._asks: dict[Value, Ask] = {}
@@ -100,7 +100,7 @@ class Clients:
         """Write on the node of the host, in a turn of its own."""
         node = host.node
         assert node is not None, "a node that takes calls"
-        ask = Ask(node, self.new_value(), self._referee.known(node))
+        ask = Ask(node, self.new_value(), self._checker.known(node))
         self._asks[ask.value] = self.last = ask
         node.clock.callLater(0, self._call, ask, host, demand)
 
@@ -115,7 +115,7 @@ class Clients:
     def _made(self, state: State, ask: Ask, host: Host) -> None:
         name, before = host.name, self.acknowledged.get(host.name)
         self._must(not ask.is_told, f"{name} told {ask.value} twice")
-        self._referee.acknowledged(ask.node, host, state, ask.known)
+        self._checker.acknowledged(ask.node, host, state, ask.known)
         self._must(state.value == ask.value, f"{name} acknowledged {state} for {ask.value}")
         self._must(state <= ask.node.current, f"{name} acknowledged {state} before it was visible")
         self._must(before is None or before.generation < state.generation, f"{name}: {state} stands not above {before}")
@@ -142,7 +142,7 @@ class Clients:
 
         def arrive() -> None:
             state = State(Generation(node.current.generation + ahead), value)
-            node.parts.spread.receive_original(state, node.clock.seconds())
+            node.parts.replicator.receive_original(state, node.clock.seconds())
 
         node.clock.callLater(0, arrive)
 
@@ -171,7 +171,7 @@ class Clients:
         """Check after each second that no node is learning for longer than it may."""
         now, most_s = self._cluster.clock.now, self._cluster.settings.spread.join_timeout_s
         for node in self._cluster.nodes:
-            if node.parts.spread.learning and node.service.running:
+            if node.parts.replicator.learning and node.service.running:
                 waited_s = now - max(node.started_at, node.clock.stalled_until)
                 self._must(waited_s <= most_s, f"{node.name} has taken no writes for {waited_s:g} s")
 
@@ -194,8 +194,8 @@ class Clients:
 
     def _must(self, holds: bool, what: str) -> None:
         """Keep the first complaint. It is raised later, or the nodes' own guards would catch it."""
-        if not holds and self.complaint is None:
-            self.complaint = f"at {self._cluster.clock.now:.3f} s: {what}"
+        if not holds and self.violation is None:
+            self.violation = f"at {self._cluster.clock.now:.3f} s: {what}"
 
     def unsettled(self) -> str | None:
         """Return what a client still waits for, or has lost; None if there is nothing."""
@@ -215,8 +215,8 @@ class Game:
 
     def __init__(self, seed: int, size: int, join: int, link: Link, configured: Settings) -> None:
         self.cluster = Cluster(seed, size, link, configured, self._starting)
-        self.referee = Referee(self.cluster, fault_free=not link.loss and link.latency is LATENCIES["lan"])
-        self.clients = Clients(self.cluster, self.referee)
+        self.checker = Checker(self.cluster, fault_free=not link.loss and link.latency is LATENCIES["lan"])
+        self.clients = Clients(self.cluster, self.checker)
         self.faults_of_ours: list[str] = []
         self._join = self.cluster.hosts[:join]
 
@@ -227,7 +227,7 @@ class Game:
             self.cluster.start(host, [each.address for each in self._join])
 
     def _starting(self, node: SimNode, host: Host) -> None:
-        self.referee.starting(node, host, [each for each in self._join if each is not host])
+        self.checker.starting(node, host, [each for each in self._join if each is not host])
         self.clients.starting(node)
 
     def pass_time(self, seconds: float) -> None:
@@ -238,26 +238,26 @@ class Game:
             second = floor(clock.now) + 1.0
             clock.run_until(min(end, second), self._after)
             if self._disturbed:
-                self.referee.disturbed()
+                self.checker.disturbed()
             if clock.now == second:
-                self.referee.second()
+                self.checker.second()
                 self.clients.second()
             self.check()
 
     def _after(self, clock: NodeClock) -> None:
-        self.referee.after(clock)
-        if self.clients.complaint is not None or self.faults_of_ours:
+        self.checker.after(clock)
+        if self.clients.violation is not None or self.faults_of_ours:
             self.check()
 
     def check(self) -> None:
         """Raise the first complaint, if there is one."""
-        if self.complaint is not None:
-            raise Complaint(self.complaint)
+        if self.violation is not None:
+            raise Violation(self.violation)
 
     @property
-    def complaint(self) -> str | None:
+    def violation(self) -> str | None:
         """The first complaint; None if there is none."""
-        return self.referee.complaint or self.clients.complaint or next(iter(self.faults_of_ours), None)
+        return self.checker.violation or self.clients.violation or next(iter(self.faults_of_ours), None)
 
     @property
     def _disturbed(self) -> bool:
@@ -285,10 +285,10 @@ class Game:
 
     def settle(self) -> None:
         """Wait until all nodes agree, then write, and wait until all nodes have the write."""
-        self.wait_until(lambda: self.referee.unsettled() or self.clients.unsettled(), SETTLE_S)
+        self.wait_until(lambda: self.checker.unsettled() or self.clients.unsettled(), SETTLE_S)
         if self.clients.has_pushed:  # a tie with an original program may still end in a write
             self.pass_time(self.cluster.settings.spread.tie_patience_s)
-            self.wait_until(self.referee.unsettled, SPREAD_S)
+            self.wait_until(self.checker.unsettled, SPREAD_S)
         writer = self.cluster.hosts[-1]
         self.clients.ask(writer, "current")
         self.wait_until(lambda: self._not_written(writer), SPREAD_S)
@@ -305,7 +305,7 @@ class Game:
         began = self.cluster.clock.now
         while (why := why_not()) is not None:
             if self.cluster.clock.now - began >= seconds:
-                raise Complaint(f"after {seconds:g} s: {why}")
+                raise Violation(f"after {seconds:g} s: {why}")
             self.pass_time(0.5)
 
     def look(self, event: Mapping[str, Any]) -> None:

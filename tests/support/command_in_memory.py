@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli import main as cli
 from onevalue.client import http as wire
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
+from onevalue.client.responses import Response
 from onevalue.common.members import QueryResult
 from onevalue.common.types import Generation
 from onevalue.store.state import State
@@ -27,9 +27,9 @@ ANSWER_TIME_MAX_S = 30.0
 """Seconds of the node's clock in which it must answer."""
 
 
-def answer(status: int, obj: object) -> Answer:
+def answer(status: int, obj: object) -> Response:
     """Return a node's answer."""
-    return Answer(status, None, json.dumps(obj).encode())
+    return Response(status, None, json.dumps(obj).encode())
 
 
 class Terminal(io.StringIO):
@@ -70,7 +70,7 @@ class CommandTestCase(SynchronousTestCase):
         while not (responses := wire_.take_responses()) and self.node.clock.seconds() < until:
             self.node.clock.advance(0.1)
         [response] = responses
-        return Answer(response.status, response.headers.get("etag"), response.body)
+        return Response(response.status, response.headers.get("etag"), response.body)
 
     def others_answer(self, **hosts: Mapping[str, object]) -> None:
         """Let these hosts be members, too, and answer each question: they have the value, unless they say otherwise."""
@@ -92,7 +92,9 @@ class CommandTestCase(SynchronousTestCase):
         return self.run_(*arguments, stdin=types.encode(), out=Terminal())
 
     @contextmanager
-    def streaming(self, url: str, request: Request, timeout_s: float, *_: object) -> Iterator[Answer | Iterator[bytes]]:
+    def streaming(
+        self, url: str, request: Request, timeout_s: float, *_: object
+    ) -> Iterator[Response | Iterator[bytes]]:
         """Open a stream in place of `http.streaming`. The time of the node passes while the client reads."""
         self.asked.append((url, request, timeout_s))
         if scripted := self.script.get(f"{request.method} {request.path}"):

@@ -8,8 +8,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint
 
 from onevalue import __version__
-from onevalue.common.addresses import HttpPlace
-from onevalue.common.members import EVENT_NAME, KEYS_TAG, VERSION_TAG, Happening, UserEvent
+from onevalue.common.addresses import HttpAddress
+from onevalue.common.members import EVENT_NAME, KEYS_TAG, VERSION_TAG, MemberEvent, UserEvent
 from onevalue.gossip.agent.engine import AgentEngine
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -21,7 +21,7 @@ from onevalue.gossip.wire.encryption import Envelope, Keyring
 from tests.support.harness import GOSSIP_PORT, RPC_PORT, House, SerfAgent, free_address
 from tests.support.waiting import reactor
 
-HTTP = HttpPlace("tcp:8080", "http", "0.0.0.0", 8080)
+HTTP = HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)
 
 
 class Watched:
@@ -32,11 +32,11 @@ class Watched:
         self.host = host
         self.agent = agent
         self.events: list[UserEvent] = []
-        self.happened: list[Happening] = []
+        self.happened: list[MemberEvent] = []
         self.changes = 0
         engine.observe_members(self._changed)
         engine.observe_events(self.events.extend)
-        engine.observe_happenings(self.happened.append)
+        engine.observe_member_events(self.happened.append)
 
     def _changed(self) -> None:
         self.changes += 1

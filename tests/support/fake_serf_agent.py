@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
-from onevalue.common.members import Happening, Status, UserEvent
+from onevalue.common.members import MemberEvent, Status, UserEvent
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.engine import STOP_TIME_MAX_S, AgentEngine
 from onevalue.gossip.wire.msgpack_dialect import Splitter
@@ -226,7 +226,7 @@ class EngineTestCase(SynchronousTestCase):
         self.agent.members += [agent_member("n2", 2, http="http:8080"), agent_member("n3", 3, "failed")]
         self.changes = 0
         self.events: list[UserEvent] = []
-        self.happened: list[Happening] = []
+        self.happened: list[MemberEvent] = []
         self.engine = self.make()
 
     def make(self, **settings: Any) -> AgentEngine:
@@ -236,7 +236,7 @@ class EngineTestCase(SynchronousTestCase):
         engine = AgentEngine(reactor=self.reactor, name="n1", endpoint=self.agent, at="127.0.0.1:7373", **settings)
         engine.observe_members(self._changed)
         engine.observe_events(self.events.extend)
-        engine.observe_happenings(self.happened.append)
+        engine.observe_member_events(self.happened.append)
         self.addCleanup(self.stop, engine)
         return engine
 
@@ -253,7 +253,7 @@ class EngineTestCase(SynchronousTestCase):
         """Start the engine, which must meet its agent."""
         self.engine.startService()
         self.turn()
-        assert self.engine.trouble() is None, self.engine.trouble()
+        assert self.engine.problem() is None, self.engine.problem()
 
     def turn(self, count: int = 30) -> None:
         """Let some turns of the reactor pass."""

@@ -8,9 +8,9 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from onevalue.common.members import Happening, KeyResult, Member, QueryRequest, QueryResult, Status, UserEvent
+from onevalue.common.members import KeyResult, Member, MemberEvent, QueryRequest, QueryResult, Status, UserEvent
 from onevalue.common.membership import EngineFigures, IMembership
-from onevalue.common.observers import Observed, Observers
+from onevalue.common.observers import Observable, Observers
 from onevalue.common.signals import reraise
 
 TURN_S = 2.0**-20
@@ -47,7 +47,7 @@ def make_member(
 
 
 @implementer(IMembership)
-class FakeMembership(Observed):
+class FakeMembership(Observable):
     """A membership whose members the test sets, and which keeps what it is asked to send."""
 
     def __init__(self, local_name: str = "n1", members: Sequence[Member] = ()) -> None:
@@ -85,7 +85,7 @@ class FakeMembership(Observed):
         """Receive user events that arrive together."""
         self._observers.events.send(events)
 
-    def happen(self, happening: Happening) -> None:
+    def happen(self, happening: MemberEvent) -> None:
         """Tell observers of something that happened."""
         self._observers.begin_turn()
         self._observers.report(lambda: [happening])
@@ -126,7 +126,7 @@ class FakeMembership(Observed):
         """See IMembership."""
         self.held, self.heard_held = held, heard
 
-    def trouble(self) -> str | None:
+    def problem(self) -> str | None:
         """See IMembership."""
         return self.engine_trouble
 

@@ -27,9 +27,9 @@ class MemoryJournal(Journal):
 class FailingJournal(MemoryJournal):
     """Has trouble when the test says."""
 
-    def fail(self, trouble: str | None) -> None:
+    def fail(self, problem: str | None) -> None:
         """Set the trouble; None ends it."""
-        self._set_trouble(trouble)
+        self._set_problem(problem)
 
 
 class SlowJournal(MemoryJournal):
@@ -53,15 +53,15 @@ class SlowJournal(MemoryJournal):
         self.waits.append((state, Deferred()))
         return self.waits[-1][1]
 
-    def end_waits(self, trouble: str | None = None) -> None:
+    def end_waits(self, problem: str | None = None) -> None:
         """Tell all that wait that their state is durable, or why it is not."""
         waits, self.waits = self.waits, []
         for state, wait in waits:
-            if trouble is None:
+            if problem is None:
                 self._written = state
                 wait.callback(None)
             else:
-                wait.errback(JournalError(trouble))
+                wait.errback(JournalError(problem))
 
 
 class HeldStorage(MemoryStorage):

@@ -200,12 +200,12 @@ def _missing_program(language: str) -> str | None:
     return program if program and shutil.which(program) is None else None
 
 
-def _wait(done: Callable[[], bool], trouble: Callable[[], str]) -> None:
+def _wait(done: Callable[[], bool], problem: Callable[[], str]) -> None:
     begun = time.monotonic()
     while not done():
         waited_s = time.monotonic() - begun
         if waited_s > PATIENCE_S:
-            raise PageError(f"after {PATIENCE_S:g} s {trouble()}")
+            raise PageError(f"after {PATIENCE_S:g} s {problem()}")
         time.sleep(min(max(POLL_S, waited_s / 3), POLL_MAX_S))  # a check may start a program
 
 

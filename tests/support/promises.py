@@ -18,7 +18,7 @@ from typing import Any
 import onevalue
 from onevalue import client
 from onevalue.cli import main
-from onevalue.cli.verb import Exit
+from onevalue.cli.subcommand import Exit
 from onevalue.features.redis.commands import COMMANDS as REDIS_COMMANDS
 from onevalue.gossip.agent.rpc import REQUESTS as RPC_COMMANDS
 from onevalue.node.config import OPTIONS

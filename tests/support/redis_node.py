@@ -5,7 +5,7 @@ from collections.abc import Callable
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.scheduler import TELL_PAUSE_PER_WATCHER_S, Turns
+from onevalue.common.scheduler import TELL_PAUSE_PER_WATCHER_S, Scheduler
 from onevalue.common.secret_files import Tokens
 from onevalue.common.types import Generation
 from onevalue.features.redis.database import Database
@@ -70,7 +70,7 @@ def make_service(
     database = Database(
         store=node.store,
         writer=node.context.writer,
-        turns=Turns(reactor),
+        turns=Scheduler(reactor),
         tokens=tokens,
         version="1.2.3",
     )

@@ -12,9 +12,9 @@ from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.replication import Rumour, Spread
+from onevalue.replication import Replicator, Rumour
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.sync_messages import Exchange, Statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
@@ -54,10 +54,10 @@ class Node:
     ) -> None:
         self.now = 1.7e9  # as large as the seconds of a reactor: floats are coarse there
         self.store = Store(initial or state(0, 42), name)
-        self.spread = Spread(
+        self.replicator = Replicator(
             name=name, store=self.store, settings=settings or SpreadSettings(), rng=Random(seed), cluster=cluster
         )
-        self.spread.wake = self._woken
+        self.replicator.wake = self._woken
         self.wakes = 0
         self._wakes_heard = 0
         self._deadline: float | None = None  # what a shell would wait for
@@ -73,38 +73,38 @@ class Node:
 
     # The world
 
-    def start(self, *, somebody_to_ask: bool = True) -> None:
+    def start(self, *, has_peers: bool = True) -> None:
         """Start the node, which sees only itself."""
-        self.spread.start(self.now, somebody_to_ask=somebody_to_ask)
+        self.replicator.start(self.now, has_peers=has_peers)
         self.meet()
 
     def meet(self, *others: Member) -> None:
         """Replace the other members."""
-        everybody = sorted([*others, member(self.spread.name)], key=lambda one: one.name)
-        self.spread.members_changed(everybody, self.now)
+        everybody = sorted([*others, member(self.replicator.name)], key=lambda one: one.name)
+        self.replicator.members_changed(everybody, self.now)
         self.turn()
 
     def write(self, value: Value) -> None:
         """Write a value, which is durable at once."""
         above = Generation(self.store.current.generation + 1)
-        written = State(above, value, self.spread.name, time=self.now)
+        written = State(above, value, self.replicator.name, time=self.now)
         self.store.merge(apply_write(self.store.current, written, self.store.writer), Source.SET)
 
     def answer(self, name: str, held: State | None, *, learning: bool = False) -> None:
         """Answer for a member that was asked. With None it answers as the original program does."""
-        said = None if held is None else Statement(name, learning, held)
-        self.spread.answered(self.under_way.pop(name), said, self.now)
+        said = None if held is None else SyncMessage(name, learning, held)
+        self.replicator.answered(self.under_way.pop(name), said, self.now)
         self.turn()
 
     def fail(self, name: str) -> None:
         """Let the exchange with this member fail."""
-        self.spread.failed(self.under_way.pop(name), self.now)
+        self.replicator.failed(self.under_way.pop(name), self.now)
         self.turn()
 
     def round(self) -> list[str]:
         """Make a round of anti-entropy, and return the members that it asks."""
         before = len(self.asked)
-        self.spread.round(self.now)
+        self.replicator.round(self.now)
         self.turn()
         return [name for _, name in self.asked[before:]]
 
@@ -115,16 +115,16 @@ class Node:
         wakes = self.wakes
         expected = wakes > self._wakes_heard or (self._deadline is not None and self._deadline <= self.now)
         pulled = len(self.asked) + len(self.raised)
-        self.spread.handle_timer(self.now)
+        self.replicator.handle_timer(self.now)
         if expected:  # else none, as in a shell: a token may be there a little before its time
-            self.rumours += [(self.now, rumour) for rumour in self.spread.rumours_to_send(self.now)]
-        for exchange in self.spread.exchanges_to_start():
+            self.rumours += [(self.now, rumour) for rumour in self.replicator.rumours_to_send(self.now)]
+        for exchange in self.replicator.exchanges_to_start():
             assert exchange.contact.name not in self.under_way, "two exchanges with one member"
             self.under_way[exchange.contact.name] = exchange
             self.asked.append((self.now, exchange.contact.name))
-        self.raised += [(self.now, one) for one in self.spread.writes_to_make(self.now)]
+        self.raised += [(self.now, one) for one in self.replicator.writes_to_make(self.now)]
         assert self.wakes == wakes, "pulling wakes the one who pulls"
-        deadline = self.spread.next_deadline()
+        deadline = self.replicator.next_deadline()
         assert deadline is None or deadline > self.now, "what was due is still due"
         if not expected:
             assert pulled == len(self.asked) + len(self.raised), "nobody woke the shell for this"
@@ -135,7 +135,7 @@ class Node:
         """Let time pass, with a turn at each deadline."""
         end = self.now + seconds
         for _ in range(TURNS_MAX):
-            deadline = self.spread.next_deadline()
+            deadline = self.replicator.next_deadline()
             if deadline is None or deadline > end:
                 break
             self.now = deadline

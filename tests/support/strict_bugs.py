@@ -5,8 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 from onevalue.features.consensus import register, rounds
-from onevalue.features.consensus.register import Accept, Answer, Call, Enter, Prepare, Proposal, Vote, Voter
-from onevalue.features.consensus.rounds import Operation, Outcome, Proposer, Round
+from onevalue.features.consensus.register import Accept, Call, EnterEpoch, Prepare, Proposal, Vote, Voter, VoterReply
+from onevalue.features.consensus.rounds import Operation, OperationResult, Proposer, Round
 from onevalue.store.state import State
 from tests.support.strict_game import Game, Node
 
@@ -19,7 +19,7 @@ class Bug:
 
     def answer(
         self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
-    ) -> tuple[Vote, Answer]:
+    ) -> tuple[Vote, VoterReply]:
         """Answer as a voter should."""
         return register.answer(vote, me, names, held, era, call)
 
@@ -29,7 +29,7 @@ class VoteStays(Bug):
 
     def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
         new, said = super().answer(vote, me, names, held, era, call)
-        return (replace(vote, era=call.era), said) if isinstance(call, Enter) and new is not vote else (new, said)
+        return (replace(vote, era=call.era), said) if isinstance(call, EnterEpoch) and new is not vote else (new, said)
 
 
 class NewDiskVotes(Bug):
@@ -106,7 +106,9 @@ class ForgetsItsRounds(Bug):
 
 
 class _Hasty(Proposer):
-    def _accept(self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, Outcome], needed: int) -> Any:
+    def _accept(
+        self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
+    ) -> Any:
         chosen = yield from super()._accept(ballot, proposal, outcomes, needed)
         done = {each: outcome for each, outcome in outcomes.items() if each.reads or outcome.refusal}
         return chosen or (rounds.Chosen(self.era.base, done) if done and self.era.base else None)
@@ -119,7 +121,9 @@ class AnswersEarly(Bug):
 
 
 class _FirstYes(Proposer):
-    def _accept(self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, Outcome], needed: int) -> Any:
+    def _accept(
+        self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
+    ) -> Any:
         return (yield from super()._accept(ballot, proposal, outcomes, min(1, needed)))
 
 
@@ -130,7 +134,9 @@ class FirstYes(Bug):
 
 
 class _Presuming(Proposer):
-    def _accept(self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, Outcome], needed: int) -> Any:
+    def _accept(
+        self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
+    ) -> Any:
         chosen = yield from super()._accept(ballot, proposal, outcomes, needed)
         self._next = self._next or (None if proposal.closes else (ballot + 1, proposal))
         return chosen
@@ -189,7 +195,7 @@ class _Quick(Node):
 
     written = Vote()
 
-    def receive(self, era: int, call: Call) -> Answer:
+    def receive(self, era: int, call: Call) -> VoterReply:
         if self.game.rng.random() < 0.5:
             self.written = self.vote
         return super().receive(era, call)

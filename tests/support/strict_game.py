@@ -10,12 +10,12 @@ from random import Random
 
 from onevalue.common.types import Generation
 from onevalue.features.consensus import register
-from onevalue.features.consensus.register import Accept, Answer, Call, Enter, Era, Vote, Voter
-from onevalue.features.consensus.rounds import Chosen, Operation, Outcome, Proposer, Question, Round
+from onevalue.features.consensus.register import Accept, Call, EnterEpoch, Epoch, Vote, Voter, VoterReply
+from onevalue.features.consensus.rounds import Chosen, Operation, OperationResult, Proposer, QuorumCall, Round
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
 
-AnswerRule = Callable[..., tuple[Vote, Answer]]
+AnswerRule = Callable[..., tuple[Vote, VoterReply]]
 
 SHARES = {"deliver": 69, "ask": 12, "give up": 8, "lose": 5, "withdraw": 1, "repeat": 2, "crash": 2, "wipe": 1}
 """Of a hundred steps, so many are of each kind."""
@@ -25,7 +25,7 @@ EAGER = 0.05
 """This share of the steps lets a voter without a round begin one."""
 
 
-class Complaint(AssertionError):  # noqa: N818  # what a referee makes
+class Violation(AssertionError):  # noqa: N818  # what a referee makes
     """The voters have broken a promise."""
 
 
@@ -40,8 +40,8 @@ class Asked:
     """
 
     voter: "Node"
-    question: Question
-    answers: dict[str, Answer] = field(default_factory=dict)
+    question: QuorumCall
+    answers: dict[str, VoterReply] = field(default_factory=dict)
 
 
 @dataclass(eq=False)
@@ -51,7 +51,7 @@ class Message:
     asked: Asked
     to: "Node"
     era: int
-    answer: Answer | None = None
+    answer: VoterReply | None = None
 
 
 class Node:
@@ -81,7 +81,7 @@ class Node:
         make = self.game.proposer
         self.proposer = make(self.me, self.game.names, self.vote.era, self.game.new_id, self.vote.promised)
 
-    def receive(self, era: int, call: Call) -> Answer:
+    def receive(self, era: int, call: Call) -> VoterReply:
         """Answer a call. The vote is on the disk by then."""
         before = self.vote.era.number
         self.vote, answer = self.game.answer(self.vote, self.me, self.game.names, self.store, era, call)
@@ -93,7 +93,7 @@ class Node:
         """Keep a write out of later proposals."""
         operation.withdrawn = True
 
-    def enter(self, era: Era) -> None:
+    def enter(self, era: Epoch) -> None:
         """Begin a later era, whose voters somebody has told."""
         if era.number > self.vote.era.number:
             self.vote = Vote(era)
@@ -171,7 +171,7 @@ class Game:
                 return self.ended
             for node in self.nodes:
                 self._go_on(node, begins=node is busy[0])
-        raise Complaint("operations do not end")
+        raise Violation("operations do not end")
 
     def _ask(self) -> None:
         """A client asks any voter."""
@@ -195,13 +195,13 @@ class Game:
             message.asked.answers[message.to.name] = message.answer
             self._heard(message.asked.voter, message.to, message.answer)
 
-    def _heard(self, node: Node, other: Node, answer: Answer) -> None:
+    def _heard(self, node: Node, other: Node, answer: VoterReply) -> None:
         """Bring the side up that is in an older era."""
         told, known = answer.vote.era, node.vote.era
         if told.number > known.number:
             node.enter(told)
         elif told.number < known.number:
-            other.receive(known.number, Enter(known))
+            other.receive(known.number, EnterEpoch(known))
 
     def _lose(self) -> None:
         if self.messages:
@@ -266,7 +266,7 @@ class Game:
                 return
             self._send(node, next(node.round))
 
-    def _send(self, node: Node, question: Question) -> None:
+    def _send(self, node: Node, question: QuorumCall) -> None:
         node.asked = Asked(node, question)
         self.messages += [Message(node.asked, other, question.era.number) for other in self.nodes]
 
@@ -293,18 +293,18 @@ class Game:
         if chosen.era is not None:
             node.enter(chosen.era)
 
-    def _judge(self, operation: Operation, outcome: Outcome) -> None:
+    def _judge(self, operation: Operation, outcome: OperationResult) -> None:
         self.ended += 1
         generation, floor = outcome.state.generation, self.floors[operation]
         writes = not operation.reads and not outcome.refusal
         if generation < floor or (writes and generation == floor):
-            raise Complaint(f"generation {generation} was told after {floor}")
+            raise Violation(f"generation {generation} was told after {floor}")
         if outcome.refusal:
             self.refused.append(operation.value)
         elif writes:
             self._keep(outcome.state)
             if outcome.state.value != operation.value:
-                raise Complaint("another value was written")
+                raise Violation("another value was written")
         self.told = max(self.told, generation)
 
     def _keep(self, state: State) -> None:
@@ -312,9 +312,9 @@ class Game:
         if not state.is_strict:
             return
         if self.written.setdefault(state.generation, state.value) != state.value:
-            raise Complaint(f"generation {state.generation} has two values")
+            raise Violation(f"generation {state.generation} has two values")
         place = state.generation % ERA_SIZE
         if self.places.setdefault(state.value, place) != place:
-            raise Complaint(f"value {state.value} was written twice")
+            raise Violation(f"value {state.value} was written twice")
         if state.value in self.refused:
-            raise Complaint("a refused write is there")
+            raise Violation("a refused write is there")

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.error import ConnectError
 from twisted.python.failure import Failure
 
-from onevalue.features.tasks.register import Request, Run
+from onevalue.features.tasks.register import Run, TaskRequest
 from onevalue.features.tasks.service import Tasks
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
@@ -77,7 +77,7 @@ class TaskCluster:
 
     def begin(self, task: str, at: str = "n1", **fields: Any) -> Run | None:
         """Begin a task."""
-        return self.result(self.nodes[at].ask(Request("begin", task, self.rng.randbytes(6).hex(), **fields)))
+        return self.result(self.nodes[at].ask(TaskRequest("begin", task, self.rng.randbytes(6).hex(), **fields)))
 
     def listed(self, at: str) -> list[str]:
         """Return the names of all tasks."""

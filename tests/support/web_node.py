@@ -26,12 +26,12 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.health.applied import Applied
 from onevalue.health.fleet import Fleet
-from onevalue.health.inquiry import Inquiry
+from onevalue.health.poller import FleetPoller
 from onevalue.health.report import HealthReport
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import feature_modules
 from onevalue.node.options import Options
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
@@ -197,11 +197,11 @@ class WebNode:
         self.known_before: dict[str, State] = {}
         self.store.observe(lambda change: self.journal.learn(change.new, change.source))
         self.membership = FakeMembership()
-        self.spread = Spread(name="n1", store=self.store, settings=SpreadSettings(), rng=random.Random(1))
+        self.replicator = Replicator(name="n1", store=self.store, settings=SpreadSettings(), rng=random.Random(1))
         writer = Writer(
             store=self.store,
             journal=self.journal,
-            spread=self.spread,
+            replicator=self.replicator,
             clock=self.clock.seconds,
             wall_clock=wall_clock,
             soon=at_once,
@@ -211,7 +211,7 @@ class WebNode:
         self.fleet = Fleet(
             seconds=clock.seconds,
             store=self.store,
-            spread=self.spread,
+            replicator=self.replicator,
             membership=self.membership,
             report=lambda: self.applied.report,
             cluster_size=cluster_size,
@@ -222,7 +222,7 @@ class WebNode:
             store=self.store,
             writer=writer,
             journal=self.journal,
-            spread=self.spread,
+            replicator=self.replicator,
             membership=self.membership,
             fleet=self.fleet,
             expects_others=expects_others,
@@ -239,7 +239,7 @@ class WebNode:
             applied=self.applied,
             countdown=countdown,
             journal=self.journal,
-            spread=self.spread,
+            replicator=self.replicator,
             fleet=self.fleet,
         )
         self.features = more.pop("features", None)
@@ -249,10 +249,10 @@ class WebNode:
         self.context = Context(
             store=self.store,
             writer=writer,
-            spread=self.spread,
+            replicator=self.replicator,
             membership=self.membership,
             fleet=self.fleet,
-            inquiry=Inquiry(
+            inquiry=FleetPoller(
                 clock=clock, membership=self.membership, fleet=self.fleet, store=self.store, rng=random.Random(3)
             ),
             health=self.health,

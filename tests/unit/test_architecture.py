@@ -240,6 +240,15 @@ class FormTests(SynchronousTestCase):
         """By its docstring."""
         assert [name for name, tree in modules().items() if not ast.get_docstring(tree)] == []
 
+    def test_log_calls_pass_the_fields_of_their_format(self) -> None:
+        """Twisted formats an event only when it is written, and a missing field then hides the message."""
+        for name, tree in modules().items():
+            for call in (node for node in ast.walk(tree) if isinstance(node, ast.Call)):
+                is_log = getattr(call.func, "attr", "") in {"debug", "info", "warn", "error", "critical", "failure"}
+                passed = {keyword.arg for keyword in call.keywords}
+                if is_log and call.args and isinstance(call.args[0], ast.Constant) and None not in passed:
+                    assert set(re.findall(r"(?<!\{)\{(\w+)", call.args[0].value)) <= passed, f"{name}:{call.lineno}"
+
     def test_nothing_iterates_over_a_set(self) -> None:
         """The order of a set changes with the hash seed, so a run would not repeat."""
         for name, tree in modules().items():

@@ -213,10 +213,10 @@ class ProgramTests(SynchronousTestCase):
 
     def test_an_unknown_name_is_wrong_usage(self) -> None:
         """Nothing runs."""
-        with redirect_stderr(StringIO()) as complaint, pytest.raises(SystemExit) as ended:
+        with redirect_stderr(StringIO()) as violation, pytest.raises(SystemExit) as ended:
             program.main(["flood"])
         assert ended.value.code == 2
-        assert "no such drill: flood" in complaint.getvalue()
+        assert "no such drill: flood" in violation.getvalue()
 
 
 class WaitingTests(SynchronousTestCase):

@@ -7,7 +7,7 @@ from unittest.mock import patch
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli import cluster, main
-from onevalue.cli.verb import Verb
+from onevalue.cli.subcommand import Subcommand
 from onevalue.client.nodes import Nodes
 from onevalue.node.config import OPTIONS
 from tests.support import promises
@@ -29,7 +29,7 @@ class GoneTests(SynchronousTestCase):
     def test_a_command_and_a_flag(self) -> None:
         """Miss the command, and the flag of another."""
         before = {*promises.commands()}
-        bare = Verb(lambda _: None, cluster.members)
+        bare = Subcommand(lambda _: None, cluster.members)
         with patch.dict(main.VERBS), patch.object(cluster, "MEMBERS", bare):
             del main.VERBS["undo"]
             gone = self.gone(before, {*promises.commands()})

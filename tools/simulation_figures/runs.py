@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from onevalue.simulation.command import timed
 from onevalue.simulation.network import LATENCIES
-from onevalue.simulation.planning import Outcome, Plan, reached
+from onevalue.simulation.planning import Plan, SimulationResult, reached
 
 LARGE = 3200
 """Clusters of this size and above are simulated one at a time: their memory grows with the square of their size."""
@@ -98,7 +98,7 @@ def measure(task: Task) -> tuple[Point, int, Runs]:
     return task.point, task.plan.seed, {name: figures[name] for name in task.figures}
 
 
-def figures_of(outcome: Outcome) -> Runs:
+def figures_of(outcome: SimulationResult) -> Runs:
     """All that any section keeps: times in ms where the name says so, else in s."""
     others = outcome.plan.nodes - 1
 

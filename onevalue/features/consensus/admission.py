@@ -13,9 +13,9 @@ from twisted.logger import Logger
 from onevalue.common.errors import JournalError
 from onevalue.document.values import canonical
 from onevalue.features.consensus.lineage import Lineage, Verdict, verdict
-from onevalue.features.consensus.messages import Asked, decode_answer, encode_answer, vote_in, vote_text
-from onevalue.features.consensus.readiness import Words
-from onevalue.features.consensus.register import Answer, Era, Look, Vote
+from onevalue.features.consensus.messages import IncomingCall, decode_answer, encode_answer, vote_in, vote_text
+from onevalue.features.consensus.readiness import Messages
+from onevalue.features.consensus.register import Epoch, Read, Vote, VoterReply
 from onevalue.features.consensus.voting import Calls
 from onevalue.replication.feature_calls import ANSWER_SIZE_MAX, CALL_TIME_MAX_S
 from onevalue.replication.sync_messages import load_json
@@ -28,7 +28,7 @@ RETRY_S = 0.5
 """Pause between two attempts to reach a verdict."""
 
 
-class Admission(Service):
+class VoterAdmission(Service):
     """Compares lineages with the other voters, and discards a vote of another cluster as if the disk were lost.
 
     Args:
@@ -61,7 +61,7 @@ class Admission(Service):
         new_id: Callable[[], str],
         copied: bool,
         admitted: Callable[[bool], None],
-        words: Words,
+        words: Messages,
         can_discard: Callable[[], bool] = lambda: True,
     ) -> None:
         self._reactor = reactor
@@ -95,14 +95,14 @@ class Admission(Service):
 
     def answer(self, disk: str, vote: Vote) -> bytes:
         """Return the response to another voter's query, given this voter's current disk id and vote."""
-        body = encode_answer(Answer(False, disk, Vote(vote.era)), Asked(self._name, 0, Look()))
+        body = encode_answer(VoterReply(False, disk, Vote(vote.era)), IncomingCall(self._name, 0, Read()))
         return b'{"copied":true,' + body[1:] if self._own.copied and self.pending else body
 
     async def query(self, name: str) -> Lineage:
         """Return the lineage of a member. Raise as `Calls.call` if it is unreachable, or is not a voter."""
         call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
         body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
-        answer, fields = decode_answer(body, Era()), load_json(body, "an answer", ANSWER_SIZE_MAX)
+        answer, fields = decode_answer(body, Epoch()), load_json(body, "an answer", ANSWER_SIZE_MAX)
         found = _lineage(answer.disk, answer.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
         held = answer.state or answer.vote.era.base
         return replace(found, has_open_value=held is not None and held.generation > 0 and not held.is_strict)

@@ -20,7 +20,7 @@ from onevalue.common.errors import ConflictError, JournalError, NotReadyError
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Rng
 from onevalue.features.consensus.messages import (
-    Handed,
+    Forwarded,
     decode_asked,
     decode_outcomes,
     encode_answer,
@@ -28,9 +28,9 @@ from onevalue.features.consensus.messages import (
     encode_outcomes,
 )
 from onevalue.features.consensus.operations import AGAIN_S, HANDED_TIME_MAX_S, Operations, Waiting
-from onevalue.features.consensus.readiness import WRITES, Readiness, Words
-from onevalue.features.consensus.register import Enter, Era, Look, Voter
-from onevalue.features.consensus.rounds import Chosen, Operation, Outcome, Proposer, Question, Round
+from onevalue.features.consensus.readiness import WRITES, Messages, Readiness
+from onevalue.features.consensus.register import EnterEpoch, Epoch, Read, Voter
+from onevalue.features.consensus.rounds import Chosen, Operation, OperationResult, Proposer, QuorumCall, Round
 from onevalue.features.consensus.voting import Calls, Voting
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.store.journal.journal import Journal
@@ -101,7 +101,7 @@ class Decider(Service):
         calls: Calls,
         rng: Rng,
         new_id: Callable[[], str],
-        words: Words = WRITES,
+        words: Messages = WRITES,
     ) -> None:
         self._reactor = reactor
         self._name = name
@@ -125,7 +125,7 @@ class Decider(Service):
         self._rng = rng
         self._new_id = new_id
         self._proposer = self._new_proposer()
-        self._operations = Operations(reactor, lambda: self._trouble)
+        self._operations = Operations(reactor, lambda: self._problem)
         self._replaced: tuple[Voter, ...] = ()  # the voters of the next era, once one has a new disk
         self._settled = False  # all voters that answer are in the same strict era
         self._begins = False  # all voters are there, so that a strict era may begin
@@ -155,10 +155,10 @@ class Decider(Service):
         return name == self._name or self._calls.is_present(name)
 
     @property
-    def _trouble(self) -> list[str]:
+    def _problem(self) -> list[str]:
         return [f"{name} does not answer" for name in self.readiness.silent] + self.readiness.strangers
 
-    def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[Outcome]:
+    def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[OperationResult]:
         """Have the voters decide an operation. The result fires with its outcome.
 
         `taken`: another node has handed it over.
@@ -189,7 +189,7 @@ class Decider(Service):
         return outcome.state
 
     async def _wait_for_disk(self, state: State, time_max_s: float) -> None:
-        if self._journal.trouble is None:  # a majority has the state, so a bad disk here must not delay anybody
+        if self._journal.problem is None:  # a majority has the state, so a bad disk here must not delay anybody
             with suppress(JournalError, TimeoutError):
                 await self._journal.when_durable(state).addTimeout(time_max_s, self._reactor)
 
@@ -259,13 +259,13 @@ class Decider(Service):
             )
         if why := self.readiness.unverified():
             raise NotReadyError(why, AGAIN_S)
-        if isinstance(asked, Handed):
+        if isinstance(asked, Forwarded):
             if not self.voting.can_decide:
                 raise NotReadyError(f"{self._name} does not reach a majority of the voters", AGAIN_S)
             return await self._take(asked)
         return encode_answer(await self.voting.answer(asked.era, asked.call), asked)
 
-    def _entered(self, _era: Era) -> None:
+    def _entered(self, _era: Epoch) -> None:
         """Go on in a new era. Nobody can say whether writes were made that have been sent in the one before."""
         self._replaced, self.readiness.emptied, self.readiness.never_voted = (), [], False
         self._proposer = self._new_proposer()
@@ -278,7 +278,7 @@ class Decider(Service):
             self.voting.me, self.voting.names, self.voting.vote.era, self._new_id, self.voting.vote.promised
         )
 
-    async def _take(self, handed: Handed) -> bytes:
+    async def _take(self, handed: Forwarded) -> bytes:
         """Decide what another node hands over, unless somebody has recorded and repeated its call."""
         expected, turn = self._turns.pop(handed.name, None), self._new_id()
         self._turns[handed.name] = turn
@@ -359,7 +359,7 @@ class Decider(Service):
                 self._operations.end(each, outcome)
         if chosen.era is not None:
             # All must know: if only this voter did and failed, the others could not go on.
-            await self.voting.ask_all(Question(Enter(chosen.era), len(self.voting.names), chosen.era))
+            await self.voting.ask_all(QuorumCall(EnterEpoch(chosen.era), len(self.voting.names), chosen.era))
         elif own and self._operations:
             # A round costs as much as ten writes. Clients that have their answer may write again, and share the next.
             await self._wait_for_disk(max(own), GATHER_TIME_MAX_S)
@@ -377,7 +377,7 @@ class Decider(Service):
     async def _hand(self) -> bool:
         """Hand what waits to the first voter that can be reached. Return whether it has answered."""
         name, waiting = self._first, self._operations.hand_over()
-        handed = Handed(self._name, self._turn.get(name, ""), [each.operation for each in waiting])
+        handed = Forwarded(self._name, self._turn.get(name, ""), [each.operation for each in waiting])
         try:
             calling = self._calls.call(name, encode_handed(handed), once=True)
             answer = await calling.addTimeout(HANDED_TIME_MAX_S, self._reactor)
@@ -399,12 +399,12 @@ class Decider(Service):
                 self._operations.end(each, outcome)
         return True
 
-    def _learn(self, ended: Iterable[tuple[Waiting, Outcome | Exception | None]], newest: State) -> list[State]:
+    def _learn(self, ended: Iterable[tuple[Waiting, OperationResult | Exception | None]], newest: State) -> list[State]:
         """Put the newest state into the store, and the writes of this node into its history. Return those."""
         own = [
             outcome.state
             for each, outcome in ended
-            if isinstance(outcome, Outcome) and not (outcome.refusal or each.operation.reads or each.taken)
+            if isinstance(outcome, OperationResult) and not (outcome.refusal or each.operation.reads or each.taken)
         ]
         if own:
             self._journal.learn_decided(own)
@@ -434,7 +434,7 @@ class Decider(Service):
 
     async def _look(self) -> None:
         """Look at all voters. The first one begins a strict era, and takes up a voter with a new disk."""
-        answers = await self.voting.ask_all(Question(Look(), len(self.voting.names), self.voting.vote.era))
+        answers = await self.voting.ask_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.era))
         era = self.voting.vote.era
         told = {name: answer.disk for name, answer in answers.items() if answer.vote.era.number == era.number}
         voters = tuple(Voter(voter.name, told.get(voter.name, voter.disk)) for voter in era.voters)

@@ -3,13 +3,13 @@
 from collections.abc import Iterable, Sequence
 
 from onevalue.common.members import Member, older_members
-from onevalue.features.consensus.admission import LINEAGE_CALL, Admission
+from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.consensus.forgetting import forget_voters
 from onevalue.features.consensus.readiness import WRITES
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
-from onevalue.node.copied import CopiedFolder
+from onevalue.node.copied_directory import CopiedDirectory
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.replication.feature_calls import MemberCalls
@@ -37,7 +37,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         names=config.voters,
         store=parts.store,
         journal=parts.journal,
-        calls=MemberCalls(parts.spread, world.call_member),
+        calls=MemberCalls(parts.replicator, world.call_member),
         rng=world.rng,
         new_id=world.new_id,
     )
@@ -61,7 +61,9 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     )
 
 
-def _admission(config: NodeConfig, world: World, parts: Parts, copied: CopiedFolder, decider: Decider) -> Admission:
+def _admission(
+    config: NodeConfig, world: World, parts: Parts, copied: CopiedDirectory, decider: Decider
+) -> VoterAdmission:
     """Keep a voter with a copied data directory out of all rounds until its vote is verified or discarded."""
 
     def admitted(kept: bool) -> None:
@@ -69,12 +71,12 @@ def _admission(config: NodeConfig, world: World, parts: Parts, copied: CopiedFol
             decider.voting.reload()
         copied.conclude(parts.store, "the vote belongs to this cluster" if kept else None)
 
-    admission = Admission(
+    admission = VoterAdmission(
         reactor=world.reactor,
         name=config.name,
         voters=config.voters,
         journal=parts.journal,
-        calls=MemberCalls(parts.spread, world.call_member),
+        calls=MemberCalls(parts.replicator, world.call_member),
         new_id=world.new_id,
         copied=True,
         admitted=admitted,

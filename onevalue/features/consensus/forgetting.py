@@ -9,7 +9,7 @@ from onevalue.common.addresses import split_host_port
 from onevalue.common.errors import ConfigError, JournalError
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.features.consensus.messages import vote_in, vote_text
-from onevalue.features.consensus.register import Era, Vote
+from onevalue.features.consensus.register import Epoch, Vote
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.records import state_at_start
 from onevalue.store.store import Source
@@ -37,7 +37,7 @@ def forget_voters(journal: Journal, members: Sequence[str] = ()) -> None:
     _check_alone(members)
     state, text = newest.in_next_open_era(), contents.vote
     if contents.vote:  # goes to the disk first, and has the state
-        text = vote_text(disk, Vote(Era(base=state)))
+        text = vote_text(disk, Vote(Epoch(base=state)))
         journal.save_vote(text).addErrback(lambda failure: failure.trap(JournalError) and None)
     # No home: the folder counts, also if it was rescued from another machine.
     journal.contents = replace(contents, state=state, vote=text, home="")

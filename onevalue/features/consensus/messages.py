@@ -12,20 +12,20 @@ from typing import Any, TypeAlias
 from onevalue.common.errors import InDoubtError, NotReadyError, RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.common.voters import VOTERS_MAX
-from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, demand_size
+from onevalue.document.values import VALUE_SIZE_MAX, Value, canonical, require_size
 from onevalue.features.consensus.register import (
     Accept,
-    Answer,
     Call,
-    Enter,
-    Era,
-    Look,
+    EnterEpoch,
+    Epoch,
     Prepare,
     Proposal,
+    Read,
     Vote,
     Voter,
+    VoterReply,
 )
-from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, Outcome
+from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, OperationResult
 from onevalue.replication.feature_calls import ANSWER_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import (
@@ -45,7 +45,7 @@ _Object: TypeAlias = dict[str, Value]
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class IncomingCall:
     """A call as it arrives: who asks, in which era, and what."""
 
     name: str
@@ -54,7 +54,7 @@ class Asked:
 
 
 @dataclass(frozen=True, slots=True)
-class Handed:
+class Forwarded:
     """Operations of a node that is no voter, or not the first. `turn` is the one that the last answer gave."""
 
     name: str
@@ -65,44 +65,44 @@ class Handed:
 # Calls and answers --------------------------------------------------------------------------------------------------
 
 
-def encode_call(asked: Asked) -> bytes:
+def encode_call(asked: IncomingCall) -> bytes:
     """Return the body of a call."""
     head: _Object = {"name": asked.name, "era": asked.era}
     match asked.call:
-        case Look():
+        case Read():
             return canonical({**head, "do": "look"})
         case Prepare(ballot, names):
             return canonical({**head, "do": "prepare", "ballot": ballot, "names": list(names)})
         case Accept(ballot, proposal, names):
             more: _Object = {"ballot": ballot, "names": list(names), "proposal": _proposal_json(proposal)}
             return canonical({**head, "do": "accept", **more})
-        case Enter(era):
+        case EnterEpoch(era):
             return canonical({**head, "do": "enter", "begins": _era_json(era)})
 
 
-def decode_asked(body: bytes) -> Asked | Handed:
+def decode_asked(body: bytes) -> IncomingCall | Forwarded:
     """Return the call or the handed operations in a body."""
     obj = _object(load_json(body, "a call"), "a call")
     name, do = _text(obj, "name"), obj.get("do")
     if do == "hand":
-        return Handed(name, _text(obj, "turn", least=0), _operations(obj.get("operations")))
+        return Forwarded(name, _text(obj, "turn", least=0), _operations(obj.get("operations")))
     era = _number(obj, "era")
     call: Call
     match do:
         case "look":
-            call = Look()
+            call = Read()
         case "prepare":
             call = Prepare(_number(obj, "ballot"), _names(obj))
         case "accept":
             call = Accept(_number(obj, "ballot"), _proposal(obj.get("proposal")), _names(obj))
         case "enter":
-            call = Enter(_era(obj.get("begins")))
+            call = EnterEpoch(_era(obj.get("begins")))
         case _:
             raise RemoteProtocolError("a call has `do`: look, prepare, accept, enter or hand")
-    return Asked(name, era, call)
+    return IncomingCall(name, era, call)
 
 
-def encode_answer(answer: Answer, asked: Asked) -> bytes:
+def encode_answer(answer: VoterReply, asked: IncomingCall) -> bytes:
     """Return the body of an answer. It has the whole era only if the caller is in an older one."""
     vote = answer.vote
     obj: _Object = {"yes": answer.yes, "disk": answer.disk, "why": answer.why, "era": vote.era.number}
@@ -113,31 +113,31 @@ def encode_answer(answer: Answer, asked: Asked) -> bytes:
     return canonical(obj if answer.state is None else {**obj, "state": answer.state.to_json()})
 
 
-def decode_answer(body: bytes, known: Era) -> Answer:
+def decode_answer(body: bytes, known: Epoch) -> VoterReply:
     """Return the answer to a call that was made in the era `known`."""
     obj = _object(load_json(body, "an answer", ANSWER_SIZE_MAX), "an answer")
     number = _number(obj, "era")
     if number > known.number:
         era = _era(obj.get("begins"))
     else:  # of an older era only the number counts
-        era = known if number == known.number else Era(base=State(Generation(number * ERA_SIZE), None))
+        era = known if number == known.number else Epoch(base=State(Generation(number * ERA_SIZE), None))
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
     promised, ballot = (0, 0) if number > known.number else (_number(obj, "promised"), _number(obj, "ballot"))
     state = state_from_json(obj["state"]) if "state" in obj else None
     vote = Vote(era, promised, ballot, proposal)
-    return Answer(obj.get("yes") is True, _text(obj, "disk"), vote, state, _text(obj, "why", least=0))
+    return VoterReply(obj.get("yes") is True, _text(obj, "disk"), vote, state, _text(obj, "why", least=0))
 
 
 # Handed operations --------------------------------------------------------------------------------------------------
 
 
-def encode_handed(handed: Handed) -> bytes:
+def encode_handed(handed: Forwarded) -> bytes:
     """Return the body that hands operations to a voter."""
     operations: list[Value] = [_operation_json(operation) for operation in handed.operations]
     return canonical({"name": handed.name, "do": "hand", "turn": handed.turn, "operations": operations})
 
 
-def encode_outcomes(turn: str, found: Sequence[Outcome | Exception] | None, current: State) -> bytes:
+def encode_outcomes(turn: str, found: Sequence[OperationResult | Exception] | None, current: State) -> bytes:
     """Return the answer to handed operations: how each has ended, and the newest state.
 
     None: nothing was done, because the turn was not the right one.
@@ -146,11 +146,11 @@ def encode_outcomes(turn: str, found: Sequence[Outcome | Exception] | None, curr
     return canonical({"turn": turn, "outcomes": ends, "state": current.to_json()})
 
 
-def _end_json(found: Outcome | Exception) -> Value:
+def _end_json(found: OperationResult | Exception) -> Value:
     match found:
-        case Outcome(state, ""):
+        case OperationResult(state, ""):
             return {"generation": state.generation}
-        case Outcome(_, refusal):
+        case OperationResult(_, refusal):
             return {"refused": refusal[:ORIGIN_LENGTH_MAX]}  # it names all tags of the condition
         case InDoubtError():
             return {"open": True}
@@ -160,7 +160,7 @@ def _end_json(found: Outcome | Exception) -> Value:
 
 def decode_outcomes(
     body: bytes, operations: Sequence[Operation]
-) -> tuple[str, Sequence[Outcome | Exception] | None, State]:
+) -> tuple[str, Sequence[OperationResult | Exception] | None, State]:
     """Return the next turn, the outcomes of the operations that were handed, and the newest state."""
     obj = _object(load_json(body, "an answer"), "an answer")
     current, found = state_from_json(obj.get("state")), obj.get("outcomes")
@@ -175,13 +175,13 @@ def decode_outcomes(
     return _text(obj, "turn"), ended, current
 
 
-def _ended(obj: _Object, operation: Operation, current: State) -> Outcome | Exception:
+def _ended(obj: _Object, operation: Operation, current: State) -> OperationResult | Exception:
     if "generation" in obj:
         if operation.reads:
-            return Outcome(current)
-        return Outcome(operation.state_at(Generation(_number(obj, "generation"))))
+            return OperationResult(current)
+        return OperationResult(operation.state_at(Generation(_number(obj, "generation"))))
     if "refused" in obj:
-        return Outcome(current, _text(obj, "refused"))
+        return OperationResult(current, _text(obj, "refused"))
     if obj.get("open") is True:
         return InDoubtError("the voters have not answered in time")
     return NotReadyError(str(obj.get("nothing")), 1.0)
@@ -216,7 +216,7 @@ def _operation(obj: _Object) -> Operation:
     # The rules for a state hold for what a write brings, too.
     facts = {name: obj[name] for name in ("value", "origin", "time", "author", "message") if name in obj}
     state = state_from_json(facts | {"generation": 0})
-    demand_size(state.whole, VALUE_SIZE_MAX)
+    require_size(state.whole, VALUE_SIZE_MAX)
     condition = None
     if "none_match" in obj:
         match = None if obj.get("match") is None else _tags(obj["match"])
@@ -249,14 +249,14 @@ def vote_in(text: str) -> tuple[str, Vote]:
 # Parts --------------------------------------------------------------------------------------------------------------
 
 
-def _era_json(era: Era) -> Value:
+def _era_json(era: Epoch) -> Value:
     return {"voters": [list(each) for each in era.voters], "base": None if era.base is None else era.base.to_json()}
 
 
-def _era(obj: Value) -> Era:
+def _era(obj: Value) -> Epoch:
     found = _object(obj, "an era")
     base = None if found.get("base") is None else state_from_json(found["base"])
-    return Era(_voters(found.get("voters")), base)
+    return Epoch(_voters(found.get("voters")), base)
 
 
 def _proposal_json(proposal: Proposal) -> Value:

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from onevalue.common.errors import InDoubtError, NotReadyError
 from onevalue.common.scheduler import cancel
 from onevalue.features.consensus.messages import size_of
-from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, Outcome
+from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, OperationResult
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 
 OPERATION_TIME_MAX_S = 4.0
@@ -39,7 +39,7 @@ class Waiting:
     until_s: float
     taken: bool
     handed: bool = False
-    done: Deferred[Outcome] = field(default_factory=Deferred)
+    done: Deferred[OperationResult] = field(default_factory=Deferred)
     time_up: IDelayedCall | None = None
 
     @property
@@ -57,16 +57,16 @@ class Operations:
 
     Args:
         reactor: clock and delayed calls.
-        trouble: returns what is wrong with the voters, for errors.
+        problem: returns what is wrong with the voters, for errors.
 
     Attributes:
         timed_out: number of operations that no majority has decided in all their time.
     """
 
-    def __init__(self, reactor: IReactorTime, trouble: Callable[[], Sequence[str]]) -> None:
+    def __init__(self, reactor: IReactorTime, problem: Callable[[], Sequence[str]]) -> None:
         self.timed_out = 0
         self._reactor = reactor
-        self._trouble = trouble
+        self._problem = problem
         self._waiting: dict[Waiting, None] = {}
 
     def __bool__(self) -> bool:
@@ -75,7 +75,7 @@ class Operations:
     def __iter__(self) -> Iterator[Waiting]:
         return iter(tuple(self._waiting))
 
-    def add(self, operation: Operation, *, taken: bool) -> Deferred[Outcome]:
+    def add(self, operation: Operation, *, taken: bool) -> Deferred[OperationResult]:
         """Put an operation behind the others. The result fires with its outcome.
 
         To cancel the result withdraws the operation.
@@ -110,7 +110,7 @@ class Operations:
             if each in self._waiting:
                 self._wait(each, max(0.0, each.until_s - self._reactor.seconds()))
 
-    def end(self, waiting: Waiting, outcome: Outcome | Exception) -> None:
+    def end(self, waiting: Waiting, outcome: OperationResult | Exception) -> None:
         """Give a client its answer, unless its time is up."""
         if waiting in self._waiting:
             self._remove(waiting)
@@ -123,8 +123,8 @@ class Operations:
     @property
     def why_undecided(self) -> str:
         """What a client hears whose operation ends without a majority."""
-        trouble = ", ".join(self._trouble())
-        return f"no majority of the voters has decided in time{trouble and f': {trouble}'}"
+        problem = ", ".join(self._problem())
+        return f"no majority of the voters has decided in time{problem and f': {problem}'}"
 
     def give_up(self, waiting: Waiting) -> None:
         """End an operation without a majority. Say that nothing was written only if that is sure."""

@@ -10,7 +10,7 @@ from onevalue.store.store import Store
 
 
 @dataclass(frozen=True, slots=True)
-class Words:
+class Messages:
     """What people are told.
 
     Attributes:
@@ -28,7 +28,7 @@ class Words:
     remove: str = "everything"
 
 
-WRITES = Words()
+WRITES = Messages()
 """Of a strict cluster."""
 
 
@@ -51,7 +51,7 @@ class Readiness:
     _log = Logger()
 
     def __init__(
-        self, name: str, voting: Voting, store: Store, is_present: Callable[[str], bool], words: Words
+        self, name: str, voting: Voting, store: Store, is_present: Callable[[str], bool], words: Messages
     ) -> None:
         self.emptied: list[str] = []
         self.never_voted = False

@@ -23,7 +23,7 @@ class Voter(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Era:
+class Epoch:
     """What holds until the next era.
 
     Attributes:
@@ -60,9 +60,9 @@ class Proposal:
     closes: tuple[Voter, ...] = ()
 
     @property
-    def next_era(self) -> Era:
+    def next_era(self) -> Epoch:
         """The era that follows once this proposal is chosen."""
-        return Era(self.closes, self.state.in_next_strict_era())
+        return Epoch(self.closes, self.state.in_next_strict_era())
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,14 +76,14 @@ class Vote:
         proposal: the proposal; None if it has accepted none in this era.
     """
 
-    era: Era = field(default_factory=Era)
+    era: Epoch = field(default_factory=Epoch)
     promised: int = 0
     ballot: int = 0
     proposal: Proposal | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Read:
     """Call: say what you have accepted."""
 
 
@@ -105,17 +105,17 @@ class Accept:
 
 
 @dataclass(frozen=True, slots=True)
-class Enter:
+class EnterEpoch:
     """Call: a new era has begun."""
 
-    era: Era
+    era: Epoch
 
 
-Call: TypeAlias = Look | Prepare | Accept | Enter
+Call: TypeAlias = Read | Prepare | Accept | EnterEpoch
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class VoterReply:
     """What a voter says.
 
     Attributes:
@@ -133,7 +133,7 @@ class Answer:
     why: str = ""
 
 
-def answer(vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> tuple[Vote, Answer]:
+def answer(vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> tuple[Vote, VoterReply]:
     """Return the vote after a call, and the answer to send when this vote is on the disk.
 
     Args:
@@ -144,19 +144,19 @@ def answer(vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int,
         era: the number of the era that the caller knows.
         call: what the caller asks.
     """
-    if isinstance(call, Enter):
+    if isinstance(call, EnterEpoch):
         vote = Vote(call.era) if call.era.number > vote.era.number else vote
-        return vote, Answer(True, me.disk, vote)
+        return vote, VoterReply(True, me.disk, vote)
     state = None if vote.era.voters else held
     refusal = _refusal(vote, me, names, era, call)
     if refusal:
-        return vote, Answer(False, me.disk, vote, state, refusal)
+        return vote, VoterReply(False, me.disk, vote, state, refusal)
     match call:
         case Prepare(ballot):
             vote = replace(vote, promised=ballot)
         case Accept(ballot, proposal):
             vote = replace(vote, promised=ballot + 1, ballot=ballot, proposal=proposal)
-    return vote, Answer(True, me.disk, vote, state)
+    return vote, VoterReply(True, me.disk, vote, state)
 
 
 NEW_DISK = "its disk is new, so the others must take it up first"

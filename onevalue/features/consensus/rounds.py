@@ -2,7 +2,7 @@
 
 A round asks all voters to promise, and then to accept what the operations make of the newest state. Who accepts also
 promises the next ballot to the same proposer, so that its next round needs no promises. Each round is a generator, so
-that this module needs no network: it yields a `Question`, and gets the answers by `send`.
+that this module needs no network: it yields a `QuorumCall`, and gets the answers by `send`.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.consensus.register import Accept, Answer, Call, Era, Prepare, Proposal, Voter
+from onevalue.features.consensus.register import Accept, Call, Epoch, Prepare, Proposal, Voter, VoterReply
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition
 
@@ -48,7 +48,7 @@ class Operation:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class OperationResult:
     """How an operation has ended.
 
     Attributes:
@@ -61,7 +61,7 @@ class Outcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class QuorumCall:
     """A call to all voters. Enough have answered when so many have said yes, or when no more can.
 
     Only voters of this era may say yes. The one that asks may have heard of a later era since its round began.
@@ -69,10 +69,10 @@ class Question:
 
     call: Call
     needed: int
-    era: Era
+    era: Epoch
 
 
-Round: TypeAlias = Generator[Question, Mapping[str, Answer], "Chosen | None"]
+Round: TypeAlias = Generator[QuorumCall, Mapping[str, VoterReply], "Chosen | None"]
 """The answers are by the name of the voter. The result is None if too few voters have said yes."""
 
 
@@ -87,8 +87,8 @@ class Chosen:
     """
 
     state: State
-    outcomes: Mapping[Operation, Outcome]
-    era: Era | None = None
+    outcomes: Mapping[Operation, OperationResult]
+    era: Epoch | None = None
 
 
 class Proposer:
@@ -102,13 +102,17 @@ class Proposer:
         ballot: the highest ballot that is known.
     """
 
-    def __init__(self, me: Voter, names: tuple[str, ...], era: Era, new_id: Callable[[], str], ballot: int = 0) -> None:
+    def __init__(
+        self, me: Voter, names: tuple[str, ...], era: Epoch, new_id: Callable[[], str], ballot: int = 0
+    ) -> None:
         self.era = era
         self._me = me
         self._names = names
         self._new_id = new_id
         self._ballot = ballot
-        self._unresolved: dict[str, dict[Operation, Outcome]] = {}  # rounds whose end this voter did not see, by id
+        self._unresolved: dict[
+            str, dict[Operation, OperationResult]
+        ] = {}  # rounds whose end this voter did not see, by id
         self._next: tuple[int, Proposal] | None = None  # after a good round: what a promise would tell again
 
     def decide(
@@ -173,17 +177,19 @@ class Proposer:
             proposal = Proposal(newest, closes=voters)
         return (yield from self._accept(ballot, proposal, {}, everybody))
 
-    def _prepare(self, needed: int) -> Generator[Question, Mapping[str, Answer], tuple[int, Mapping[str, Answer]]]:
+    def _prepare(
+        self, needed: int
+    ) -> Generator[QuorumCall, Mapping[str, VoterReply], tuple[int, Mapping[str, VoterReply]]]:
         """Return a new ballot, and the answers of the voters that have promised it."""
         ballot = self._ballot = self._ballot + 1
-        answers = yield Question(Prepare(ballot, self._names), needed, self.era)
+        answers = yield QuorumCall(Prepare(ballot, self._names), needed, self.era)
         self._learn_ballots(answers)
         return ballot, {name: answer for name, answer in answers.items() if answer.yes}
 
     def _accept(
-        self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, Outcome], needed: int
-    ) -> Generator[Question, Mapping[str, Answer], Chosen | None]:
-        answers = yield Question(Accept(ballot, proposal, self._names), needed, self.era)
+        self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
+    ) -> Generator[QuorumCall, Mapping[str, VoterReply], Chosen | None]:
+        answers = yield QuorumCall(Accept(ballot, proposal, self._names), needed, self.era)
         self._learn_ballots(answers)
         if sum(answer.yes for answer in answers.values()) < needed:
             return None
@@ -191,26 +197,26 @@ class Proposer:
         self._next = None if proposal.closes else (ballot + 1, proposal)
         return Chosen(proposal.state, outcomes, proposal.next_era if proposal.closes else None)
 
-    def _learn_ballots(self, answers: Mapping[str, Answer]) -> None:
+    def _learn_ballots(self, answers: Mapping[str, VoterReply]) -> None:
         """Make the next ballot higher than all that voters have promised in this era."""
         promised = (each.vote.promised for each in answers.values() if each.vote.era.number == self.era.number)
         self._ballot = max(self._ballot, *promised, 0)
 
 
-def _newest(answers: Mapping[str, Answer]) -> Proposal | None:
+def _newest(answers: Mapping[str, VoterReply]) -> Proposal | None:
     """Return the proposal with the highest ballot, which is not always the one with the highest generation."""
     votes = [answer.vote for answer in answers.values() if answer.vote.proposal is not None]
     return max(votes, key=lambda vote: vote.ballot).proposal if votes else None
 
 
-def _judge(operation: Operation, state: State) -> tuple[Outcome, State]:
+def _judge(operation: Operation, state: State) -> tuple[OperationResult, State]:
     """Return the outcome of an operation on a state, and the state after it."""
     if operation.reads:
-        return Outcome(state), state
+        return OperationResult(state), state
     refusal = None if operation.condition is None else operation.condition.refusal(state)
     if refusal is None and state.in_next_strict_era().generation > GENERATION_MAX:
         refusal = "this was the last era"
     if refusal is not None:
-        return Outcome(state, refusal), state
+        return OperationResult(state, refusal), state
     new = operation.state_at(Generation(state.generation + 1))
-    return Outcome(new), new
+    return OperationResult(new), new

@@ -13,9 +13,19 @@ from twisted.python.failure import Failure
 
 from onevalue.common.errors import ConflictError, JournalError, NotReadyError, RemoteProtocolError
 from onevalue.features.consensus import register
-from onevalue.features.consensus.messages import Asked, decode_answer, encode_call, vote_in, vote_text
-from onevalue.features.consensus.register import NEW_DISK, OTHER_VOTERS, Answer, Call, Enter, Era, Look, Vote, Voter
-from onevalue.features.consensus.rounds import Question
+from onevalue.features.consensus.messages import IncomingCall, decode_answer, encode_call, vote_in, vote_text
+from onevalue.features.consensus.register import (
+    NEW_DISK,
+    OTHER_VOTERS,
+    Call,
+    EnterEpoch,
+    Epoch,
+    Read,
+    Vote,
+    Voter,
+    VoterReply,
+)
+from onevalue.features.consensus.rounds import QuorumCall
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Source, Store
@@ -69,7 +79,7 @@ class Voting:
         journal: Journal,
         calls: Calls,
         new_id: Callable[[], str],
-        entered: Callable[[Era], None],
+        entered: Callable[[Epoch], None],
         accepted: Callable[[], None],
     ) -> None:
         self.names = tuple(sorted(names))
@@ -104,14 +114,14 @@ class Voting:
         answers = [self.answering.get(name, True) for name in self.names]
         return self.answering.get(self.me.name, True) and sum(answers) > len(answers) // 2
 
-    def answer(self, era: int, call: Call) -> Deferred[Answer]:
+    def answer(self, era: int, call: Call) -> Deferred[VoterReply]:
         """Answer as a voter. The result fails with JournalError if the disk has not taken the vote."""
         # A second Deferred for the caller: to cancel it does not end the writing of the vote.
-        told: Deferred[Answer] = Deferred()
+        told: Deferred[VoterReply] = Deferred()
         Deferred.fromCoroutine(self._answer(era, call)).chainDeferred(told)
         return told
 
-    async def _answer(self, era: int, call: Call) -> Answer:
+    async def _answer(self, era: int, call: Call) -> VoterReply:
         if self._journal.refusal is not None:  # or calls would pile up while the disk hangs
             raise JournalError(self._journal.refusal)
         await self._row.acquire()
@@ -129,20 +139,20 @@ class Voting:
             self._accepted()
         return answer
 
-    def _enter(self, era: Era) -> None:
+    def _enter(self, era: Epoch) -> None:
         names = ", ".join(voter.name for voter in era.voters) or "nobody"
         self._log.info("era {era} begins; its voters: {names}", era=era.number, names=names)
         assert era.base is not None, "each era but the first begins with a state"
         self._store.merge(era.base, Source.VOTE)
         self._entered(era)
 
-    def ask_all(self, question: Question) -> Deferred[dict[str, Answer]]:
+    def ask_all(self, question: QuorumCall) -> Deferred[dict[str, VoterReply]]:
         """Ask all voters. The result fires when enough have said yes, or no more can. A look waits for all."""
-        answers: dict[str, Answer] = {}
+        answers: dict[str, VoterReply] = {}
         left = len(self.names)
-        enough: Deferred[dict[str, Answer]] = Deferred()
+        enough: Deferred[dict[str, VoterReply]] = Deferred()
 
-        def answered(result: Answer | Failure, name: str) -> None:
+        def answered(result: VoterReply | Failure, name: str) -> None:
             nonlocal left
             left -= 1
             self.answering[name] = not isinstance(result, Failure)
@@ -154,14 +164,14 @@ class Voting:
             ]
             yes = sum(answer.yes for answer in answers.values())
             known = yes >= question.needed or yes + left < question.needed
-            if not enough.called and (left == 0 or (known and not isinstance(question.call, Look))):
+            if not enough.called and (left == 0 or (known and not isinstance(question.call, Read))):
                 enough.callback(answers)
 
         for name in self.names:
             self._ask(name, question.era, question.call).addBoth(answered, name).addErrback(self.log_bug)
         return enough
 
-    def _ask(self, name: str, era: Era, call: Call) -> Deferred[Answer]:
+    def _ask(self, name: str, era: Epoch, call: Call) -> Deferred[VoterReply]:
         """Ask one voter, which may be this node."""
         if name == self.me.name:
             asked = self.answer(era.number, call)
@@ -169,13 +179,15 @@ class Voting:
             asked = Deferred.fromCoroutine(self._ask_other(name, era, call))
         return asked.addTimeout(CALL_TIME_MAX_S, self._reactor)
 
-    async def _ask_other(self, name: str, era: Era, call: Call) -> Answer:
+    async def _ask_other(self, name: str, era: Epoch, call: Call) -> VoterReply:
         """Ask another voter. Bring the side up that is in an older era."""
-        answer = decode_answer(await self._calls.call(name, encode_call(Asked(self.me.name, era.number, call))), era)
+        answer = decode_answer(
+            await self._calls.call(name, encode_call(IncomingCall(self.me.name, era.number, call))), era
+        )
         if answer.vote.era.number > self.vote.era.number:
-            await self.answer(answer.vote.era.number, Enter(answer.vote.era))
-        elif answer.vote.era.number < era.number and not isinstance(call, Enter):
-            await self._calls.call(name, encode_call(Asked(self.me.name, era.number, Enter(era))))
+            await self.answer(answer.vote.era.number, EnterEpoch(answer.vote.era))
+        elif answer.vote.era.number < era.number and not isinstance(call, EnterEpoch):
+            await self._calls.call(name, encode_call(IncomingCall(self.me.name, era.number, EnterEpoch(era))))
         return answer
 
     def log_bug(self, failure: Failure) -> None:

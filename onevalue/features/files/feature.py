@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from twisted.internet.defer import gatherResults
 
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.features.files.value_dir import ValueDir
 from onevalue.features.files.value_file import ValueFile
 from onevalue.node.assembly import Parts
@@ -24,16 +24,16 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         if path is not None
     }
 
-    def stale_copies() -> Iterator[Trouble]:
+    def stale_copies() -> Iterator[Problem]:
         for copy in copies.values():
-            if copy.trouble is not None:
-                text = f"the {copy.name} of {config.name} is old: {copy.trouble.rstrip('. ')}"
-                yield Trouble(text, "fix its directory: the node retries by itself", here=True)
+            if copy.problem is not None:
+                text = f"the {copy.name} of {config.name} is old: {copy.problem.rstrip('. ')}"
+                yield Problem(text, "fix its directory: the node retries by itself", here=True)
 
     parts.health.checks.append(stale_copies)
     return Feature(
         copies=[*copies.values()],
         status=lambda: {name: copy.status() for name, copy in copies.items()},
-        gauges=lambda: {f"onevalue_{name}_healthy": (HEALTHY, copy.trouble is None) for name, copy in copies.items()},
+        gauges=lambda: {f"onevalue_{name}_healthy": (HEALTHY, copy.problem is None) for name, copy in copies.items()},
         written=lambda: gatherResults([copy.written() for copy in copies.values()], consumeErrors=True),
     )

@@ -57,7 +57,7 @@ class InTheWayError(OSError):
     """What stands there cannot be replaced, or not by this user. The message says what to do."""
 
 
-class Outcome(Enum):
+class FileResult(Enum):
     """What a thread has found or done."""
 
     SHOWN = auto()  # the file shows the state already
@@ -81,7 +81,7 @@ class ValueFile(Service):
         path: from `node.copy_paths.check_path`.
 
     Attributes:
-        trouble: why the file does not show the value; None if it does.
+        problem: why the file does not show the value; None if it does.
 
     Another layout overrides `name`, `write`, `shows`, `mark` and `is_there`.
     """
@@ -93,10 +93,10 @@ class ValueFile(Service):
         self._reactor = reactor
         self._store = store
         self._path = path
-        self.trouble: str | None = None
+        self.problem: str | None = None
         self._written: State | None = None  # what the file shows, as far as is known
         self._tried: State | None = None  # the newest state that was to be written
-        self._known: tuple[State, Mark | None, Outcome] | None = None  # of the last look; only the thread uses it
+        self._known: tuple[State, Mark | None, FileResult] | None = None  # of the last look; only the thread uses it
         self._leaves = False  # the file of somebody else stays
         self._busy = False
         self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
@@ -162,8 +162,8 @@ class ValueFile(Service):
         """Return what /v1/status shows: path, healthy, trouble, and the tag of the state that the file shows."""
         return {
             "path": str(self._path),
-            "healthy": self.trouble is None,
-            "trouble": self.trouble,
+            "healthy": self.problem is None,
+            "trouble": self.problem,
             "tag": None if self._written is None else self._written.tag,
         }
 
@@ -187,46 +187,46 @@ class ValueFile(Service):
         kept = keeping.addCallback(self._done, state).addErrback(self._failed)
         kept.addCallback(self._ended).addErrback(self._log_bug)
 
-    def _keep(self, state: State) -> Outcome:
+    def _keep(self, state: State) -> FileResult:
         """Have the file show this state. Called in the thread."""
         mark = self.mark()
         if self._known is not None and self._known[:2] == (state, mark):
             return self._known[2]
         self._known = None
         if self.shows(state):
-            outcome = Outcome.SHOWN
+            outcome = FileResult.SHOWN
         elif state.generation == 0 and self.is_there():
-            outcome = Outcome.LEFT
+            outcome = FileResult.LEFT
         else:
             self.write(state)
-            return Outcome.WRITTEN  # the next look finds out whether somebody has changed it right after that
+            return FileResult.WRITTEN  # the next look finds out whether somebody has changed it right after that
         self._known = state, mark, outcome  # the mark is older than the look at the content, so no change is missed
         return outcome
 
-    def _done(self, outcome: Outcome, state: State) -> None:
-        if outcome is Outcome.LEFT and not self._leaves:
+    def _done(self, outcome: FileResult, state: State) -> None:
+        if outcome is FileResult.LEFT and not self._leaves:
             self._log.info("{path} stays as it is until somebody writes a value", path=str(self._path))
-        self._leaves = outcome is Outcome.LEFT
-        if outcome is Outcome.WRITTEN and state == self._written:  # trouble until a look finds it as it was written
+        self._leaves = outcome is FileResult.LEFT
+        if outcome is FileResult.WRITTEN and state == self._written:  # trouble until a look finds it as it was written
             self._backoff.failed(at_least_s=LOOK_INTERVAL_S)
-            self._set_trouble("somebody else had removed or changed it. It was written again", "was changed")
+            self._set_problem("somebody else had removed or changed it. It was written again", "was changed")
             return
         self._written = None if self._leaves else state
-        if self.trouble is not None:
+        if self.problem is not None:
             self._log.info("{path}: the {name} is up to date again", path=str(self._path), name=self.name)
-        self.trouble = None
+        self.problem = None
         self._backoff.reset()
 
     def _failed(self, failure: Failure) -> None:
         if failure.check(UnfitStateError):
             self._backoff.reset()
-            self._set_trouble(f"{failure.getErrorMessage()}. What was there stays")
+            self._set_problem(f"{failure.getErrorMessage()}. What was there stays")
             return
         if not failure.check(OSError):
             self._log_bug(failure)
         self._backoff.failed()
         remedy = "" if failure.check(InTheWayError) else f". {REMEDY}"
-        self._set_trouble(f"{reason(failure.value)}{remedy}; it tries again")
+        self._set_problem(f"{reason(failure.value)}{remedy}; it tries again")
 
     def _is_late(self) -> None:
         if not self._late:
@@ -238,13 +238,13 @@ class ValueFile(Service):
         self._late = True
 
     def _is_slow(self) -> None:
-        self._set_trouble(f"the disk has not answered for {SLOW_S:g} s. {REMEDY}; it tries again")
+        self._set_problem(f"the disk has not answered for {SLOW_S:g} s. {REMEDY}; it tries again")
 
-    def _set_trouble(self, why: str, what: str = "cannot be written") -> None:
-        trouble = f"{self._path}: {why}"
-        if trouble != self.trouble:
-            self._log.error("The {name} {what}. {trouble}", name=self.name, what=what, trouble=trouble)
-        self.trouble = trouble
+    def _set_problem(self, why: str, what: str = "cannot be written") -> None:
+        problem = f"{self._path}: {why}"
+        if problem != self.problem:
+            self._log.error("The {name} {what}. {problem}", name=self.name, what=what, problem=problem)
+        self.problem = problem
 
     def _ended(self, _: None) -> None:
         """Write a new value now. Else look, or try again, after a pause."""

@@ -20,16 +20,16 @@ class Arrivals:
 
     Attributes:
         merges: number of accepted states by source; own writes have `Source.SET`.
-        spread: seconds from a write on another node to its arrival here, by the wall clocks of the two hosts.
+        replicator: seconds from a write on another node to its arrival here, by the wall clocks of the two hosts.
     """
 
     def __init__(self, store: Store, wall_clock: Callable[[], float]) -> None:
         self.merges = dict.fromkeys(Source, 0)
-        self.spread = Histogram(SPREAD_BOUNDS_S)
+        self.replicator = Histogram(SPREAD_BOUNDS_S)
         self._wall_clock = wall_clock
         store.observe(self._changed)
 
     def _changed(self, change: Change) -> None:
         self.merges[change.source] += 1
         if change.source in _FRESH and change.new.time:
-            self.spread.observe(max(0.0, self._wall_clock() - change.new.time))  # the other clock may be ahead
+            self.replicator.observe(max(0.0, self._wall_clock() - change.new.time))  # the other clock may be ahead

@@ -127,7 +127,7 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
     yield _gauge(
         "onevalue_changes_lost", "Unresolved conflicts, plus merges that may have lost unlisted changes.", lost
     )
-    yield _gauge("onevalue_learning", "1: this node still asks the others for the value.", context.spread.learning)
+    yield _gauge("onevalue_learning", "1: this node still asks the others for the value.", context.replicator.learning)
 
 
 def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
@@ -139,7 +139,7 @@ def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
     yield _histogram(
         "onevalue_spread_seconds",
         "Time from a write at another node to its arrival here, by the wall clocks of the two hosts.",
-        arrivals.spread,
+        arrivals.replicator,
     )
 
 
@@ -151,11 +151,11 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     health = context.health.health()
     yield _gauge("onevalue_hosts_expected", "Hosts that should be there.", health.hosts.count)
     yield _gauge("onevalue_hosts_up", "Those of them that are up.", health.hosts.up)
-    troubles = GaugeMetricFamily(
+    problems = GaugeMetricFamily(
         "onevalue_troubles", "What is wrong with this host or another one, as far as it is known.", labels=["where"]
     )
-    here = sum(trouble.here for trouble in health.troubles)
-    yield _rows(troubles, [(["here"], here), (["elsewhere"], len(health.troubles) - here)])
+    here = sum(problem.here for problem in health.problems)
+    yield _rows(problems, [(["here"], here), (["elsewhere"], len(health.problems) - here)])
     suspects = sum(m.suspect for m in members)
     yield _gauge("onevalue_members_suspect", "Members that are alive, but suspected to have failed.", suspects)
     yield _gauge(
@@ -195,13 +195,13 @@ def _packets(figures: EngineFigures) -> Iterator[Metric]:
 
 
 def _events(context: Context, figures: EngineFigures) -> Iterator[Metric]:
-    spread = context.spread.counters
-    counters = {**figures.counters, **spread}
+    replicator = context.replicator.counters
+    counters = {**figures.counters, **replicator}
     malformed = CounterMetricFamily("onevalue_malformed", "Messages that could not be read, by kind.", labels=["kind"])
     yield _rows(malformed, (([kind], counters[kind]) for kind in MALFORMED if kind in counters))
     for name, meaning, events in (
         ("onevalue_gossip_events", "Other events of gossip.", figures.counters),
-        ("onevalue_exchange_events", "Other events of spreading the value.", spread),
+        ("onevalue_exchange_events", "Other events of spreading the value.", replicator),
     ):
         family = CounterMetricFamily(name, meaning, labels=["event"])
         yield _rows(family, (([event], count) for event, count in events.items() if event not in OF_THEIR_OWN))
@@ -211,7 +211,7 @@ def _journal(context: Context) -> Iterator[Metric]:
     status = context.journal.status()
     if status["kind"] == "none":
         return
-    yield _gauge("onevalue_journal_healthy", "1: the last transaction succeeded.", context.journal.trouble is None)
+    yield _gauge("onevalue_journal_healthy", "1: the last transaction succeeded.", context.journal.problem is None)
     yield _gauge(
         "onevalue_journal_behind", "1: some states from other nodes are not on disk yet.", bool(status["behind"])
     )

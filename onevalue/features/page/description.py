@@ -1,6 +1,6 @@
 """What the OpenAPI description says of the live page."""
 
-from onevalue.features.page.facts import NOTHING_WRONG
+from onevalue.features.page.topics import NOTHING_WRONG
 from onevalue.web.openapi.components import answer, text_answer
 from onevalue.web.openapi.document import operation
 from onevalue.web.openapi.schemas import (

@@ -2,7 +2,7 @@
 
 from onevalue.features.page.description import description
 from onevalue.features.page.files import PageRoutes
-from onevalue.features.page.lookout import Lookout
+from onevalue.features.page.live_feed import LiveFeed
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -12,6 +12,6 @@ from onevalue.node.world import World
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
     """Return the routes of the live page."""
     return Feature(
-        routes=lambda context, http: [PageRoutes(), Lookout(context, http.watchers, http.left_off)],
+        routes=lambda context, http: [PageRoutes(), LiveFeed(context, http.watchers, http.left_off)],
         description=description,
     )

@@ -1,6 +1,6 @@
 """What clients of Redis may say to a node, and what they hear: the value is one key.
 
-`Session` is one client, without its connection: it takes the words of a request and returns the reply.
+`RedisSession` is one client, without its connection: it takes the words of a request and returns the reply.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -29,7 +29,7 @@ LARGE_VALUE_SIZE: Final = 16 * 1024
 """Bytes from which on a SET waits for its turn, as a large body of HTTP does: to parse it may take 50 ms."""
 
 
-class Session(Listener):
+class RedisSession(Listener):
     """One client.
 
     Args:
@@ -348,7 +348,7 @@ class Command:
     """
 
     label: str
-    run: "Callable[[Session, Sequence[bytes]], Reply | Deferred[Reply]]"
+    run: "Callable[[RedisSession, Sequence[bytes]], Reply | Deferred[Reply]]"
     least: int = 0
     most: int = ARGUMENTS_MAX
     needs: Right | None = Right.READ
@@ -357,39 +357,39 @@ class Command:
 COMMANDS: Final[Mapping[bytes, Command]] = {
     each.label.upper().encode(): each
     for each in (
-        Command("get", Session.get, 1, 1),
-        Command("set", Session.set, 2, needs=Right.WRITE),
-        Command("mget", Session.mget, 1, NAMES_MAX),
-        Command("strlen", Session.strlen, 1, 1),
-        Command("exists", Session.exists, 1),
-        Command("type", Session.type_of, 1, 1),
-        Command("ttl", Session.ttl, 1, 1),
-        Command("pttl", Session.ttl, 1, 1),
-        Command("keys", Session.keys, 1, 1),
-        Command("scan", Session.scan, 1),
-        Command("dbsize", Session.dbsize, 0, 0),
-        Command("hget", Session.hget, 2, 2),
-        Command("hgetall", Session.hgetall, 1, 1),
-        Command("del", Session.delete, 1, needs=Right.WRITE),
-        Command("watch", Session.watch, 1),
-        Command("multi", Session.multi, 0, 0),
-        Command("exec", Session.exec, 0, 0),
-        Command("discard", Session.discard, 0, 0),
-        Command("subscribe", Session.subscribe, 1),
-        Command("psubscribe", Session.psubscribe, 1),
-        Command("unsubscribe", Session.unsubscribe),
-        Command("punsubscribe", Session.punsubscribe),
-        Command("publish", Session.publish, 2, 2, needs=Right.WRITE),
-        Command("hello", Session.hello, needs=None),
-        Command("auth", Session.auth, 1, 2, needs=None),
-        Command("client", Session.client, 1),
-        Command("ping", Session.ping, 0, 1),
-        Command("echo", Session.echo, 1, 1),
-        Command("select", Session.select, 1, 1),
-        Command("info", Session.info),
-        Command("command", Session.command),
-        Command("reset", Session.reset, 0, 0, needs=None),
-        Command("quit", Session.quit, needs=None),
+        Command("get", RedisSession.get, 1, 1),
+        Command("set", RedisSession.set, 2, needs=Right.WRITE),
+        Command("mget", RedisSession.mget, 1, NAMES_MAX),
+        Command("strlen", RedisSession.strlen, 1, 1),
+        Command("exists", RedisSession.exists, 1),
+        Command("type", RedisSession.type_of, 1, 1),
+        Command("ttl", RedisSession.ttl, 1, 1),
+        Command("pttl", RedisSession.ttl, 1, 1),
+        Command("keys", RedisSession.keys, 1, 1),
+        Command("scan", RedisSession.scan, 1),
+        Command("dbsize", RedisSession.dbsize, 0, 0),
+        Command("hget", RedisSession.hget, 2, 2),
+        Command("hgetall", RedisSession.hgetall, 1, 1),
+        Command("del", RedisSession.delete, 1, needs=Right.WRITE),
+        Command("watch", RedisSession.watch, 1),
+        Command("multi", RedisSession.multi, 0, 0),
+        Command("exec", RedisSession.exec, 0, 0),
+        Command("discard", RedisSession.discard, 0, 0),
+        Command("subscribe", RedisSession.subscribe, 1),
+        Command("psubscribe", RedisSession.psubscribe, 1),
+        Command("unsubscribe", RedisSession.unsubscribe),
+        Command("punsubscribe", RedisSession.punsubscribe),
+        Command("publish", RedisSession.publish, 2, 2, needs=Right.WRITE),
+        Command("hello", RedisSession.hello, needs=None),
+        Command("auth", RedisSession.auth, 1, 2, needs=None),
+        Command("client", RedisSession.client, 1),
+        Command("ping", RedisSession.ping, 0, 1),
+        Command("echo", RedisSession.echo, 1, 1),
+        Command("select", RedisSession.select, 1, 1),
+        Command("info", RedisSession.info),
+        Command("command", RedisSession.command),
+        Command("reset", RedisSession.reset, 0, 0, needs=None),
+        Command("quit", RedisSession.quit, needs=None),
     )
 }
 """All commands by their names in capitals."""

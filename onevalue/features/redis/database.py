@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from onevalue.common.errors import OneValueError
-from onevalue.common.scheduler import Turns
+from onevalue.common.scheduler import Scheduler
 from onevalue.common.secret_files import Tokens
 from onevalue.document.values import bare_text
 from onevalue.features.redis.resp import Reply
@@ -41,7 +41,7 @@ class Database:
 
     store: Store
     writer: Writer
-    turns: Turns
+    turns: Scheduler
     tokens: Callable[[], Tokens | None]
     version: str
     listeners: dict[Any, None] = field(default_factory=dict)

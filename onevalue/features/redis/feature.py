@@ -4,7 +4,7 @@ from functools import partial
 
 from onevalue import __version__
 from onevalue.common.addresses import is_loopback
-from onevalue.common.scheduler import Turns
+from onevalue.common.scheduler import Scheduler
 from onevalue.common.types import Address, host_port
 from onevalue.features.redis.database import Database
 from onevalue.features.redis.server import RedisService
@@ -21,7 +21,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     database = Database(
         store=parts.store,
         writer=parts.writer,
-        turns=Turns(world.reactor),
+        turns=Scheduler(world.reactor),
         tokens=lambda: world.access.tokens,
         version=__version__,
     )

@@ -17,11 +17,11 @@ from zope.interface import implementer
 from onevalue.common.errors import NotReadyError, OneValueError, RemoteProtocolError
 from onevalue.common.host_counts import HostCounts
 from onevalue.common.logs import LimitedLog
-from onevalue.common.scheduler import RequestTime, Rounds, cancel
+from onevalue.common.scheduler import FanOut, RequestTime, cancel
 from onevalue.common.secret_files import Right, agree
 from onevalue.common.services import ClientsService
 from onevalue.common.types import Address, Reactor
-from onevalue.features.redis.commands import Session
+from onevalue.features.redis.commands import RedisSession
 from onevalue.features.redis.database import Database, RefusalError
 from onevalue.features.redis.resp import Reply, Requests, encode, encode_error
 
@@ -77,7 +77,7 @@ class RedisService(ClientsService):
         self.hosts = HostCounts()
         self.incomplete_size = 0
         self._tokens = database.tokens()
-        self._telling: Rounds[Session] = Rounds(reactor, lambda: database.listeners, self._tell)
+        self._telling: FanOut[RedisSession] = FanOut(reactor, lambda: database.listeners, self._tell)
         database.store.observe(lambda _: self._telling.news() if database.listeners else None)
 
     def tokens_changed(self) -> None:
@@ -102,7 +102,7 @@ class RedisService(ClientsService):
             return None
         return Connection(self)
 
-    def _tell(self, session: Session) -> None:
+    def _tell(self, session: RedisSession) -> None:
         connection = self.connections.get(session)
         if connection is not None:
             connection.tell()
@@ -121,7 +121,7 @@ class Connection(Protocol):
 
     def __init__(self, service: RedisService) -> None:
         self._service = service
-        self._session = Session(service.database, self._expect_token)
+        self._session = RedisSession(service.database, self._expect_token)
         self._requests = Requests()
         self._size = 0  # bytes of it that count in `service.incomplete_size`
         self._busy = False  # an answer will come later

@@ -7,18 +7,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TextIO
 
+from onevalue.cli.assignment_checks import mistakes_in, reject_mistakes
 from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
-from onevalue.cli.cautions import tell_cautions, tell_missed
 from onevalue.cli.changes import credit
+from onevalue.cli.flag_warnings import tell_cautions, tell_missed
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
-from onevalue.cli.slips import refuse_slips, slips_in
-from onevalue.cli.typed import SET, whole_value
-from onevalue.cli.verb import CommandError, Exit, UsageError, Verb, seconds
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, seconds
+from onevalue.cli.value_arguments import SET, whole_value
 from onevalue.cli.writing import add_message_option, author
-from onevalue.client.answers import document_of
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import document_of
 from onevalue.client.write_request import write_request
 from onevalue.common.errors import (
     ClientError,
@@ -32,7 +32,7 @@ from onevalue.document.values import Value, is_same
 from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
 )
-from onevalue.features.rollouts.rolling import BACK, STAGES_DEFAULT, Rolling
+from onevalue.features.rollouts.rolling import BACK, STAGES_DEFAULT, RunningRollout
 from onevalue.features.rollouts.writes_by_id import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.state import State
@@ -105,13 +105,13 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         new = _new_value(options.value, assignments, before.value, err)
     except (UsageError, CommandError) as error:
         raise type(error)(_in_stages(str(error))) from None
-    rolling = Rolling.prepare(nodes, before, new, options, err)
+    rolling = RunningRollout.prepare(nodes, before, new, options, err)
     told = io.StringIO()
     tell_cautions(rolling.new, "this is rolled out", told, before=before.value)
     missed = tell_missed(assignments, before.value, told)
     others = [each for each in assignments if each not in missed]
     told.writelines(
-        f"onevalue: this is rolled out, and {each}\n" for each in slips_in(others, before.value, new_parts=False)
+        f"onevalue: this is rolled out, and {each}\n" for each in mistakes_in(others, before.value, new_parts=False)
     )
     err.write(_in_stages(told.getvalue()))
     return rolling.carry_out()
@@ -159,7 +159,7 @@ def _in_stages(advice: str) -> str:
 def _new_value(texts: Sequence[str], assignments: Sequence[Assignment], old: Value, err: TextIO) -> dict[str, Value]:
     """Return the value that the arguments describe. Raise UsageError if it cannot be rolled out."""
     if assignments:
-        refuse_slips(assignments, old)
+        reject_mistakes(assignments, old)
         new = patched(old, patch_of(assignments, old))
     else:
         new = whole_value(texts, err)
@@ -170,4 +170,4 @@ def _new_value(texts: Sequence[str], assignments: Sequence[Assignment], old: Val
     return new
 
 
-ROLLOUT = Verb(add_rollout_options, rollout)
+ROLLOUT = Subcommand(add_rollout_options, rollout)

@@ -5,7 +5,7 @@ from functools import partial
 from onevalue.features.rollouts.description import description
 from onevalue.features.rollouts.heartbeats import Heartbeats
 from onevalue.features.rollouts.routes import RolloutRoutes
-from onevalue.features.rollouts.service import RolloutReturn
+from onevalue.features.rollouts.service import AutoRollback
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
@@ -17,7 +17,7 @@ HOSTS = "Hosts that have the new value of a rollout; 0 without one."
 
 def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
     """Return the routes, and what takes a rollout back that fails on this host."""
-    way_back = RolloutReturn(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
+    way_back = AutoRollback(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
     return Feature(
         services=[way_back],
         routes=lambda context, http: [RolloutRoutes(context, http.writes, world.wall_clock), Heartbeats(context)],

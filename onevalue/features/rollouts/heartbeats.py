@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from klein import Klein
 from twisted.web.iweb import IRequest
 
-from onevalue.common.escaping import harmless
-from onevalue.common.problems import Trouble
-from onevalue.store.heartbeats import FORGOTTEN_AFTER_S, STATES, Monitor
+from onevalue.common.escaping import escape_controls
+from onevalue.common.problems import Problem
+from onevalue.store.heartbeats import FORGOTTEN_AFTER_S, STATES, WatcherMonitor
 from onevalue.store.state import shortened
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
@@ -31,7 +31,7 @@ class Heartbeats:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._monitor = Monitor(context.clock.seconds, lambda: context.store.here.value_tag)
+        self._monitor = WatcherMonitor(context.clock.seconds, lambda: context.store.here.value_tag)
         context.health.checks.append(self.problems)
 
     def add_to(self, app: Klein) -> None:
@@ -41,16 +41,16 @@ class Heartbeats:
     def heartbeat(self, request: IRequest) -> bytes:
         """Record the state of a watcher."""
         body = Body(request, ("id", "program", "state"))
-        watcher_id, program = (shortened(harmless(body.text(name)), NAME_SIZE_MAX) for name in ("id", "program"))
+        watcher_id, program = (shortened(escape_controls(body.text(name)), NAME_SIZE_MAX) for name in ("id", "program"))
         if (state := body.text("state")) not in STATES:
             raise ProblemError(400, f"state must be one of {', '.join(STATES)}")
         self._monitor.take(watcher_id, program, state)
         return answer_json(request, {})
 
-    def problems(self) -> Iterator[Trouble]:
+    def problems(self) -> Iterator[Problem]:
         """Yield a problem for each stuck program."""
         host = self._context.name
         for program, why in dict.fromkeys(self._monitor.stuck()):
             if why != "failing" or self._context.fleet.why_failed(host) is None:  # else /v1/applied has reported it
                 what, remedy = _PROBLEMS[why]
-                yield Trouble(f"`watch --exec {program}` on {host} {what}", remedy, here=True)
+                yield Problem(f"`watch --exec {program}` on {host} {what}", remedy, here=True)

@@ -5,11 +5,11 @@
 
 from collections.abc import Collection
 
-from onevalue.client.answers import Document, document_of
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
-from onevalue.health.node_status import Holding, decode_holding
+from onevalue.health.node_status import HostStatus, decode_host_status
 
 QUERY_TIME_S = 2.0
 """Seconds in which the members answer a question."""
@@ -27,17 +27,17 @@ def members_of(nodes: Nodes) -> list[Document]:
         raise RemoteProtocolError("the answer is no list of members") from None
 
 
-def ask(nodes: Nodes) -> dict[str, Holding]:
+def ask(nodes: Nodes) -> dict[str, HostStatus]:
     """Ask all members what they hold. Return the answers of those that know rollouts, by name. Raise as `Nodes.ask`."""
     question = {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}
     answers = document_of(nodes.ask("/v1/query", question, QUERY_TIME_S)).get("answers") or ()
-    found = {str(each.get("from")): decode_holding(each.get("payload") or "") for each in answers}
+    found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in answers}
     return {name: each for name, each in found.items() if each is not None and each.knows_stages}
 
 
-def ask_often(nodes: Nodes, names: Collection[str]) -> dict[str, Holding]:
+def ask_often(nodes: Nodes, names: Collection[str]) -> dict[str, HostStatus]:
     """Ask until all of these members have answered, or QUESTIONS_MAX times."""
-    answers: dict[str, Holding] = {}
+    answers: dict[str, HostStatus] = {}
     for _ in range(QUESTIONS_MAX):
         answers |= ask(nodes)
         if answers.keys() >= set(names):

@@ -12,7 +12,7 @@ from typing import Any, TypeAlias
 
 from onevalue.common.errors import OneValueError
 from onevalue.document.values import Value, canonical, tag_of
-from onevalue.health.node_status import Holding
+from onevalue.health.node_status import HostStatus
 from onevalue.store.state import ERA_SIZE, generation_of
 
 TAKEN_BACK = "rollout taken back: "
@@ -50,8 +50,8 @@ class Observe:
 
 
 @dataclass(frozen=True, slots=True)
-class Ask:
-    """Step: ask all members. The outcome is a `Cluster`. `silent` are the hosts whose answers are waited for."""
+class QueryMembers:
+    """Step: query all members, which yields `MemberResponses`. `silent` are the hosts still awaited."""
 
     silent: tuple[str, ...] = ()
 
@@ -62,22 +62,22 @@ class Finish:
 
 
 @dataclass(frozen=True, slots=True)
-class TakeBack:
+class RollBack:
     """Step: let programs on all hosts read the old value again."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
-class Stop:
+class Abort:
     """Step: do nothing more. Somebody else has written, and that has ended the rollout."""
 
 
-Step: TypeAlias = Begin | Observe | Ask | Finish | TakeBack | Stop
+Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack | Abort
 
 
 @dataclass(frozen=True, slots=True)
-class Cluster:
+class MemberResponses:
     """What the members have answered.
 
     Attributes:
@@ -87,7 +87,7 @@ class Cluster:
     """
 
     now: float
-    answers: Mapping[str, Holding]
+    answers: Mapping[str, HostStatus]
     left: Collection[str] = field(default=())
 
 
@@ -147,15 +147,15 @@ class _Goal:
     tag: str
     next_tag: str
 
-    def is_ended_by(self, answer: Holding) -> bool:
+    def is_ended_by(self, answer: HostStatus) -> bool:
         return not self.rollout_id and generation_of(answer.tag) > generation_of(self.tag) and not self.is_held(answer)
 
-    def is_held(self, answer: Holding) -> bool:
+    def is_held(self, answer: HostStatus) -> bool:
         if self.rollout_id:
             return answer.rollout == self.rollout_id
         return without_era(answer.tag) == without_era(self.tag)
 
-    def works(self, answer: Holding) -> bool | None:
+    def works(self, answer: HostStatus) -> bool | None:
         if self.rollout_id:
             return answer.works
         return answer.report.ok if answer.report is not None and answer.report.etag == self.next_tag else None
@@ -187,7 +187,7 @@ def plan(
         added = [name for name in on if name not in before]
         why = yield from _doubt(on, added, hosts, reporting, _Goal(rollout_id, tag, next_tag), checked)
         if why is not None:
-            yield TakeBack(why) if why else Stop()
+            yield RollBack(why) if why else Abort()
             return
         before = on
     yield Finish()
@@ -212,9 +212,9 @@ def _doubt(
     """
     silent: tuple[str, ...] = ()
     until: float | None = None
-    heard: dict[str, tuple[float, Holding]] = {}
+    heard: dict[str, tuple[float, HostStatus]] = {}
     while True:
-        cluster: Cluster = yield Ask(silent)
+        cluster: MemberResponses = yield QueryMembers(silent)
         heard.update({name: (cluster.now, answer) for name, answer in cluster.answers.items()})
         answers = {name: answer for name, (at, answer) in heard.items() if cluster.now - at <= ANSWER_AGE_MAX_S}
         if any(map(goal.is_ended_by, answers.values())):
@@ -226,13 +226,13 @@ def _doubt(
             continue
         until = cluster.now + ANSWER_TIME_MAX_S if until is None else until
         there = [name for name in on if name in added or name not in cluster.left]
-        troubles = {name: _trouble(answers.get(name), name in reporting, goal) for name in there}
-        found = next((f"{name} {trouble}" for name, trouble in troubles.items() if trouble), None)
+        problems = {name: _problem(answers.get(name), name in reporting, goal) for name in there}
+        found = next((f"{name} {problem}" for name, problem in problems.items() if problem), None)
         if checked is not None or found is None or cluster.now >= until:
             return checked or found
 
 
-def _trouble(answer: Holding | None, reports: bool, goal: _Goal) -> str:
+def _problem(answer: HostStatus | None, reports: bool, goal: _Goal) -> str:
     """Return why a host of the stage is not known to work with the new value; "" if it does."""
     if answer is None:
         return "does not answer"

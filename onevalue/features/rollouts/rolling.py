@@ -12,13 +12,13 @@ from difflib import get_close_matches
 from typing import Any, TextIO
 
 from onevalue.cli.changes import changes, credit
+from onevalue.cli.exec_errors import why_failed, why_missing, why_not_begun
 from onevalue.cli.fleet import ANSWERS_TIME_S, fleet_of
-from onevalue.cli.program import why_failed, why_missing, why_not_begun
-from onevalue.cli.running import handling, inherited
-from onevalue.cli.text import span, write_json
-from onevalue.cli.verb import CommandError, Exit, UsageError, printable
-from onevalue.client.answers import Reading, document_of, reading, reading_of
+from onevalue.cli.program_runner import handling, inherited
+from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable
+from onevalue.cli.terminal import span, write_json
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of, reading, reading_of
 from onevalue.common.errors import (
     ClientError,
     ConditionFailedError,
@@ -35,21 +35,21 @@ from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
     FAILS,
     TAKEN_BACK,
-    Ask,
+    Abort,
     Begin,
-    Cluster,
     EmptyStageError,
     Finish,
+    MemberResponses,
     Observe,
-    Stop,
-    TakeBack,
+    QueryMembers,
+    RollBack,
     plan,
     stages_of,
     unmatched_stages,
 )
 from onevalue.features.rollouts.writes import WritesByTag
 from onevalue.features.rollouts.writes_by_id import WritesById
-from onevalue.health.node_status import Holding
+from onevalue.health.node_status import HostStatus
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 
@@ -72,7 +72,7 @@ class _EndedError(BaseException):
 
 
 @dataclass
-class Rolling:
+class RunningRollout:
     """A rollout under way.
 
     Attributes:
@@ -100,7 +100,7 @@ class Rolling:
     @classmethod
     def prepare(
         cls, nodes: Nodes, before: Reading, new: dict[str, Value], options: argparse.Namespace, err: TextIO
-    ) -> "Rolling":
+    ) -> "RunningRollout":
         """Look at the cluster, and find the hosts of all stages. Write nothing.
 
         Raises:
@@ -180,13 +180,13 @@ class Rolling:
                     outcome = self._begin(on)
                 case Observe():
                     outcome = self._observe()
-                case Ask(silent):
+                case QueryMembers(silent):
                     outcome = self._cluster(silent)
                 case Finish():
                     return self._finish()
-                case TakeBack(why):
+                case RollBack(why):
                     raise CommandError(why)
-                case Stop():
+                case Abort():
                     self._wait(ANSWER_TIME_MAX_S)  # the node that is asked may not have the newer state yet
                     return self._overtaken(self.nodes.whole())
 
@@ -242,13 +242,13 @@ class Rolling:
                 self.writes.hear(reading(answer))
                 time.sleep(min(left_s, ASK_PAUSE_S))  # another key has changed, or this node is behind
 
-    def _cluster(self, silent: Sequence[str]) -> Cluster:
+    def _cluster(self, silent: Sequence[str]) -> MemberResponses:
         """Ask all members, and say for whom the rollout waits."""
         if silent:
             names = " ".join(silent)
             self._say(f"Waiting, and writing nothing, until these hosts answer or have left: {names}", once=True)
         time.sleep(ASK_PAUSE_S)
-        answers: Mapping[str, Holding] = {}
+        answers: Mapping[str, HostStatus] = {}
         left: list[str] = []
         with suppress(UnreachableError):
             answers = ask(self.nodes)
@@ -256,7 +256,7 @@ class Rolling:
                 self.writes.hear(self.nodes.whole())
             present = {each["name"] for each in members_of(self.nodes) if each["status"] != "left"}
             left = [name for name in self.hosts if name not in present]
-        return Cluster(time.monotonic(), answers, left)
+        return MemberResponses(time.monotonic(), answers, left)
 
     _said = ""
 

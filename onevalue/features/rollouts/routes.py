@@ -11,7 +11,7 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import EVENT_NAME, HTTP_TAG, VERSION_TAG, QueryRequest
 from onevalue.document.values import Value
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
-from onevalue.health.node_status import decode_holding
+from onevalue.health.node_status import decode_host_status
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import Stage, UnfitRolloutError
@@ -103,7 +103,7 @@ class RolloutRoutes:
     async def _can_read(self, names: Collection[str]) -> bool:
         """Return whether one of these hosts can have a new value before all others. Who does not answer perhaps can."""
         context, membership = self._context, self._context.membership
-        if context.name in names or context.writer.not_ready or membership.trouble():
+        if context.name in names or context.writer.not_ready or membership.problem():
             return True  # a node that is not ready may not know the members yet, and the writer says why
         nodes = [each for each in membership.members() if each.name in names and HTTP_TAG in each.tags]
         if any(VERSION_TAG in each.tags for each in nodes):
@@ -114,7 +114,7 @@ class RolloutRoutes:
             asked = await membership.query(QueryRequest(EVENT_NAME, timeout_s=ASK_TIME_MAX_S))
         except LocalProtocolError:  # too many queries are under way
             return True
-        holdings = {name: decode_holding(answer) for name, answer in asked.answers}
+        holdings = {name: decode_host_status(answer) for name, answer in asked.answers}
         old = [name for name, each in holdings.items() if each is None or not each.knows_stages]
         return any(each.name not in old for each in nodes)
 

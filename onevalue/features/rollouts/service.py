@@ -23,7 +23,7 @@ ANONYMOUS_REASON = "a client without a token reported a failure; see that node's
 """Replaces the reason in the history, which only clients with a token may write to."""
 
 
-class RolloutReturn(Service):
+class AutoRollback(Service):
     """Looks at each report and after each change of the value, and writes the return.
 
     So the return is repeated if a stage was written at the same moment.

@@ -7,9 +7,9 @@ response was lost, or that was interrupted, may still be committed later. `resto
 import time
 
 from onevalue.cli.writing import author
-from onevalue.client.answers import Document, Reading, reading, reading_of
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Reading, reading, reading_of
 from onevalue.client.write_request import write_request
 from onevalue.common.errors import (
     ClientError,

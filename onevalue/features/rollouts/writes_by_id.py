@@ -14,9 +14,9 @@ from urllib.parse import parse_qsl, urlencode
 
 from onevalue.cli.history import entries_in
 from onevalue.cli.writing import author
-from onevalue.client.answers import Reading, document_of, reading, reading_of
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of, reading, reading_of
 from onevalue.client.write_request import write_request
 from onevalue.common.errors import (
     ClientError,

@@ -19,16 +19,16 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import decode_key
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME
-from onevalue.common.scheduler import Turns, cancel, next_turn
-from onevalue.features.serf_rpc.log_monitor import Monitor, level_of
-from onevalue.features.serf_rpc.sessions import EventFilter, MemberFilter, Session, Subscriptions, rpc_member
+from onevalue.common.scheduler import Scheduler, cancel, next_turn
+from onevalue.features.serf_rpc.log_monitor import LogMonitor, level_of
+from onevalue.features.serf_rpc.sessions import EventFilter, MemberPatterns, RpcSession, Subscriptions, rpc_member
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.serf.keys import KeyAction
 from onevalue.gossip.serf.members import SerfMember
-from onevalue.gossip.serf.own_queries import Question
-from onevalue.gossip.serf_tools import Joined, QueryNews, SerfSide
+from onevalue.gossip.serf.own_queries import OutgoingQuery
+from onevalue.gossip.serf_tools import JoinResult, QueryNews, SerfSide
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 MEMBERS_PER_STEP: Final = 5
@@ -96,8 +96,8 @@ class Commands:
         *,
         reactor: IReactorTime,
         side: SerfSide,
-        monitor: Monitor,
-        turns: Turns,
+        monitor: LogMonitor,
+        turns: Scheduler,
         leave: Callable[[], Deferred[None]],
         stats: Callable[[], Mapping[str, Mapping[str, str]]],
         lines: LimitedLog,
@@ -122,7 +122,7 @@ class Commands:
             **{command: partial(self._change_keys, command) for command in _KEY_ACTIONS},
             "stats": self._send_stats,
         }
-        self._of_session: Mapping[str, Callable[[Session, int, Any], Answer]] = {
+        self._of_session: Mapping[str, Callable[[RpcSession, int, Any], Answer]] = {
             "stream": self._stream,
             "monitor": self._begin_monitor,
             "stop": self._stop,
@@ -130,7 +130,7 @@ class Commands:
             "respond": self._respond,
         }
 
-    async def run(self, command: str, session: Session, seq: int, body: Any) -> Reply:
+    async def run(self, command: str, session: RpcSession, seq: int, body: Any) -> Reply:
         """Carry a command out, in bounded time.
 
         Raises:
@@ -148,7 +148,7 @@ class Commands:
 
     def _members_filtered(self, body: rpc.MembersFiltered) -> Answer:
         try:
-            wanted = MemberFilter(body)
+            wanted = MemberPatterns(body)
         except ValueError as error:
             self._lines.info("an RPC client sent a wrong filter for members: {why}", why=str(error))
             raise HangUpError from None
@@ -196,25 +196,25 @@ class Commands:
         self._side.send_event(body.name, body.payload, coalesce=body.coalesce)
         return Reply()
 
-    def _query(self, session: Session, seq: int, body: rpc.Query) -> Answer:
+    def _query(self, session: RpcSession, seq: int, body: rpc.Query) -> Answer:
         session.check_queries()
         filters: list[NodeFilter | TagFilter] = [NodeFilter(body.filter_nodes)] if body.filter_nodes else []
         filters += [TagFilter(tag, expression) for tag, expression in body.filter_tags.items()]
         timeout_s = max(1, body.timeout_ns) / _NS if body.timeout_ns else None  # a negative one is over at once
-        question = Question(body.name, body.payload, filters, body.request_ack, body.relay_factor, timeout_s)
+        question = OutgoingQuery(body.name, body.payload, filters, body.request_ack, body.relay_factor, timeout_s)
         return Reply(then=_OwnQuery(self._reactor, self._side, question, session, seq).begin)
 
-    def _respond(self, session: Session, _: int, body: rpc.Respond) -> Answer:
+    def _respond(self, session: RpcSession, _: int, body: rpc.Respond) -> Answer:
         self._side.respond(session.received(body.query_id), body.payload)
         session.answered(body.query_id)
         return Reply()
 
-    def _stream(self, session: Session, seq: int, body: rpc.Stream) -> Answer:
+    def _stream(self, session: RpcSession, seq: int, body: rpc.Stream) -> Answer:
         session.check_stream(seq)
         wanted = EventFilter(body.kinds)
         return Reply(then=lambda: session.add_stream(seq, self._subscriptions.begin(wanted, session, seq)))
 
-    def _begin_monitor(self, session: Session, seq: int, body: rpc.Monitor) -> Answer:
+    def _begin_monitor(self, session: RpcSession, seq: int, body: rpc.Monitor) -> Answer:
         session.check_monitor()
         level_of(body.log_level)  # raises, if there is no such level
 
@@ -223,7 +223,7 @@ class Commands:
 
         return Reply(then=lambda: session.set_monitor(seq, self._monitor.begin(body.log_level, send)))
 
-    def _stop(self, session: Session, _: int, body: rpc.Stop) -> Answer:
+    def _stop(self, session: RpcSession, _: int, body: rpc.Stop) -> Answer:
         session.stop(body.seq)
         return Reply()
 
@@ -243,7 +243,9 @@ class Commands:
 class _OwnQuery:
     """A query that a client asks. Its records follow the response, though acks and answers may come before that."""
 
-    def __init__(self, reactor: IReactorTime, side: SerfSide, question: Question, session: Session, seq: int) -> None:
+    def __init__(
+        self, reactor: IReactorTime, side: SerfSide, question: OutgoingQuery, session: RpcSession, seq: int
+    ) -> None:
         self._reactor = reactor
         self._session = session
         self._seq = seq
@@ -281,7 +283,7 @@ def _query_record(news: events.QueryAcked | events.QueryAnswered) -> bytes:
     return rpc.encode(rpc.QueryRecord(news.sender, news.payload, rpc.RESPONSE))
 
 
-def _join_reply(joined: Joined) -> Reply:
+def _join_reply(joined: JoinResult) -> Reply:
     """Report an error only if no address answered, in the words of Serf's library for several errors."""
     body = rpc.encode(rpc.Joined(joined.count))
     if joined.count or not joined.errors:

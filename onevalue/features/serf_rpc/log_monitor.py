@@ -34,7 +34,7 @@ Watcher = Callable[[str], None]
 
 
 @implementer(ILogObserver)
-class Monitor:
+class LogMonitor:
     """An observer of Twisted's log. Watchers are called in the thread in which this object is made.
 
     Args:

@@ -26,12 +26,12 @@ from zope.interface import implementer
 from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import LocalProtocolError, OneValueError, RemoteProtocolError
 from onevalue.common.logs import LimitedLog
-from onevalue.common.scheduler import Turns, cancel, next_turn
+from onevalue.common.scheduler import Scheduler, cancel, next_turn
 from onevalue.common.services import STOP_GRACE_S, ClientsService
 from onevalue.common.types import Address, Reactor
 from onevalue.features.serf_rpc.commands import Commands, HangUpError, Reply, refusal
-from onevalue.features.serf_rpc.log_monitor import Monitor
-from onevalue.features.serf_rpc.sessions import Session
+from onevalue.features.serf_rpc.log_monitor import LogMonitor
+from onevalue.features.serf_rpc.sessions import RpcSession
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import ClientOutput, Incoming
 from onevalue.gossip.serf_tools import SerfSide
@@ -98,13 +98,13 @@ class RpcService(ClientsService):
         key: str = "",
     ) -> None:
         super().__init__(reactor, address, CONNECTIONS_MAX, EVENTS)
-        self.turns = Turns(reactor)
+        self.turns = Scheduler(reactor)
         self.lines = LimitedLog(self._log, reactor.seconds)
         self.key = _encoded(key)
         self.requests = dict.fromkeys(rpc.REQUESTS, 0)
         self._leave = leave
         self._leaving: Waiters[None] = Waiters()
-        self._monitor = Monitor(reactor)
+        self._monitor = LogMonitor(reactor)
         self.commands = Commands(
             reactor=reactor,
             side=side,
@@ -170,7 +170,7 @@ class RpcConnection(Protocol):
         self._service = service
         self._greeted = self._authenticated = self._ended = False
         self._deadline: IDelayedCall | None = None
-        self._session = Session(self._send_record, service.reactor.seconds)
+        self._session = RpcSession(self._send_record, service.reactor.seconds)
 
     # What Twisted calls
 

@@ -1,6 +1,6 @@
 """What a client of the agent RPC has under way: streams of events, a monitor of the log, and queries.
 
-`Session` keeps that for one client, within bounds. `Subscriptions` has the streams of all clients: the engine is
+`RpcSession` keeps that for one client, within bounds. `Subscriptions` has the streams of all clients: the engine is
 observed while there is a stream, and each event is encoded once for all clients whose filters let it through.
 
 DEPARTURE (uncoalesced): Serf collects events for a second or more, and tells several members in one record, and of user
@@ -33,7 +33,7 @@ Stop = Callable[[], None]
 """Ends a stream, a monitor or a query; no further record of it is sent."""
 
 
-class Session:
+class RpcSession:
     """One client.
 
     Args:
@@ -141,10 +141,10 @@ class Subscriptions:
 
     def __init__(self, side: SerfSide) -> None:
         self._side = side
-        self._streams: dict[object, tuple[EventFilter, Session, int]] = {}
+        self._streams: dict[object, tuple[EventFilter, RpcSession, int]] = {}
         self._stop_observing: Stop | None = None
 
-    def begin(self, wanted: "EventFilter", session: Session, seq: int) -> Stop:
+    def begin(self, wanted: "EventFilter", session: RpcSession, seq: int) -> Stop:
         """Send the client a record of each event that the filter lets through; return what ends the stream."""
         key = object()
         self._streams[key] = (wanted, session, seq)
@@ -189,7 +189,7 @@ class Subscriptions:
         for session, seq in subscribers:
             session.send_record(seq, data)
 
-    def _subscribers(self, kind: str, name: str) -> list[tuple[Session, int]]:
+    def _subscribers(self, kind: str, name: str) -> list[tuple[RpcSession, int]]:
         return [(session, seq) for wanted, session, seq in self._streams.values() if wanted.matches(kind, name)]
 
 
@@ -213,7 +213,7 @@ class EventFilter:
         return any(each in self._wanted for each in (("*", ""), (kind, ""), (kind, name)))
 
 
-class MemberFilter:
+class MemberPatterns:
     """Regular expressions for name, status and tags, each of which must match as a whole. A missing tag counts as "".
 
     Raises:

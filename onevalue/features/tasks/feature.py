@@ -38,7 +38,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         name=config.name,
         voters=config.task_voters,
         journal=journal,
-        calls=MemberCalls(parts.spread, partial(world.call_member, path=PATH)),
+        calls=MemberCalls(parts.replicator, partial(world.call_member, path=PATH)),
         rng=world.rng,
         new_id=world.new_id,
         sleeps=config.task_voters == config.voters,

@@ -2,30 +2,30 @@
 
 from collections.abc import Callable, Iterator
 
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.document.values import VALUE_SIZE_MAX
 from onevalue.features.consensus.decider import Decider
 from onevalue.features.tasks.register import MAKE_ROOM, NEARLY_FULL, TASKS_MAX, unexpired, usage
-from onevalue.health.checks import Observed
+from onevalue.health.checks import ObservedProblem
 
 
-def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending: str | None) -> Iterator[Trouble]:
+def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending: str | None) -> Iterator[Problem]:
     """Yield what is wrong with the voters. `pending` is why this voter does not take part yet."""
     host, readiness = decider.voting.me.name, decider.readiness
     away = [name for name in decider.voting.names if name != host and not is_present(name)]
     if away:
         who = f"task voter {away[0]} is" if len(away) == 1 else f"task voters {', '.join(away)} are"
-        yield Trouble(f"{who} down", f"start {', '.join(away)}, or correct --task-voters")
+        yield Problem(f"{who} down", f"start {', '.join(away)}, or correct --task-voters")
     if why := pending or (decider.votes and decider.running and decider.not_ready):
-        yield Trouble(f"tasks cannot run on {host}: {why}", here=True)
+        yield Problem(f"tasks cannot run on {host}: {why}", here=True)
     elif decider.votes and decider.running:
         for name in readiness.silent:
             if name not in away:
                 remedy = f"check the log, the disk and --task-voters of {name}"
-                yield Observed(f"task voter {name} does not respond to {host}", remedy)
+                yield ObservedProblem(f"task voter {name} does not respond to {host}", remedy)
 
 
-def capacity_problems(decider: Decider, now: float) -> Iterator[Trouble]:
+def capacity_problems(decider: Decider, now: float) -> Iterator[Problem]:
     """Yield a problem if the task list that this voter has accepted is nearly full."""
     vote = decider.voting.vote
     state = vote.era.base if vote.proposal is None else vote.proposal.state
@@ -34,4 +34,4 @@ def capacity_problems(decider: Decider, now: float) -> Iterator[Trouble]:
     if max(len(state.value) / TASKS_MAX, len(state.text) / VALUE_SIZE_MAX) >= NEARLY_FULL:  # cheap, unlike the next
         share = usage(unexpired(state.value, now))
         if share >= NEARLY_FULL:
-            yield Trouble(f"the task list on {decider.voting.me.name} is {share:.0%} full", MAKE_ROOM, here=True)
+            yield Problem(f"the task list on {decider.voting.me.name} is {share:.0%} full", MAKE_ROOM, here=True)

@@ -75,7 +75,7 @@ class Run(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class TaskRequest:
     """What a host wants.
 
     Attributes:
@@ -99,7 +99,7 @@ DEEDS = ("begin", "live", "end", "forget", "look")
 """What a request may do."""
 
 
-def decide(document: Document, request: Request, host: str, now: int) -> Document:
+def decide(document: Document, request: TaskRequest, host: str, now: int) -> Document:
     """Return the document after a request; the same one if nothing changes.
 
     Args:

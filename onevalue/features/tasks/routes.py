@@ -6,7 +6,7 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.common.voters import TASK_KEEP_MAX_S
-from onevalue.features.tasks.register import DEEDS, NAME, RUN, STATUS_MAX, RefusedTaskError, Request, Run
+from onevalue.features.tasks.register import DEEDS, NAME, RUN, STATUS_MAX, RefusedTaskError, Run, TaskRequest
 from onevalue.features.tasks.service import Tasks
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, answer_json
@@ -45,7 +45,7 @@ class TaskRoutes:
         return answer_json(request, {"task": None if run is None else _told(asked.name, run)})
 
 
-def _request_in(body: Body) -> Request:
+def _request_in(body: Body) -> TaskRequest:
     """Return the request in a body. Raise ProblemError (400) if it is none."""
     do, name = body.text("do"), body.text("name")
     if do not in DEEDS:
@@ -63,7 +63,7 @@ def _request_in(body: Body) -> Request:
     keep: int | None = body.optional("keep", (int,), None)
     if keep is not None and not 1 <= keep <= TASK_KEEP_MAX_S:
         raise ProblemError(400, f"keep must be a number of seconds from 1 to {TASK_KEEP_MAX_S}")
-    return Request(do, name, run, over, status, keep)
+    return TaskRequest(do, name, run, over, status, keep)
 
 
 def _told(name: str, run: Run) -> Mapping[str, object]:

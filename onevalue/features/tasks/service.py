@@ -15,15 +15,15 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.interfaces import IReactorTime
 
 from onevalue.common.errors import ConflictError, InDoubtError, NotReadyError, RemoteProtocolError
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.common.types import Generation, Rng
 from onevalue.document.values import Value, canonical
-from onevalue.features.consensus.admission import LINEAGE_CALL, Admission
+from onevalue.features.consensus.admission import LINEAGE_CALL, VoterAdmission
 from onevalue.features.consensus.decider import Decider
-from onevalue.features.consensus.readiness import Words
+from onevalue.features.consensus.readiness import Messages
 from onevalue.features.consensus.voting import Calls
 from onevalue.features.tasks.health import capacity_problems, voter_problems
-from onevalue.features.tasks.register import Document, RefusedTaskError, Request, Run, decide, unexpired
+from onevalue.features.tasks.register import Document, RefusedTaskError, Run, TaskRequest, decide, unexpired
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.journal.journal import CLOSE_TIMEOUT_S, Journal
@@ -31,7 +31,7 @@ from onevalue.store.journal.records import state_at_start
 from onevalue.store.state import State
 from onevalue.store.store import Store
 
-WORDS = Words(
+WORDS = Messages(
     "tasks",
     "--task-voters",
     "stop all nodes, and remove the folder `tasks` in their data folders",
@@ -125,7 +125,7 @@ class Tasks(Service):
             new_id=new_id,
             words=WORDS,
         )
-        self._admission = Admission(
+        self._admission = VoterAdmission(
             reactor=reactor,
             name=name,
             voters=voters,
@@ -165,7 +165,7 @@ class Tasks(Service):
             self.decider.stopService()
         return self._journal.close()
 
-    async def ask(self, request: Request) -> Run | None:
+    async def ask(self, request: TaskRequest) -> Run | None:
         """Have the voters decide a request. Return the last run of its task then; None if there is no such task.
 
         The same request may be made again, whatever came of it.
@@ -201,7 +201,7 @@ class Tasks(Service):
                     " Start all nodes with the same --task-voters"
                 )
 
-    def problems(self) -> list[Trouble]:
+    def problems(self) -> list[Problem]:
         """Return what the health report says about the voters and the task list."""
         voters = voter_problems(self.decider, self._calls.is_present, self._admission.pending)
         return [*voters, *capacity_problems(self.decider, self._wall_clock())]
@@ -218,7 +218,7 @@ class Tasks(Service):
         if self.decider.votes and (why := self.decider.not_ready) is not None:
             raise NotReadyError(why, AGAIN_S)
 
-    async def _decided(self, request: Request) -> Document:
+    async def _decided(self, request: TaskRequest) -> Document:
         """Return the document after a request."""
         self._demand_voters()
 

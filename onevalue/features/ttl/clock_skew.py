@@ -6,7 +6,7 @@ reaches the others like any other, so this works for fleets of any size. With tw
 
 from collections.abc import Callable, Collection, Iterator
 
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 
 SKEW_MAX_S = 300.0
 """The largest difference between wall clocks that is not reported."""
@@ -44,7 +44,7 @@ class ClockSkew:
         self._epochs.pop(peer, None)
         self._epochs = dict([*self._epochs.items(), (peer, clock - self._seconds())][-SAMPLES_MAX:])
 
-    def problems(self) -> Iterator[Trouble]:
+    def problems(self) -> Iterator[Problem]:
         """Yield a problem if most peers find this host's clock far off."""
         own = self._wall_clock() - self._seconds()
         skews = {peer: own - epoch for peer, epoch in self._epochs.items() if abs(own - epoch) > SKEW_MAX_S}
@@ -59,4 +59,4 @@ class ClockSkew:
             direction = "ahead of" if skews[median] > 0 else "behind"
             reference = f"that of {median}" if len(others) == 1 else "the other hosts"
             remedy = "synchronize the clocks (NTP): they decide which of two concurrent writes wins"
-            yield Trouble(f"the clock of {self._name} is {amount} {direction} {reference}", remedy, here=True)
+            yield Problem(f"the clock of {self._name} is {amount} {direction} {reference}", remedy, here=True)

@@ -8,7 +8,7 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
-from onevalue.replication.sync_messages import Statement
+from onevalue.replication.sync_messages import SyncMessage
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:  # noqa: ARG001  # it has no option
@@ -18,15 +18,15 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:  # noqa:
         parts.store.host, reactor.seconds, world.wall_clock, lambda: [host.name for host in parts.fleet.up()]
     )
 
-    def annotate(statement: Statement) -> Statement:
-        return replace(statement, remainders=countdown.remainders(), clock=round(max(0.0, world.wall_clock()), 3))
+    def annotate(sync_message: SyncMessage) -> SyncMessage:
+        return replace(sync_message, remainders=countdown.remainders(), clock=round(max(0.0, world.wall_clock()), 3))
 
-    def receive(statement: Statement) -> None:
-        countdown.shorten(statement.remainders)
-        if statement.clock is not None:
-            skew.sample(statement.name, statement.clock)
+    def receive(sync_message: SyncMessage) -> None:
+        countdown.shorten(sync_message.remainders)
+        if sync_message.clock is not None:
+            skew.sample(sync_message.name, sync_message.clock)
 
-    parts.spread.annotate, parts.spread.on_statement = annotate, receive
+    parts.replicator.annotate, parts.replicator.on_sync_message = annotate, receive
     parts.health.checks.append(skew.problems)
     expirer = Expirer(
         reactor=reactor, countdown=countdown, store=parts.store, writer=parts.writer, membership=parts.membership

@@ -25,13 +25,13 @@ from onevalue.common.members import (
     HTTP_TAG,
     KEYS_TAG,
     VERSION_TAG,
-    Happening,
     Member,
+    MemberEvent,
     MemberFilter,
     UserEvent,
 )
 from onevalue.common.membership import EngineFigures, IEngine
-from onevalue.common.observers import MemberNotifier, Observed, Observers
+from onevalue.common.observers import MemberNotifier, Observable, Observers
 from onevalue.common.secret_files import AuthFile
 from onevalue.common.types import Reactor, Rng, host_port
 from onevalue.gossip.agent import rpc
@@ -55,7 +55,7 @@ STOP_TIME_MAX_S: Final = 2.0
 
 
 @implementer(IEngine)
-class AgentEngine(AgentRequests, Observed, Service):
+class AgentEngine(AgentRequests, Observable, Service):
     """Membership by a Serf agent.
 
     Args:
@@ -171,10 +171,10 @@ class AgentEngine(AgentRequests, Observed, Service):
     def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
         """Do nothing: the agent probes the members."""
 
-    def trouble(self) -> str | None:
+    def problem(self) -> str | None:
         """See IMembership."""
         if self._link.why_away is None:
-            return self._tag.trouble
+            return self._tag.problem
         why = self._link.why_away.rstrip(".")
         return f"The Serf agent at {self._at} is away: {why}. The members are those last known."
 
@@ -209,7 +209,7 @@ class AgentEngine(AgentRequests, Observed, Service):
             "engine": "agent",
             "agent": self._at,
             "connected": self._link.why_away is None,
-            "trouble": self.trouble(),
+            "trouble": self.problem(),
             "since_s": round(self._reactor.seconds() - self._link.since, 3),
             "connections": self._connections,
             "stats": dict(self._stats.sections),
@@ -289,11 +289,11 @@ class AgentEngine(AgentRequests, Observed, Service):
             self._heard_at = self._reactor.seconds()
 
     async def _keep_tag(self, connection: AgentConnection) -> None:
-        own, before = self._members.get(self.local_name), self._tag.trouble
+        own, before = self._members.get(self.local_name), self._tag.problem
         if own is not None and self.running:
             await self._tag.keep(connection, own, self._screened.tag)
-        if self._tag.trouble not in {None, before}:
-            self._tell_happenings([Happening("agent-away", str(self._tag.trouble))])
+        if self._tag.problem not in {None, before}:
+            self._emit_member_events([MemberEvent("agent-away", str(self._tag.problem))])
 
     def _rejoin(self) -> None:
         addresses = self._members.to_join(self._reactor.seconds())
@@ -303,14 +303,14 @@ class AgentEngine(AgentRequests, Observed, Service):
             self.join(addresses).addErrback(lambda failure: failure.trap(LocalProtocolError) and None)
 
     def _link_changed(self) -> None:
-        trouble = None if self._link.why_away is None else self.trouble()
-        if trouble is not None:
-            self.log.error("{trouble}", trouble=trouble)
-            self._tell_happenings([Happening("agent-away", trouble)])
+        problem = None if self._link.why_away is None else self.problem()
+        if problem is not None:
+            self.log.error("{problem}", problem=problem)
+            self._emit_member_events([MemberEvent("agent-away", problem)])
         else:
             connected = f"connected to the Serf agent at {self._at}, which has {len(self._members)} members"
             self.log.info("{connected}", connected=connected)
-            self._tell_happenings([Happening("agent", connected)])
+            self._emit_member_events([MemberEvent("agent", connected)])
             for sentence in self.exposure():
                 self.log.emit(LogLevel.warn, "{sentence}", sentence=sentence)
         self._notifier.notify_soon()
@@ -327,14 +327,14 @@ class AgentEngine(AgentRequests, Observed, Service):
                 answered = connection.request("respond", rpc.Respond(record.query_id, payload))
                 answered.addErrback(self._not_sent)
         elif record.event in rpc.MEMBER_EVENTS:
-            self._tell_happenings(self._members.apply(record), log=True)
+            self._emit_member_events(self._members.apply(record), log=True)
             self._members_changed()
 
     def _heard_user_event(self, record: rpc.StreamRecord) -> None:
         if record.name != EVENT_NAME:
             payload = shown(record.payload[:PAYLOAD_SHOWN_MAX].decode(errors="replace"))
             line = f"user event {shown(record.name)} at {record.ltime}: {payload}"
-            self._tell_happenings([Happening("event", line)], log=True)
+            self._emit_member_events([MemberEvent("event", line)], log=True)
         self._observers.events.send(
             [UserEvent(record.name, record.payload, b"", relay_wanted=False)]
         )  # the agent relays
@@ -358,8 +358,8 @@ class AgentEngine(AgentRequests, Observed, Service):
             self._notifier.notify_now()  # first the members themselves
             self._observers.addresses_tried(nobody_else=False)
 
-    def _tell_happenings(self, happenings: Iterable[Happening], *, log: bool = False) -> None:
-        """Tell observers in words, at most HAPPENINGS_PER_TURN; with `log` write the words to the log too."""
+    def _emit_member_events(self, happenings: Iterable[MemberEvent], *, log: bool = False) -> None:
+        """Tell observers in words, at most MEMBER_EVENTS_PER_TURN; with `log` write the words to the log too."""
         self._observers.begin_turn()
         for happening in happenings:
             if log:

@@ -30,11 +30,11 @@ class OwnTag:
         log: for people.
 
     Attributes:
-        trouble: a sentence that says why others cannot find this node by the tag; None if they can, as far as is known.
+        problem: a sentence that says why others cannot find this node by the tag; None if they can, as far as is known.
     """
 
     def __init__(self, http_tag: Callable[[str], str], seconds: Callable[[], float], log: Logger) -> None:
-        self.trouble: str | None = None
+        self.problem: str | None = None
         self._http_tag = http_tag
         self._version = dict([(VERSION_TAG, __version__), MERGES_BY_KEY])
         self._seconds = seconds
@@ -62,7 +62,7 @@ class OwnTag:
         has_optional = self._version.items() <= own.tags.items() and own.tags.get(CLUSTER_TAG, "") == cluster
         if present == tag and (has_optional or not self._version):
             if now > self._contested_at + CONTESTED_PAUSE_S:
-                self._set_trouble(None)
+                self._set_problem(None)
             return
         if now < self._set_at + TAG_PATIENCE_S:
             return
@@ -72,13 +72,13 @@ class OwnTag:
             await self._tell(connection, tag, cluster, own)
         except AgentError as error:
             why = f"The Serf agent does not take the tag {HTTP_TAG} ({error}), so others cannot find this node."
-            self._set_trouble(why)
+            self._set_problem(why)
         else:
             if tag == UNREACHABLE and tag != self._set:
                 line = "others cannot reach this node over HTTP: the agent is at {host}, where --http does not serve"
                 self._log.emit(LogLevel.warn, line, host=own.address)
             if self._contested < CONTESTED_MAX:
-                self._set_trouble(None)
+                self._set_problem(None)
         self._set, self._set_at = tag, now
 
     async def _tell(self, connection: AgentConnection, http: str, cluster: str, own: Member) -> None:
@@ -100,11 +100,11 @@ class OwnTag:
         self._contested = self._contested + 1 if soon else 1
         self._contested_at = now
         if self._contested >= CONTESTED_MAX:
-            self._set_trouble(
+            self._set_problem(
                 f"Somebody else changes the tag {HTTP_TAG} of the Serf agent: has another node the same agent?"
             )
 
-    def _set_trouble(self, trouble: str | None) -> None:
-        if trouble is not None and trouble != self.trouble:
-            self._log.error("{trouble}", trouble=trouble)
-        self.trouble = trouble
+    def _set_problem(self, problem: str | None) -> None:
+        if problem is not None and problem != self.problem:
+            self._log.error("{problem}", problem=problem)
+        self.problem = problem

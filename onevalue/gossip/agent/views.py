@@ -6,7 +6,7 @@ from typing import Final
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.logs import shown
-from onevalue.common.members import HTTP_TAG, UNREACHABLE, Happening, Member, Status, count_by_status
+from onevalue.common.members import HTTP_TAG, UNREACHABLE, Member, MemberEvent, Status, count_by_status
 from onevalue.common.types import Rng, host_port
 from onevalue.gossip.agent.rpc import MEMBER_EVENTS, RpcMember, StreamRecord
 from onevalue.gossip.swim.members import is_addr, to_address
@@ -98,7 +98,7 @@ class AgentMembers:
             self._remember(member)
         return True
 
-    def apply(self, record: StreamRecord) -> Iterator[Happening]:
+    def apply(self, record: StreamRecord) -> Iterator[MemberEvent]:
         """Take over the members of an event, and yield each change in words."""
         for each in record.members:
             kind, words = _HAPPENINGS[record.event]
@@ -109,7 +109,7 @@ class AgentMembers:
                 self._members[each.name] = self._member(each)
                 self._remember(self._members[each.name])
             self._sorted = None
-            yield Happening(kind, f"{words}: {shown(each.name)}", each.name)
+            yield MemberEvent(kind, f"{words}: {shown(each.name)}", each.name)
 
     def _member(self, listed: RpcMember) -> Member:
         """Convert a member. One that has not changed stays the same object, so that observers find changes quickly.

@@ -1,6 +1,6 @@
 """What the parts of one Serf node share.
 
-`Common` has the members, settings and timers that each part gets. `Broadcasts` has the messages to gossip.
+`SerfShared` has the members, settings and timers that each part gets. `Broadcasts` has the messages to gossip.
 """
 
 from collections.abc import Callable, Mapping
@@ -110,7 +110,7 @@ class Broadcasts:
 
 
 @dataclass(frozen=True, slots=True)
-class Common:
+class SerfShared:
     """Members, queues and timers of one node; each part has the same object.
 
     Attributes:

@@ -22,7 +22,7 @@ from onevalue.common.deadlines import earliest
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import Status
 from onevalue.common.types import Address, LamportTime, Rng
-from onevalue.gossip.serf.common import Broadcasts, Common
+from onevalue.gossip.serf.common import Broadcasts, SerfShared
 from onevalue.gossip.serf.coordinates import CoordinateClient
 from onevalue.gossip.serf.events import LeaveDone, ReceivedQuery, SerfEvent
 from onevalue.gossip.serf.incoming import Intake, apply_swim_event
@@ -31,7 +31,7 @@ from onevalue.gossip.serf.lamport import Clocks
 from onevalue.gossip.serf.leave import INTENT_SENT, LeaveStage, Leaving
 from onevalue.gossip.serf.members import Roster, SerfMember
 from onevalue.gossip.serf.names import Names
-from onevalue.gossip.serf.own_queries import Question
+from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.serf.queries import Queries
 from onevalue.gossip.serf.reconnect import Healing, Joins
 from onevalue.gossip.settings import SerfSettings, SwimSettings
@@ -47,7 +47,7 @@ from onevalue.gossip.swim.events import (
 )
 from onevalue.gossip.swim.members import KnownMembers, to_address, to_bytes
 from onevalue.gossip.swim.stream_requests import Reason, StreamRequest
-from onevalue.gossip.swim.timers import Backlog, Timers
+from onevalue.gossip.swim.timers import Timers, WorkBacklog
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import StreamMessage, UserState
 from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, SerfState, decode_tags, encode_tags
@@ -107,7 +107,7 @@ class Serf:
         self.name = name
         self._events: deque[SerfEvent] = deque()
         self._timers = Timers()
-        self._backlog = Backlog(self._timers, "state backlog")
+        self._backlog = WorkBacklog(self._timers, "state backlog")
         self._roster = Roster(settings, lost=lost)
         self._broadcasts = Broadcasts(swim_settings)
         envelope = envelope or Envelope()
@@ -124,7 +124,7 @@ class Serf:
         )
         stood = clocks or Clocks(LamportTime(0), LamportTime(0), LamportTime(0))
         emit, timers = self._events.append, self._timers
-        self._common = common = Common(name, settings, self.swim, self._roster, self._broadcasts, timers, rng, emit)
+        self._common = common = SerfShared(name, settings, self.swim, self._roster, self._broadcasts, timers, rng, emit)
         self._queries = Queries(common, envelope, swim_settings.gossip_interval_s, stood.query)
         self._intake = Intake(common, self._queries, stood, held_events)
         self._healing = Healing(common)
@@ -330,7 +330,7 @@ class Serf:
         self.swim.moving.move(to_bytes(address[0]), address[1], encode_tags(tags), now)
         self._settle(now)
 
-    def ask(self, question: Question, now: float) -> int:
+    def ask(self, question: OutgoingQuery, now: float) -> int:
         """Ask a query; return its id. See `Queries.ask`."""
         now = self.swim.advance(now)
         request_id = self._queries.ask(question, now)

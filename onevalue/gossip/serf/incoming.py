@@ -14,9 +14,9 @@ from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.common.members import Status, UserEvent
 from onevalue.common.types import LamportTime
 from onevalue.gossip.serf import events
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import SerfEvent
-from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX, Admission, Clocks, LamportClock, LamportRing
+from onevalue.gossip.serf.lamport import LAMPORT_TIME_MAX, Clocks, LamportClock, LamportRing, RingVerdict
 from onevalue.gossip.serf.members import IntentOutcome, Roster, SerfMember
 from onevalue.gossip.serf.queries import Queries
 from onevalue.gossip.settings import SerfSettings
@@ -73,7 +73,7 @@ class EventLog:
         self._ring.offer(message.ltime, (name, payload), _size(message))  # this also moves the clock on
         return raw
 
-    def receive(self, message: UserEventMessage) -> Admission:
+    def receive(self, message: UserEventMessage) -> RingVerdict:
         """Record an event if it is new; return the verdict. Raises RemoteProtocolError for an impossible time."""
         return self._ring.offer(message.ltime, (message.name, message.payload), _size(message))
 
@@ -82,7 +82,7 @@ class EventLog:
         for slot in sorted((slot for slot in slots if slot is not None), key=lambda slot: slot.ltime):
             for name, payload in slot.events:
                 message = UserEventMessage(slot.ltime, name, payload)
-                if self.receive(message) is Admission.NEW:
+                if self.receive(message) is RingVerdict.NEW:
                     raw = encode_serf(message)
                     yield UserEvent(name, payload, raw, relay_wanted=False, ltime=slot.ltime, by_push_pull=True)
                 else:
@@ -105,7 +105,7 @@ class Intake:
         event_log: the recent user events.
     """
 
-    def __init__(self, common: Common, queries: Queries, stood: Clocks, held_events: Sequence[str]) -> None:
+    def __init__(self, common: SerfShared, queries: Queries, stood: Clocks, held_events: Sequence[str]) -> None:
         """Resume the clocks at `stood`, their times before a restart; older events are not delivered again."""
         self.refutes_leaving = True
         self._common = common
@@ -209,7 +209,7 @@ class Intake:
     def _receive_event(self, message: UserEventMessage, raw: bytes) -> None:
         verdict = self.event_log.receive(message)
         self._count_event(verdict)
-        if verdict is not Admission.NEW:
+        if verdict is not RingVerdict.NEW:
             return
         held = message.name in self._held
         if not held:
@@ -217,10 +217,10 @@ class Intake:
         event = UserEvent(message.name, message.payload, raw, relay_wanted=held, ltime=message.ltime)
         self._common.emit(events.UserEvents((event,)))
 
-    def _count_event(self, verdict: Admission) -> None:
-        if verdict is Admission.NEW:
+    def _count_event(self, verdict: RingVerdict) -> None:
+        if verdict is RingVerdict.NEW:
             self._common.counters["serf_user_events"] += 1
-        elif verdict is Admission.REFUSED:
+        elif verdict is RingVerdict.REFUSED:
             self._common.counters["serf_user_events_refused"] += 1
         else:
             self._common.counters["serf_user_events_old"] += 1

@@ -87,7 +87,7 @@ class KeyRequests:
             return
         if ring is None:
             self._refuse(received, "this node has no keyring: it was started without keys", now)
-        elif not (self._envelope.demands_keys and self._envelope.encrypts):
+        elif not (self._envelope.requires_encryption and self._envelope.encrypts):
             # DEPARTURE (keys-verified): Serf answers here, too. But anybody can send the query, or read the answer.
             self._refuse(received, "this node does not verify all that comes and leaves, so its keys stay", now)
         elif action is KeyAction.LIST:

@@ -69,7 +69,7 @@ DEPARTURE (ring-size): Serf has no bound. The oldest slots are emptied, and entr
 """
 
 
-class Admission(Enum):
+class RingVerdict(Enum):
     """What a ring says about an entry."""
 
     NEW = "new"
@@ -102,7 +102,7 @@ class LamportRing(Generic[_Key]):
         """Bytes of all entries together."""
         return self._size
 
-    def offer(self, ltime: LamportTime, key: _Key, size: int) -> Admission:
+    def offer(self, ltime: LamportTime, key: _Key, size: int) -> RingVerdict:
         """Record an entry if it is new, and return the verdict. The clock witnesses the time in any case.
 
         Args:
@@ -115,17 +115,17 @@ class LamportRing(Generic[_Key]):
         """
         self._clock.witness(ltime)
         if ltime < self._minimum or ltime < self._clock.time - RING_SLOTS:
-            return Admission.TOO_OLD
+            return RingVerdict.TOO_OLD
         slot = self._slots[ltime % RING_SLOTS]
         if slot is not None and slot.ltime == ltime:
             if key in slot.keys:
-                return Admission.DUPLICATE
+                return RingVerdict.DUPLICATE
             if len(slot.keys) >= EVENTS_PER_SLOT_MAX:
-                return Admission.REFUSED
+                return RingVerdict.REFUSED
         if size > RING_SIZE_MAX:
-            return Admission.REFUSED
+            return RingVerdict.REFUSED
         self._record(ltime, key, size)
-        return Admission.NEW
+        return RingVerdict.NEW
 
     def entries(self) -> list[tuple[LamportTime, tuple[_Key, ...]] | None]:
         """Return the time and the entries of each slot, in the order of arrival; None for an empty slot."""

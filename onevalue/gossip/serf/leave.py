@@ -13,7 +13,7 @@ A stage ends when its message was sent often enough, or at its timeout. A timeou
 from enum import IntEnum
 from typing import Final
 
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import LeaveDone
 from onevalue.gossip.serf.incoming import Intake
 from onevalue.gossip.serf.reconnect import Healing
@@ -45,7 +45,7 @@ class Leaving:
         stage: the present stage.
     """
 
-    def __init__(self, common: Common, intake: Intake, healing: Healing) -> None:
+    def __init__(self, common: SerfShared, intake: Intake, healing: Healing) -> None:
         self.stage = LeaveStage.STAYING
         self._times_max_s = {
             LeaveStage.INTENT: common.settings.broadcast_timeout_s,

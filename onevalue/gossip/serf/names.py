@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final, TypeVar
 
 from onevalue.common.types import Address
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import MemberFailed, MemberLeave, SerfEvent
 from onevalue.gossip.serf.reconnect import Healing
 from onevalue.gossip.swim.events import NameConflict
@@ -94,7 +94,7 @@ class Names:
         dispute: the dispute about the name of this node, if there is one.
     """
 
-    def __init__(self, common: Common, healing: Healing) -> None:
+    def __init__(self, common: SerfShared, healing: Healing) -> None:
         self.dispute: Dispute | None = None
         self._common = common
         self._healing = healing

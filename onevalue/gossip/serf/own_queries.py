@@ -6,7 +6,7 @@ from typing import Final
 
 from onevalue.common.errors import BusyError, LocalProtocolError
 from onevalue.common.types import LamportTime
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import QueryAcked, QueryAnswered, QueryDone
 from onevalue.gossip.serf.filters import FILTERS_MAX, check_expression
 from onevalue.gossip.serf.lamport import LamportClock
@@ -46,7 +46,7 @@ _NS: Final = 1_000_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class OutgoingQuery:
     """A query to ask.
 
     Attributes:
@@ -91,7 +91,7 @@ class Asking:
         clock: the Lamport clock of queries.
     """
 
-    def __init__(self, common: Common, clock: LamportClock) -> None:
+    def __init__(self, common: SerfShared, clock: LamportClock) -> None:
         self._common = common
         self._clock = clock
         self._requests = 0
@@ -100,7 +100,7 @@ class Asking:
     def __len__(self) -> int:
         return len(self._queries)
 
-    def ask(self, question: Question, expected: int, timeout_s: float, now: float) -> tuple[int, Query, bytes]:
+    def ask(self, question: OutgoingQuery, expected: int, timeout_s: float, now: float) -> tuple[int, Query, bytes]:
         """Begin a query; return the id of its events, and its message, for the caller to handle like a received one.
 
         Args:
@@ -156,7 +156,7 @@ class Asking:
             self._common.timers.cancel(f"query {request_id}")
             self._common.emit(QueryDone(request_id))
 
-    def _query(self, question: Question, timeout_s: float) -> Query:
+    def _query(self, question: OutgoingQuery, timeout_s: float) -> Query:
         if not 0 < timeout_s <= QUERY_TIME_MAX_S:
             raise LocalProtocolError(f"a query lasts more than 0 and at most {QUERY_TIME_MAX_S:g} s, not {timeout_s:g}")
         if not 0 <= question.relay_factor <= RELAY_FACTOR_MAX:

@@ -11,11 +11,11 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import PRESENT, Status
 from onevalue.common.types import Address, LamportTime
 from onevalue.gossip.serf import events
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.filters import matches
 from onevalue.gossip.serf.keys import KeyAction, KeyRequests
-from onevalue.gossip.serf.lamport import Admission, LamportClock, LamportRing
+from onevalue.gossip.serf.lamport import LamportClock, LamportRing, RingVerdict
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.serf.own_queries import (
     ANSWERS_MAX,
@@ -23,11 +23,11 @@ from onevalue.gossip.serf.own_queries import (
     NO_REBROADCAST,
     PING,
     Asking,
-    Question,
+    OutgoingQuery,
     is_internal,
 )
 from onevalue.gossip.serf.query_answers import Answering
-from onevalue.gossip.swim.timers import Backlog, Work
+from onevalue.gossip.swim.timers import Work, WorkBacklog
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.internal_queries import (
     ConflictMember,
@@ -48,7 +48,7 @@ _KEY_ACTIONS: Final = {action.value: action for action in KeyAction}
 _STATUS_NUMBERS: Final = {Status.ALIVE: 1, Status.LEAVING: 2, Status.LEFT: 3, Status.FAILED: 4}
 
 FILTER_COST: Final = 25.0
-"""Cost of matching one filter, for `Backlog`: a hostile filter may take 11 ms (filters.py)."""
+"""Cost of matching one filter, for `WorkBacklog`: a hostile filter may take 11 ms (filters.py)."""
 
 DIRECT_MAX: Final = 100
 """Members that get a query at once. From them it goes on by gossip."""
@@ -74,7 +74,7 @@ class Queries:
         keys: the changes of the keyring.
     """
 
-    def __init__(self, common: Common, envelope: Envelope, gossip_interval_s: float, stood: LamportTime) -> None:
+    def __init__(self, common: SerfShared, envelope: Envelope, gossip_interval_s: float, stood: LamportTime) -> None:
         self.clock = LamportClock(stood)
         self._ring: LamportRing[int] = LamportRing(self.clock, stood)
         self._asking = Asking(common, self.clock)
@@ -82,7 +82,7 @@ class Queries:
         self.keys = KeyRequests(envelope, self._answering, common.emit)
         self._common = common
         self._time_unit_s = gossip_interval_s * common.settings.query_timeout_mult
-        self._backlog = Backlog(common.timers, "query backlog")
+        self._backlog = WorkBacklog(common.timers, "query backlog")
 
     def __len__(self) -> int:
         return len(self._asking)
@@ -94,7 +94,7 @@ class Queries:
 
     # Queries of this node
 
-    def ask(self, question: Question, now: float) -> int:
+    def ask(self, question: OutgoingQuery, now: float) -> int:
         """Ask a query; return the id of its events, which are QueryAcked, QueryAnswered and at last QueryDone.
 
         Raises:
@@ -116,16 +116,16 @@ class Queries:
             LocalProtocolError: as for `Asking.ask`.
         """
         payload = encode_key_request(KeyRequest(key))
-        return self._begin(Question(action.value, payload, relay_factor=relay_factor), self.present, now)
+        return self._begin(OutgoingQuery(action.value, payload, relay_factor=relay_factor), self.present, now)
 
-    def _begin(self, question: Question, expected: int, now: float) -> int:
+    def _begin(self, question: OutgoingQuery, expected: int, now: float) -> int:
         request_id, query, raw = self._asking.ask(question, expected, self.timeout_s(), now)
         self.receive(query, raw, now)
         for address in self._first_asked(question):
             self._common.swim.send_user(address, raw, now)
         return request_id
 
-    def _first_asked(self, question: Question) -> list[Address]:
+    def _first_asked(self, question: OutgoingQuery) -> list[Address]:
         """Return the addresses to which a query is sent at once: DIRECT_MAX of those that it concerns by their names.
 
         DEPARTURE (direct-queries): Serf sends queries by gossip only, which takes a second to reach 100 members.
@@ -154,7 +154,7 @@ class Queries:
         A new query is gossiped on, even if its filters do not match this node. Filters may be slow, so a
         query with filters may have to wait for others.
         """
-        if self._ring.offer(query.ltime, query.query_id, _QUERY_SIZE) is not Admission.NEW:
+        if self._ring.offer(query.ltime, query.query_id, _QUERY_SIZE) is not RingVerdict.NEW:
             return False
         if not query.flags & NO_REBROADCAST:
             self._common.broadcasts.add_query(raw)
@@ -177,7 +177,7 @@ class Queries:
     def _present(self) -> list[SerfMember]:
         return [member for status in PRESENT for member in self._common.roster.with_status(status)]
 
-    def _concerned(self, question: Question) -> int:
+    def _concerned(self, question: OutgoingQuery) -> int:
         """Return the number of members that match; ANSWERS_MAX + 1 if counting them would take too long."""
         by_tag = sum(isinstance(each, TagFilter) for each in question.filters)
         if self.present > CONCERNED_MAX or self.present * by_tag > MATCHES_MAX:

@@ -6,7 +6,7 @@ Follows gossip-wire.md 5.9 and Serf's query.go.
 from typing import Final
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import ReceivedQuery
 from onevalue.gossip.serf.filters import matches
 from onevalue.gossip.serf.own_queries import ACK_WANTED, IS_ACK, QUERY_TIME_MAX_S
@@ -29,7 +29,7 @@ class Answering:
         common: of the node.
     """
 
-    def __init__(self, common: Common) -> None:
+    def __init__(self, common: SerfShared) -> None:
         self._common = common
 
     def accept(self, query: Query, now: float) -> ReceivedQuery | None:

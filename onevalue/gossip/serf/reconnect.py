@@ -12,7 +12,7 @@ from typing import Final
 
 from onevalue.common.members import Status
 from onevalue.common.types import Address, LamportTime
-from onevalue.gossip.serf.common import Common
+from onevalue.gossip.serf.common import SerfShared
 from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, SerfEvent
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import PushPullDone
@@ -35,7 +35,7 @@ class Healing:
         stopped: this node leaves and dials no more.
     """
 
-    def __init__(self, common: Common) -> None:
+    def __init__(self, common: SerfShared) -> None:
         self.stopped = False
         self._common = common
         self._dial_lost_next = False  # lost and failed members take turns

@@ -1,7 +1,8 @@
 """What the parts of one SWIM member share.
 
-`Common` holds the settings, timers and counters that each part gets. `Delegate` is the interface by which Serf adds its
-own messages to packets. `Sequencer` and `reply_address` serve pings and indirect pings (gossip-wire.md 2.6 and 4.2).
+`SwimShared` holds the settings, timers and counters that each part gets. `Delegate` is the interface by which Serf adds
+its own messages to packets. `Sequencer` and `reply_address` serve pings and indirect pings (gossip-wire.md 2.6 and
+4.2).
 """
 
 from collections.abc import Callable, Iterable
@@ -75,7 +76,7 @@ class PacketCounts:
 
 
 @dataclass(frozen=True, slots=True)
-class Common:
+class SwimShared:
     """Settings, timers and counters of one member; each part has the same object.
 
     Attributes:

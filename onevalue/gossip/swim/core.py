@@ -22,7 +22,7 @@ from onevalue.common.errors import LocalProtocolError, MislabelledError, RemoteP
 from onevalue.common.metrics import Histogram
 from onevalue.common.types import Address, Incarnation, Rng
 from onevalue.gossip.settings import SwimSettings
-from onevalue.gossip.swim.common import Common, Delegate, PacketCounts, Sequencer, reply_address
+from onevalue.gossip.swim.common import Delegate, PacketCounts, Sequencer, SwimShared, reply_address
 from onevalue.gossip.swim.events import PacketRefused, SwimEvent, UserMessage
 from onevalue.gossip.swim.gossip import Gossip, StallDetector
 from onevalue.gossip.swim.members import KnownMembers, MemberRecord, is_addr, to_address, unmapped
@@ -105,7 +105,7 @@ class Swim:
         self.refuted_before = 0
         self._delegate = delegate
         self._events: deque[SwimEvent] = deque()
-        self._common = common = Common(settings, rng, self._events.append, envelope or Envelope())
+        self._common = common = SwimShared(settings, rng, self._events.append, envelope or Envelope())
         local = MemberRecord(name, addr, port, meta, vsn, Incarnation(0), NodeStatus.DEAD, 0.0)
         self.unreadable, self.screening = common.unreadable, common.screening
         self._states = states = MemberStates(local, common)

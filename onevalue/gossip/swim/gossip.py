@@ -15,7 +15,7 @@ others more time until its own probes succeed again.
 import math
 from typing import Final
 
-from onevalue.gossip.swim.common import Common
+from onevalue.gossip.swim.common import SwimShared
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.packets import Outbox
 from onevalue.gossip.swim.probe import Prober
@@ -29,7 +29,7 @@ STALL_SHARE: Final = 0.5
 class StallDetector:
     """Detects that this process stood still. The gossip timer shows it, as its interval is short."""
 
-    def __init__(self, states: MemberStates, prober: Prober, common: Common) -> None:
+    def __init__(self, states: MemberStates, prober: Prober, common: SwimShared) -> None:
         self._states = states
         self._prober = prober
         self._common = common
@@ -70,7 +70,7 @@ URGENT_ROUND_PAUSE_S: Final = 0.05
 class Gossip:
     """Sends queued messages to random members, from `start` on."""
 
-    def __init__(self, states: MemberStates, outbox: Outbox, stalls: StallDetector, common: Common) -> None:
+    def __init__(self, states: MemberStates, outbox: Outbox, stalls: StallDetector, common: SwimShared) -> None:
         self._states = states
         self._outbox = outbox
         self._stalls = stalls

@@ -10,11 +10,11 @@ from functools import partial
 from typing import Final
 
 from onevalue.common.types import Address, Incarnation
-from onevalue.gossip.swim.common import Common
+from onevalue.gossip.swim.common import SwimShared
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.packets import Outbox
 from onevalue.gossip.swim.states import MemberStates
-from onevalue.gossip.swim.timers import Backlog, Work
+from onevalue.gossip.swim.timers import Work, WorkBacklog
 from onevalue.gossip.wire.memberlist_messages import Dead, NodeStatus
 from onevalue.gossip.wire.packets import encode_message
 
@@ -28,7 +28,7 @@ TELLING_S: Final = 5.0
 """Time that all this takes. Who then still has a former address is told alone, when it says so."""
 
 PACKET_COST: Final = 1.0
-"""Cost of a packet in the slices of a `Backlog`."""
+"""Cost of a packet in the slices of a `WorkBacklog`."""
 
 _TIMER: Final = "moving"
 
@@ -36,11 +36,11 @@ _TIMER: Final = "moving"
 class Moving:
     """Changes the address of this node, and tells the members."""
 
-    def __init__(self, states: MemberStates, outbox: Outbox, common: Common) -> None:
+    def __init__(self, states: MemberStates, outbox: Outbox, common: SwimShared) -> None:
         self._states = states
         self._outbox = outbox
         self._common = common
-        self._backlog = Backlog(common.timers, "moving backlog")
+        self._backlog = WorkBacklog(common.timers, "moving backlog")
         self._left = Incarnation(0)  # with which this node left its former address
         self._told_at = float("-inf")  # until then all members are told
 

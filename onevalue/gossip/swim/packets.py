@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from onevalue.common.types import Address
-from onevalue.gossip.swim.common import Common, Delegate
+from onevalue.gossip.swim.common import Delegate, SwimShared
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.memberlist_messages import User
@@ -28,7 +28,7 @@ class Outbox:
     packets may exceed its limit by 7 bytes.
     """
 
-    def __init__(self, states: MemberStates, delegate: Delegate, common: Common) -> None:
+    def __init__(self, states: MemberStates, delegate: Delegate, common: SwimShared) -> None:
         self._states = states
         self._delegate = delegate
         self._common = common

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from onevalue.common.types import Address, SequenceNumber
-from onevalue.gossip.swim.common import Common, Sequencer, reply_address
+from onevalue.gossip.swim.common import Sequencer, SwimShared, reply_address
 from onevalue.gossip.swim.events import AckReceived
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.packets import Outbox
@@ -74,7 +74,7 @@ class Prober:
     """Probes one member after the other. While a probe is under way, ticks begin no other."""
 
     def __init__(
-        self, states: MemberStates, outbox: Outbox, streams: Streams, sequencer: Sequencer, common: Common
+        self, states: MemberStates, outbox: Outbox, streams: Streams, sequencer: Sequencer, common: SwimShared
     ) -> None:
         self._states = states
         self._outbox = outbox
@@ -234,7 +234,7 @@ class _Relay:
 class Relays:
     """Pings that this node sends for others: each has a sequence number of this node until its ack comes."""
 
-    def __init__(self, states: MemberStates, outbox: Outbox, sequencer: Sequencer, common: Common) -> None:
+    def __init__(self, states: MemberStates, outbox: Outbox, sequencer: Sequencer, common: SwimShared) -> None:
         self._states = states
         self._outbox = outbox
         self._sequencer = sequencer

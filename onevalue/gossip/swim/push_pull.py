@@ -2,7 +2,7 @@
 
 The state is the member table and Serf's user state. `PushPulls` begins a push/pull at each interval and when asked to
 join, answers those of others, and merges what it gets. Each entry is merged as the alive, suspect or dead message that
-it amounts to. Thousands of entries take long, so they are merged in slices (`Backlog`).
+it amounts to. Thousands of entries take long, so they are merged in slices (`WorkBacklog`).
 """
 
 import math
@@ -12,13 +12,13 @@ from typing import Final
 
 from onevalue.common.members import OTHER_CLUSTER
 from onevalue.common.types import Address
-from onevalue.gossip.swim.common import Common, Delegate
+from onevalue.gossip.swim.common import Delegate, SwimShared
 from onevalue.gossip.swim.events import PushPullDone, UserStateReceived
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.moving import Moving
 from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.swim.stream_requests import StreamFailed, StreamOutcome, Streams
-from onevalue.gossip.swim.timers import Backlog, Work
+from onevalue.gossip.swim.timers import Work, WorkBacklog
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, Err, NodeState, NodeStatus, PushPull, Suspect
 from onevalue.gossip.wire.streams import Outgoing
 
@@ -96,14 +96,14 @@ class PushPulls:
     """Begins push/pulls, answers those of others, and merges both."""
 
     def __init__(
-        self, states: MemberStates, streams: Streams, moving: Moving, delegate: Delegate, common: Common
+        self, states: MemberStates, streams: Streams, moving: Moving, delegate: Delegate, common: SwimShared
     ) -> None:
         self._states = states
         self._moving = moving
         self._streams = streams
         self._delegate = delegate
         self._common = common
-        self._backlog = Backlog(common.timers, "push/pull backlog")
+        self._backlog = WorkBacklog(common.timers, "push/pull backlog")
         self._answers: dict[bool, Outgoing] = {}  # by `join`; with many members only
         self._is_new = True  # no push/pull was merged yet
         self._joined = 0  # nodes that have joined here

@@ -1,8 +1,8 @@
 """Which news about a member is accepted: the state rules of gossip-wire.md 4.5 (memberlist's state.go).
 
-`judge_alive`, `judge_suspect` and `judge_dead` return a verdict, which states.py carries out. The larger incarnation
-wins. At equal incarnations suspect and dead beat alive. Only the member itself raises its incarnation, so only the
-member itself can refute.
+`transition_for_alive`, `transition_for_suspect` and `transition_for_dead` return a verdict, which states.py carries
+out. The larger incarnation wins. At equal incarnations suspect and dead beat alive. Only the member itself raises its
+incarnation, so only the member itself can refute.
 
 The row numbers in comments are those of the table in 4.5.
 """
@@ -22,7 +22,7 @@ DEPARTURE (incarnation-max): memberlist accepts all 32 bits. There a member that
 """
 
 
-class Judgement(Enum):
+class Transition(Enum):
     """What to do with news about a member."""
 
     IGNORE = "the news is old, impossible, or nothing new"
@@ -39,9 +39,9 @@ def may_reclaim(known: MemberRecord, reclaim_s: float, now: float) -> bool:
     return known.status is NodeStatus.DEAD and 0 < reclaim_s < now - known.changed
 
 
-def judge_alive(
+def transition_for_alive(
     known: MemberRecord | None, news: Alive, *, local: bool, own: bool, leaving: bool, reclaim: bool
-) -> Judgement:
+) -> Transition:
     """Return the verdict on an alive message.
 
     Args:
@@ -53,27 +53,27 @@ def judge_alive(
         reclaim: another address may take over the name (`may_reclaim`).
     """
     if (local and leaving) or news.incarnation > INCARNATION_MAX or not _versions_make_sense(known, news.vsn):
-        return Judgement.IGNORE  # rows 1 and 2
+        return Transition.IGNORE  # rows 1 and 2
     if known is None:  # row 4: an unknown node counts as dead with incarnation 0, which row 7 compares
         # DEPARTURE (incarnation-0): memberlist remembers the node even if row 7 then drops the message.
-        return Judgement.ACCEPT if news.incarnation > 0 else Judgement.IGNORE
+        return Transition.ACCEPT if news.incarnation > 0 else Transition.IGNORE
     moved = (news.addr, news.port) != (known.addr, known.port)
     if moved and not reclaim:  # rows 5 and 6
-        return Judgement.CONFLICT
+        return Transition.CONFLICT
     if local:
         return _judge_alive_local(known, news, own=own)
     if not moved and news.incarnation <= known.incarnation:  # row 7
-        return Judgement.IGNORE
-    return Judgement.ACCEPT  # row 9c
+        return Transition.IGNORE
+    return Transition.ACCEPT  # row 9c
 
 
-def _judge_alive_local(known: MemberRecord, news: Alive, *, own: bool) -> Judgement:
+def _judge_alive_local(known: MemberRecord, news: Alive, *, own: bool) -> Transition:
     if own:
-        return Judgement.ACCEPT
+        return Transition.ACCEPT
     if news.incarnation < known.incarnation:  # row 8
-        return Judgement.IGNORE
+        return Transition.IGNORE
     same = (news.incarnation, news.meta, news.vsn) == (known.incarnation, known.meta, known.vsn)
-    return Judgement.IGNORE if same else Judgement.REFUTE  # rows 9a and 9b
+    return Transition.IGNORE if same else Transition.REFUTE  # rows 9a and 9b
 
 
 def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
@@ -84,7 +84,7 @@ def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
     return 0 < vsn[0] <= vsn[1]
 
 
-def judge_suspect(known: MemberRecord | None, news: Suspect, *, local: bool, suspected: bool) -> Judgement:
+def transition_for_suspect(known: MemberRecord | None, news: Suspect, *, local: bool, suspected: bool) -> Transition:
     """Return the verdict on a suspect message.
 
     Args:
@@ -94,19 +94,19 @@ def judge_suspect(known: MemberRecord | None, news: Suspect, *, local: bool, sus
         suspected: the suspicion timer of the member runs.
     """
     if known is None or not known.incarnation <= news.incarnation <= INCARNATION_MAX:
-        return Judgement.IGNORE
+        return Transition.IGNORE
     if suspected:
-        return Judgement.CONFIRM
+        return Transition.CONFIRM
     if known.status is not NodeStatus.ALIVE:
-        return Judgement.IGNORE
-    return Judgement.REFUTE if local else Judgement.ACCEPT
+        return Transition.IGNORE
+    return Transition.REFUTE if local else Transition.ACCEPT
 
 
-def judge_dead(known: MemberRecord | None, news: Dead, *, local: bool, leaving: bool) -> Judgement:
+def transition_for_dead(known: MemberRecord | None, news: Dead, *, local: bool, leaving: bool) -> Transition:
     """Return the verdict on a dead message; `local`: the message is about this node, which may be `leaving`."""
     if known is None or not known.incarnation <= news.incarnation <= INCARNATION_MAX or known.is_gone:
-        return Judgement.IGNORE
-    return Judgement.REFUTE if local and not leaving else Judgement.ACCEPT
+        return Transition.IGNORE
+    return Transition.REFUTE if local and not leaving else Transition.ACCEPT
 
 
 def next_incarnation(own: Incarnation, accused: Incarnation) -> Incarnation:

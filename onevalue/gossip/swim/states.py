@@ -14,7 +14,7 @@ from typing import Final
 
 from onevalue.common.types import Incarnation, SequenceNumber
 from onevalue.gossip.swim.broadcast_queue import BroadcastQueue
-from onevalue.gossip.swim.common import Common
+from onevalue.gossip.swim.common import SwimShared
 from onevalue.gossip.swim.events import (
     LeaveSent,
     MemberGone,
@@ -27,12 +27,12 @@ from onevalue.gossip.swim.events import (
 )
 from onevalue.gossip.swim.members import MemberRecord, MemberTable, is_addr
 from onevalue.gossip.swim.state_rules import (
-    Judgement,
-    judge_alive,
-    judge_dead,
-    judge_suspect,
+    Transition,
     may_reclaim,
     next_incarnation,
+    transition_for_alive,
+    transition_for_dead,
+    transition_for_suspect,
 )
 from onevalue.gossip.swim.suspicion import Awareness, Suspicion, confirmations_wanted, timeout_min_s
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Ping, Suspect
@@ -54,7 +54,7 @@ _OWN_LEAVE: Final = "own leave"
 class MemberStates:
     """The member table, the running suspicions, the health score and the queue of memberlist messages."""
 
-    def __init__(self, local: MemberRecord, common: Common) -> None:
+    def __init__(self, local: MemberRecord, common: SwimShared) -> None:
         self.table = MemberTable()
         self.queue = BroadcastQueue(common.settings.retransmit_mult, QUEUE_MAX)
         self.awareness = Awareness(common.settings.awareness_max_multiplier)
@@ -106,12 +106,12 @@ class MemberStates:
         if local and self.was_at(news.addr, news.port) and news.incarnation <= self.local.incarnation:
             return  # whoever says so has not heard yet that this node has moved
         reclaim = known is not None and may_reclaim(known, self._common.settings.dead_node_reclaim_s, now)
-        verdict = judge_alive(known, news, local=local, own=own, leaving=self.leaving, reclaim=reclaim)
-        if verdict is Judgement.CONFLICT and known is not None:
+        verdict = transition_for_alive(known, news, local=local, own=own, leaving=self.leaving, reclaim=reclaim)
+        if verdict is Transition.CONFLICT and known is not None:
             self._report_conflict(known, news.addr, news.port)
-        elif verdict is Judgement.REFUTE:
+        elif verdict is Transition.REFUTE:
             self._refute(news.incarnation, "")
-        elif verdict is Judgement.ACCEPT:
+        elif verdict is Transition.ACCEPT:
             if not is_old:
                 self._gossip(news)
             self._accept_alive(known, news, now)
@@ -120,12 +120,12 @@ class MemberStates:
         """Handle a suspect message: begin a suspicion, confirm a running one, refute, or ignore the message."""
         known = self.table.get(news.node)
         local, suspected = news.node == self.local_name, news.node in self._suspicions
-        verdict = judge_suspect(known, news, local=local, suspected=suspected)
-        if verdict is Judgement.CONFIRM:
+        verdict = transition_for_suspect(known, news, local=local, suspected=suspected)
+        if verdict is Transition.CONFIRM:
             self._confirm(news)
-        elif verdict is Judgement.REFUTE:
+        elif verdict is Transition.REFUTE:
             self._refute(news.incarnation, news.accuser)
-        elif verdict is Judgement.ACCEPT and known is not None:
+        elif verdict is Transition.ACCEPT and known is not None:
             self._gossip(news)
             record = replace(known, incarnation=news.incarnation, status=NodeStatus.SUSPECT, changed=now)
             self.table.put(record, self._common.rng)
@@ -137,10 +137,10 @@ class MemberStates:
         """Handle a dead message: the member is dead, or left if it says so itself; refute, or ignore the message."""
         known = self.table.get(news.node)
         local = news.node == self.local_name
-        verdict = judge_dead(known, news, local=local, leaving=self.leaving)
-        if verdict is Judgement.REFUTE:
+        verdict = transition_for_dead(known, news, local=local, leaving=self.leaving)
+        if verdict is Transition.REFUTE:
             self._refute(news.incarnation, news.accuser)
-        elif verdict is Judgement.ACCEPT and known is not None:
+        elif verdict is Transition.ACCEPT and known is not None:
             self._end_suspicion(news.node)
             self._gossip(news, token=_OWN_LEAVE if local else None)
             status = NodeStatus.LEFT if news.node == news.accuser else NodeStatus.DEAD

@@ -9,7 +9,7 @@ from typing import Final
 
 from onevalue.common.errors import MislabelledError, RemoteProtocolError
 from onevalue.common.types import Address
-from onevalue.gossip.swim.common import Common
+from onevalue.gossip.swim.common import SwimShared
 from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
 
@@ -50,7 +50,7 @@ Done = Callable[[int, StreamOutcome, float], None]
 class Streams:
     """The requests under way, at most STREAM_REQUESTS_MAX."""
 
-    def __init__(self, common: Common) -> None:
+    def __init__(self, common: SwimShared) -> None:
         self._common = common
         self._requests: list[StreamRequest] = []
         self._under_way: dict[int, tuple[Address, Done]] = {}

@@ -2,8 +2,8 @@
 
 `Timers` keeps one deadline for each key. The owner asks `next_deadline` and calls `run` when that time has come.
 
-`Backlog` does work that would hold up the node, such as merging a push/pull of thousands of members, in slices of a few
-milliseconds. Packets and other timers are handled between the slices.
+`WorkBacklog` does work that would hold up the node, such as merging a push/pull of thousands of members, in slices of a
+few milliseconds. Packets and other timers are handled between the slices.
 """
 
 import heapq
@@ -87,7 +87,7 @@ Work: TypeAlias = Generator[float, float, None]
 """A generator that does a little work, yields its cost, and gets the present time when it goes on."""
 
 
-class Backlog:
+class WorkBacklog:
     """Works that are done in order; the first is under way.
 
     Args:

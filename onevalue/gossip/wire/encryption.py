@@ -82,7 +82,7 @@ class Envelope:
         return not self.label and self.keyring is None
 
     @property
-    def demands_keys(self) -> bool:
+    def requires_encryption(self) -> bool:
         """True if this node listens only to nodes that have a key."""
         return self.keyring is not None and self.verify_incoming
 
@@ -173,7 +173,7 @@ class Envelope:
         """
         if first == MessageId.ENCRYPT and self.keyring is None:
             raise UndecipherableError(NO_KEY)
-        if first != MessageId.ENCRYPT and self.demands_keys:
+        if first != MessageId.ENCRYPT and self.requires_encryption:
             raise UndecipherableError(NOT_ENCRYPTED)
 
     def open_stream(self, data: bytes) -> bytes:

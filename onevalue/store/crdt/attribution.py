@@ -20,7 +20,7 @@ from onevalue.store.crdt.stamps import NO_STAMP, Conflict, Stamp
 from onevalue.store.state import State, context_of
 
 
-class Overruled(NamedTuple):
+class ResolvedConflict(NamedTuple):
     """A conflict, and what won.
 
     Attributes:
@@ -37,11 +37,11 @@ class Overruled(NamedTuple):
     repair: Patch
 
 
-def overruled(state: State) -> list[Overruled]:
+def overruled(state: State) -> list[ResolvedConflict]:
     """Return the conflicts of a state, the newest first."""
     conflicts = sorted(context_of(state).conflicts, key=lambda each: (each.stamp.key, each.path), reverse=True)
     return [
-        Overruled(each, json_at(state.value, each.path), last_write(state, each.path), _repair(state, each))
+        ResolvedConflict(each, json_at(state.value, each.path), last_write(state, each.path), _repair(state, each))
         for each in conflicts
     ]
 

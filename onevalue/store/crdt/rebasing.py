@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from onevalue.common.errors import TooLargeError
 from onevalue.document.paths import Path
-from onevalue.document.values import Value, canonical, demand_length, is_same
+from onevalue.document.values import Value, canonical, is_same, require_length
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.crdt.overrides import Layers
 from onevalue.store.crdt.registers import (
@@ -99,7 +99,7 @@ def carry_over(
         return draft, "(rollout ended: the schema refuses its new value with this change)"
     try:
         if max(len(canonical(base.newest)), len(draft.text)) <= size_max:
-            demand_length(canonical(dict(stage.next)), size_max)
+            require_length(canonical(dict(stage.next)), size_max)
         return replace(draft, whole=staged(draft.value, stage)), ""
     except (TooLargeError, UnfitRolloutError):
         return draft, "(rollout ended: its new value does not fit beside this change)"

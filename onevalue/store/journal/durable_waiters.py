@@ -41,11 +41,11 @@ class DurableWaiters:
             if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.callback(None)
 
-    def fail_all(self, trouble: str) -> None:
+    def fail_all(self, problem: str) -> None:
         """Fail all waiters with JournalError."""
         for waiter in list(self._states):
             if self._states.pop(waiter, None) is not None:  # as above
-                waiter.errback(JournalError(trouble))
+                waiter.errback(JournalError(problem))
 
     def _forget(self, waiter: Deferred[None]) -> None:
         self._states.pop(waiter, None)

@@ -18,7 +18,7 @@ HISTORY_READS_MAX = 16
 """Readings of the history that may wait for the disk. One more fails at once."""
 
 
-class HistoryReadings:
+class HistoryReads:
     """Readings under way.
 
     Args:

@@ -13,7 +13,7 @@ _WORDS = {
 
 
 @dataclass(frozen=True, slots=True)
-class Home:
+class DirectoryIdentity:
     """The marks that a node leaves in its data folder; "" for one that it does not have.
 
     Attributes:

@@ -28,7 +28,7 @@ from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.backlog import Backlog
 from onevalue.store.journal.durable_waiters import DurableWaiters
-from onevalue.store.journal.history_reads import HistoryReadings
+from onevalue.store.journal.history_reads import HistoryReads
 from onevalue.store.journal.records import (
     EMPTY,
     PEERS_MAX,
@@ -77,7 +77,7 @@ class Journal:
     Attributes:
         contents: what the journal held when it was opened.
         history_max: number of accepted states that are kept.
-        trouble: why the last transaction failed, as a sentence; None after one that succeeded.
+        problem: why the last transaction failed, as a sentence; None after one that succeeded.
         commit_times: seconds that each successful transaction took.
     """
 
@@ -94,7 +94,7 @@ class Journal:
     ) -> None:
         self.contents = contents
         self.history_max = storage.history_max
-        self.trouble: str | None = None
+        self.problem: str | None = None
         self.commit_times = Histogram()
         self._storage = storage
         self._reactor = reactor
@@ -119,9 +119,9 @@ class Journal:
         self._closers: Waiters[None] = Waiters()
         self._close_timer: IDelayedCall | None = None
         self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
-        self._readings = HistoryReadings(storage, reactor, STALL_S, self._name, _NO_ANSWER)
+        self._readings = HistoryReads(storage, reactor, STALL_S, self._name, _NO_ANSWER)
         self._failures = 0
-        self._trouble_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
+        self._problem_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
 
     @property
     def durable(self) -> State | None:
@@ -133,7 +133,7 @@ class Journal:
         """Why the journal takes no request now; None if it does."""
         if self._closing:
             return f"{self._name}: the journal is closed"
-        return self.trouble if self._stalled else None
+        return self.problem if self._stalled else None
 
     def commit(self, states: Sequence[State]) -> Deferred[None]:
         """Make the states of own writes durable, all in one transaction. The result fires when they are.
@@ -237,8 +237,8 @@ class Journal:
         return {
             "kind": "none" if self._path is None else "sqlite",
             "path": None if self._path is None else str(self._path),
-            "healthy": self.trouble is None,
-            "trouble": self.trouble,
+            "healthy": self.problem is None,
+            "trouble": self.problem,
             "durable": self.durable.tag if self.durable is not None else None,
             "behind": bool(self._backlog),
             "waiting": len(self._states),
@@ -247,9 +247,9 @@ class Journal:
             "history_max": self.history_max,
         }
 
-    def observe_trouble(self, observer: Callable[[], None]) -> None:
-        """Call `observer` after each change of `trouble`."""
-        self._trouble_changed.connect(observer)
+    def observe_problem(self, observer: Callable[[], None]) -> None:
+        """Call `observer` after each change of `problem`."""
+        self._problem_changed.connect(observer)
 
     def close(self) -> Deferred[None]:
         """Flush, then release the file and directory. The result fires after about CLOSE_TIMEOUT_S at most.
@@ -341,7 +341,7 @@ class Journal:
                 self._written = entry.state
             self._replaces &= not entry.state.generation
         self._backoff.reset()
-        self._set_trouble(None)
+        self._set_problem(None)
         if self._written is not None:
             self._waiters.fire(self._written)
 
@@ -355,41 +355,41 @@ class Journal:
         remedy = RESTART if isinstance(error, GoneError) else _REPAIR
         if sqlite_file.is_busy(error):
             remedy = f"{sqlite_file.OTHER_PROGRAM}; the node tries again"
-        trouble = f"{self._name}: {reason(error)}. {remedy}"
-        self._set_trouble(trouble)
-        self._waiters.fail_all(trouble)  # all of them: the next transaction may be far off
-        return JournalError(trouble, in_doubt=isinstance(error, InDoubtCommitError))
+        problem = f"{self._name}: {reason(error)}. {remedy}"
+        self._set_problem(problem)
+        self._waiters.fail_all(problem)  # all of them: the next transaction may be far off
+        return JournalError(problem, in_doubt=isinstance(error, InDoubtCommitError))
 
     def _end_commit(self, error: JournalError | None) -> None:
         """Report the end of the transaction to the writer."""
         committed, self._in_progress = self._in_progress, None
         _end(committed, error)  # None: there were no own writes, or `_abandon` was earlier
 
-    def _refuse_waiting(self, trouble: str) -> None:
+    def _refuse_waiting(self, problem: str) -> None:
         """Fail everyone who waits for the next transaction."""
-        self._waiters.fail_all(trouble)
+        self._waiters.fail_all(problem)
         committed, self._next_commit, self._states = self._next_commit, None, ()
         voted, self._vote_waiter = self._vote_waiter, None
-        _end(committed, JournalError(trouble))
-        _end(voted, JournalError(trouble))
+        _end(committed, JournalError(problem))
+        _end(voted, JournalError(problem))
 
     def _stall(self) -> None:
         """Fail all waiters except the writes of the transaction in progress, whose outcome is unknown."""
         self._stalled = True
-        trouble = f"{self._name}: {_NO_ANSWER}"
-        self._set_trouble(trouble)
-        self._refuse_waiting(trouble)
+        problem = f"{self._name}: {_NO_ANSWER}"
+        self._set_problem(problem)
+        self._refuse_waiting(problem)
 
-    def _set_trouble(self, trouble: str | None) -> None:
+    def _set_problem(self, problem: str | None) -> None:
         """Log a change of the trouble, and call its observers."""
-        if trouble == self.trouble:
+        if problem == self.problem:
             return
-        self.trouble = trouble
-        if trouble is None:
+        self.problem = problem
+        if problem is None:
             self._log.info("{path}: the journal works again", path=self._name)
         else:
-            self._log.error("The journal cannot write. {trouble}", trouble=trouble)
-        self._trouble_changed.send()
+            self._log.error("The journal cannot write. {problem}", problem=problem)
+        self._problem_changed.send()
 
     # Closing --------------------------------------------------------------------------------------------------------
 
@@ -403,10 +403,10 @@ class Journal:
 
     def _abandon(self) -> None:
         """Close without the disk, which has not answered in time. Thread and lock last until the process ends."""
-        trouble = f"{self._name}: the journal was closed before the disk answered; what was written may be there or not"
-        self._log.error("{trouble}", trouble=trouble)
-        self._refuse_waiting(trouble)
-        self._end_commit(JournalError(trouble, in_doubt=True))
+        problem = f"{self._name}: the journal was closed before the disk answered; what was written may be there or not"
+        self._log.error("{problem}", problem=problem)
+        self._refuse_waiting(problem)
+        self._end_commit(JournalError(problem, in_doubt=True))
         self._backlog = Backlog()
         self._end()
 

@@ -329,8 +329,8 @@ def _migrate(connection: sqlite3.Connection, version: int) -> None:
     """Bring the schema from `version` to the newest, one transaction a step."""
     for number, statements in enumerate(MIGRATIONS[version:], version + 1):
         connection.execute("BEGIN IMMEDIATE")
-        for statement in statements:
-            connection.execute(statement)
+        for sync_message in statements:
+            connection.execute(sync_message)
         connection.execute(f"PRAGMA user_version={number}")
         connection.execute("COMMIT")
 

@@ -70,7 +70,7 @@ class FileStorage:
         self.history_max = history_max
         self._path = path
         self._reactor = reactor
-        self._place = Place(path)
+        self._place = OpenFiles(path)
         self._connection: sqlite3.Connection | None = None  # only the thread uses it
         self._pool = daemon_thread_pool("journal")
         reactor.callWhenRunning(self._start)
@@ -150,7 +150,7 @@ class GoneError(sqlite3.OperationalError):
     """The journal's file was removed or replaced while the node had it open."""
 
 
-class Place:
+class OpenFiles:
     """Knows which files the connection has open: the journal's file and its write-ahead log.
 
     Args:

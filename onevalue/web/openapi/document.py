@@ -160,7 +160,7 @@ def _operations() -> list[Operation]:
             "Exchange states with another node",
             answer("the state of this node", ref("StatementAnswer")),
             parameters=("notifier", NONCE_HEADER, SIGNATURE_HEADER),
-            body="Statement",
+            body="SyncMessage",
         ),
         operation(
             "POST /strict",

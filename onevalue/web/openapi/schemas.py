@@ -415,7 +415,7 @@ def _between_nodes() -> Part:
     speaker: Part = {"name": {**NAME, "maxLength": ORIGIN_LENGTH_MAX}, "learning": FLAG}
     return {
         "StrictCall": record({"name": NAME, "do": words(("look", "prepare", "accept", "enter", "hand"))}),
-        "Statement": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
+        "SyncMessage": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
         "StatementAnswer": record(
             {**speaker, **outcome},
             {"durable": FLAG, "before": {**OBJECT, **both(ref("BareState"), {}, {"context": OBJECT})}, **timing},

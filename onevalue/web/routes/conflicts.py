@@ -11,7 +11,7 @@ from onevalue.store.writer import Writer
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, answer_json
 from onevalue.web.security import Access
-from onevalue.web.views.merges import lost_told
+from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.write_request import credit_of
 
 
@@ -48,6 +48,6 @@ def _affected(state: State, path: Path) -> dict[str, object]:
     after = causal.dismissed(path)
     removed = {path_text(each.path) for each in causal.conflicts - after.conflicts}
     return {
-        "lost": [each for each in lost_told(state) if each["path"] in removed],
+        "lost": [each for each in serialize_conflicts(state) if each["path"] in removed],
         "possibly_lost": [tag for tag in causal.possibly_lost if tag not in after.possibly_lost],
     }

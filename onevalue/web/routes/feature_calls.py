@@ -17,7 +17,7 @@ from onevalue.web.security import log_refusal
 from onevalue.web.server.request import LimitedRequest
 
 
-class GuestRoutes:
+class FeatureCallRoutes:
     """POST /strict, where voters decide, and the other paths of `Feature.calls`.
 
     Attributes:

@@ -14,24 +14,29 @@ from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import MislabelledError, UndecipherableError
 from onevalue.common.logs import LimitedLog
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
 from onevalue.web.responses import ProblemError
-from onevalue.web.routes.feature_calls import GuestRoutes
+from onevalue.web.routes.feature_calls import FeatureCallRoutes
 from onevalue.web.routes.original import OriginalRoutes
 from onevalue.web.security import log_refusal
 
 
 class CallRoutes:
-    """POST /notify, and the paths of GuestRoutes."""
+    """POST /notify, and the paths of FeatureCallRoutes."""
 
     _log = Logger(namespace="onevalue.web")
 
     def __init__(
-        self, signer: Signer, spread: Spread, clock: IReactorTime, original: OriginalRoutes, features: GuestRoutes
+        self,
+        signer: Signer,
+        replicator: Replicator,
+        clock: IReactorTime,
+        original: OriginalRoutes,
+        features: FeatureCallRoutes,
     ) -> None:
         self._signer = signer
-        self._spread = spread
+        self._replicator = replicator
         self._notify = original.notify
         self._features = features
         self._refusals = LimitedLog(self._log, clock.seconds)
@@ -55,7 +60,7 @@ class CallRoutes:
         try:
             request.content = BytesIO(envelope.open_request(request.content.read()))
         except (MislabelledError, UndecipherableError) as error:
-            self._spread.counters["statements_unauthenticated"] += 1
+            self._replicator.counters["statements_unauthenticated"] += 1
             log_refusal(self._refusals, request, str(error))
             raise ProblemError(403, str(error)) from None
         body = envelope.seal_reply(await answer(request))

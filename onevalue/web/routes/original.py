@@ -56,7 +56,7 @@ class OriginalRoutes:
 
     def notify_original(self, request: IRequest, value: str, generation: str) -> bytes:
         """Take a state that an original program pushes. Answer with this node's state, and whether that changed."""
-        if self._context.signer.demands_signatures:  # an original program cannot sign its push
+        if self._context.signer.requires_signatures:  # an original program cannot sign its push
             raise self._refusal(
                 request,
                 "originals_refused",
@@ -67,7 +67,7 @@ class OriginalRoutes:
             Generation(parse_integer(generation, "the generation", 0, PUSHED_GENERATION_MAX)),
             parse_integer(value, "the value", VALUE_MIN, VALUE_MAX),
         )
-        outcome = self._context.spread.receive_original(state, self._context.now)
+        outcome = self._context.replicator.receive_original(state, self._context.now)
         if outcome.changed:
             self._log.info(
                 "NewVal: {value} Gen: {generation} Notifier: {notifier}",
@@ -84,7 +84,7 @@ class OriginalRoutes:
         context, body = self._context, request.content.read()
         try:
             answer, headers = await answer_statement(
-                context.spread, context.signer, context.journal, nonce, signature, body, context.now
+                context.replicator, context.signer, context.journal, nonce, signature, body, context.now
             )
         except UndecipherableError as error:
             raise self._refusal(request, "statements_unauthenticated", str(error)) from None
@@ -94,6 +94,6 @@ class OriginalRoutes:
 
     def _refusal(self, request: IRequest, counter: str, detail: str) -> ProblemError:
         """Count and log a refusal, and return the error to raise."""
-        self._context.spread.counters[counter] += 1
+        self._context.replicator.counters[counter] += 1
         log_refusal(self._refusals, request, detail)
         return ProblemError(403, detail)

@@ -13,10 +13,10 @@ from onevalue.web.counters import LastChangingWrite, Traffic
 from onevalue.web.extension import Extension
 from onevalue.web.responses import answer_json, answer_text
 from onevalue.web.server.response_cache import ContactSample
-from onevalue.web.views.hosts import health_told
-from onevalue.web.views.merges import lost_told
-from onevalue.web.views.overrides import temporary_told
-from onevalue.web.views.stale_switches import LeftOff
+from onevalue.web.views.hosts import serialize_health
+from onevalue.web.views.merges import serialize_conflicts
+from onevalue.web.views.overrides import serialize_overrides
+from onevalue.web.views.stale_switches import StaleSwitches
 
 STATUS_VALUE_SIZE_MAX = 1024
 """Bytes of a value that /v1/status shows. Of a larger value it shows only the size."""
@@ -35,7 +35,7 @@ class StatusRoutes:
         contact: ContactSample,
         traffic: Traffic,
         last_change: LastChangingWrite,
-        left_off: LeftOff,
+        left_off: StaleSwitches,
     ) -> None:
         self._context = context
         self._extensions = extensions
@@ -60,16 +60,16 @@ class StatusRoutes:
             "name": context.name,
             "version": context.version,
             "uptime_s": round(max(0.0, context.now - context.started_s), 3),
-            "health": health_told(context.health.health()),
+            "health": serialize_health(context.health.health()),
             "ready": context.writer.not_ready is None,
             "not_ready": context.writer.not_ready,
-            "learning": context.spread.learning,
+            "learning": context.replicator.learning,
             "members": {**counts, "suspect": sum(m.suspect for m in members)},
             "state": _shown(context.store.current),
             "changed": {**changed.facts(), "tag": changed.tag},
-            "lost": lost_told(context.store.current),
+            "lost": serialize_conflicts(context.store.current),
             "possibly_lost": context_of(context.store.current).possibly_lost,
-            "temporary": temporary_told(context.store.current, context.countdown),
+            "temporary": serialize_overrides(context.store.current, context.countdown),
             "left_off": left_off,
             "value_size_max": context.value_size_max,
             "schema": None if context.writer.schema is None else context.writer.schema.facts,
@@ -78,7 +78,7 @@ class StatusRoutes:
             "journal": dict(context.journal.status()),
             "reactor": dict(context.lag().status),
             "engine": dict(context.membership.status()),
-            "spread": dict(context.spread.counters),
+            "spread": dict(context.replicator.counters),
             "http": asdict(self._traffic),
             "exposure": list(context.exposure()),
             **dict.fromkeys(NULL_WHEN_OFF),

@@ -27,9 +27,9 @@ from onevalue.web.extension import Extension
 from onevalue.web.requests import (
     MERGE_PATCH,
     client_has,
-    demand_json,
     includes,
     integer,
+    require_json,
     seconds,
     tags_of,
     text,
@@ -38,7 +38,7 @@ from onevalue.web.responses import JSON, ProblemError, answer_json_bytes, state_
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
-from onevalue.web.views.merges import changes_told
+from onevalue.web.views.merges import serialize_changes
 from onevalue.web.watch import Watchers
 from onevalue.web.write_request import condition_of, forced, lasting_s
 from onevalue.web.writes import Writes
@@ -123,9 +123,9 @@ class ValueRoutes:
         """
         if stale_max_s is None:
             return
-        spread, now = self._context.spread, self._context.now
-        missed = spread.missed
-        if missed is not None and now - missed.since_s > stale_max_s and spread.is_present(missed.holder):
+        replicator, now = self._context.replicator, self._context.now
+        missed = replicator.missed
+        if missed is not None and now - missed.since_s > stale_max_s and replicator.is_present(missed.holder):
             why = f"this node knows of generation {missed.generation} of {missed.holder}, and cannot get it"
             raise ProblemError(503, f"{why}; ask another")
         contact_s = self._context.membership.last_contact_s()
@@ -139,7 +139,7 @@ class ValueRoutes:
     def _is_alone(self) -> bool:
         """Return whether this node was not started to join others, and every other member it knows has left."""
         context = self._context
-        if context.membership.trouble() is not None:  # then the list of members may be old
+        if context.membership.problem() is not None:  # then the list of members may be old
             return False
         others = (m for m in context.membership.members() if m.name != context.name)
         return not context.expects_others and all(m.status is Status.LEFT for m in others)
@@ -161,7 +161,7 @@ class ValueRoutes:
 
     def write_value(self, request: IRequest) -> Deferred[bytes]:
         """Write the value in the body if the conditions of the request hold. Answer when enough nodes hold it."""
-        demand_json(request)
+        require_json(request)
         writer, force = self._context.writer, forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
         write = partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
@@ -169,7 +169,7 @@ class ValueRoutes:
 
     async def patch_value(self, request: IRequest) -> bytes:
         """Change the members of the value that the JSON merge patch in the body names. Answer as `write_value` does."""
-        demand_json(request, MERGE_PATCH)
+        require_json(request, MERGE_PATCH)
         writer, force, condition = self._context.writer, forced(request), condition_of(request)
         patch = writer.drafts.read(request.content.read(), force=force).whole
         self._demand_object(patch, "the patch")
@@ -301,7 +301,7 @@ def _pieces(entries: Sequence[HistoryEntry], history_max: int) -> Iterator[bytes
     """Yield the JSON of the answer in pieces of about PIECE_SIZE."""
     piece, size, written = bytearray(b'{"history": ['), 0, 0
     for entry in entries:
-        more = {"changes": changes_told(entry.changes)} if entry.changes else {}
+        more = {"changes": serialize_changes(entry.changes)} if entry.changes else {}
         text = state_text(entry.state, {"source": entry.source.value, **more})
         if size + len(text) > HISTORY_ANSWER_SIZE_MAX:
             break

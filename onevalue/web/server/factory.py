@@ -14,7 +14,7 @@ from twisted.web.resource import IResource
 from twisted.web.server import Site
 
 from onevalue.common.host_counts import HostCounts
-from onevalue.common.scheduler import RequestTime, Turns
+from onevalue.common.scheduler import RequestTime, Scheduler
 from onevalue.web.counters import Served, Traffic
 from onevalue.web.responses import ErrorLog
 from onevalue.web.server.response_cache import ResponseCache
@@ -99,7 +99,7 @@ class LimitedSite(Site):
         self.response_cache = response_cache
         self.stopping = False
         self.turn = RequestTime(reactor)
-        self.large_requests = Turns(reactor)
+        self.large_requests = Scheduler(reactor)
         self.bodies_size = 0
         self.end_waiting = end_waiting
         self.headers_for_sites = headers_for_sites

@@ -10,7 +10,7 @@ from onevalue.common.members import (
     KEYS_TAG,
     VERSION_TAG,
     Member,
-    version_told,
+    reported_version,
 )
 from onevalue.common.types import GOSSIP_PORT_DEFAULT, host_port
 from onevalue.health.checks import Health
@@ -18,7 +18,7 @@ from onevalue.health.hosts import Hosts
 from onevalue.replication.peers import http_url
 from onevalue.web.context import Context
 
-MEMBERS_TOLD_MAX = 400
+MEMBERS_LISTED_MAX = 400
 """Members in the list, those in trouble first."""
 
 MEMBERS_PER_TURN = 50
@@ -28,7 +28,7 @@ URGENT = ("down", "suspect", "behind", "leaving")
 """How a member is that stands first in the list."""
 
 
-async def hosts_told(context: Context) -> dict[str, object]:
+async def serialize_hosts(context: Context) -> dict[str, object]:
     """Return how this node and its fleet are, and the members: those in trouble first, then this node."""
     fleet, health = context.fleet, context.health.health(asked=True)
     hosts = health.hosts
@@ -44,10 +44,10 @@ async def hosts_told(context: Context) -> dict[str, object]:
             await deferLater(context.clock, 0, lambda: None)
         for member in members[start : start + MEMBERS_PER_TURN]:
             name, condition = member.name, fleet.condition(member)
-            reasons = {"failed": hosts.failing.get(name), "trouble": _trouble(context, hosts, name)}
-            in_trouble = condition in URGENT or any(why is not None for why in reasons.values())
-            chosen = urgent if in_trouble else here if name == context.name else others
-            if len(chosen) < MEMBERS_TOLD_MAX:
+            reasons = {"failed": hosts.failing.get(name), "trouble": _problem(context, hosts, name)}
+            unhealthy = condition in URGENT or any(why is not None for why in reasons.values())
+            chosen = urgent if unhealthy else here if name == context.name else others
+            if len(chosen) < MEMBERS_LISTED_MAX:
                 on = None if stage is None else name in stage.on
                 chosen.append(_member(context, member, condition) | _known(in_stage=on, **reasons))
     return {
@@ -55,26 +55,29 @@ async def hosts_told(context: Context) -> dict[str, object]:
         "cluster": context.cluster_name,
         "version": context.version,
         "headline": {"level": health.level, "text": health.text, "more": health.more},
-        "health": health_told(health),
-        "not_ready": context.writer.not_ready or context.journal.trouble,
+        "health": serialize_health(health),
+        "not_ready": context.writer.not_ready or context.journal.problem,
         "exposure": list(context.exposure()),
         "expected": hosts.count,
         "have": hosts.have,
         "asked": hosts.asked,
         "count": len(members) + len(absent),
-        "members": [*urgent, *here, *others][:MEMBERS_TOLD_MAX],
+        "members": [*urgent, *here, *others][:MEMBERS_LISTED_MAX],
     }
 
 
-def health_told(health: Health) -> dict[str, object]:
+def serialize_health(health: Health) -> dict[str, object]:
     """Return whether all is well, and if not, what is wrong and what mends it."""
-    return {"level": health.level, "troubles": [trouble._asdict() for trouble in health.troubles]}
+    problems = [
+        {"text": each.text, "mend": each.remedy, "here": each.here, "waits": each.waits} for each in health.problems
+    ]
+    return {"level": health.level, "troubles": problems}
 
 
-def _trouble(context: Context, hosts: Hosts, name: str) -> str | None:
+def _problem(context: Context, hosts: Hosts, name: str) -> str | None:
     """Return what is wrong at a member; None if nothing is known."""
     if name == context.name:
-        return context.journal.trouble or context.health.worry() or None
+        return context.journal.problem or context.health.warning() or None
     stranger = hosts.absent.get(name, HAS_LEFT)
     return hosts.stuck.get(name) or hosts.uneasy.get(name) or (None if stranger == HAS_LEFT else stranger)
 
@@ -83,7 +86,7 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
     membership = context.membership
     rtt_s = membership.rtt_s(membership.local_name, member.name)
     away_s = context.fleet.away_s(member.name)
-    version = version_told(member.tags) if member.is_present else None
+    version = reported_version(member.tags) if member.is_present else None
     return {
         "name": member.name,
         "address": member.address if member.port == GOSSIP_PORT_DEFAULT else host_port(*member.gossip_address),

@@ -9,12 +9,12 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State
 
 
-def changes_told(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
+def serialize_changes(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
     """Return who has changed which part, as `/v1/history` shows it."""
-    return [{"path": path_text(path), **stamp_told(stamp)} for path, stamp in sorted(changes.items())]
+    return [{"path": path_text(path), **serialize_stamp(stamp)} for path, stamp in sorted(changes.items())]
 
 
-def lost_told(state: State, *, as_texts: bool = False) -> list[dict[str, object]]:
+def serialize_conflicts(state: State, *, as_texts: bool = False) -> list[dict[str, object]]:
     """Return the changes that were lost against others of the same moment, the newest first.
 
     `value` is missing if the part was removed or the value is too long, and `stands` if the part is gone. With
@@ -30,9 +30,9 @@ def lost_told(state: State, *, as_texts: bool = False) -> list[dict[str, object]
             "names": list(each.lost.path),
             "removed": each.lost.text == b"",
             **({"value": told(each.lost.text)} if each.lost.text else {}),
-            **stamp_told(each.lost.stamp),
+            **serialize_stamp(each.lost.stamp),
             **({"stands": told(each.stands)} if each.stands else {}),
-            "by": stamp_told(each.by),
+            "by": serialize_stamp(each.by),
             **({"for_s": each.lost.for_s} if each.lost.for_s else {}),
             "restore": [
                 {"names": list(path), **({"value": told(text)} if text else {})} for path, text in each.repair.items()
@@ -42,6 +42,6 @@ def lost_told(state: State, *, as_texts: bool = False) -> list[dict[str, object]
     ]
 
 
-def stamp_told(stamp: Stamp) -> dict[str, object]:
+def serialize_stamp(stamp: Stamp) -> dict[str, object]:
     """Return who made a change, and when."""
     return {"author": stamp.author, "origin": stamp.host, "time": stamp.time, "generation": stamp.generation}

@@ -15,7 +15,7 @@ TIMER_CHANGES_MAX = 64
 """Keys that a response lists in `timers`."""
 
 
-def temporary_told(state: State, countdown: Countdown, *, as_texts: bool = False) -> list[dict[str, object]]:
+def serialize_overrides(state: State, countdown: Countdown, *, as_texts: bool = False) -> list[dict[str, object]]:
     """Return the pending overrides, the next to expire first.
 
     `back` is missing if the key will be removed. With `as_texts` it is a string: a browser rounds large integers.

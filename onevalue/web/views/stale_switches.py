@@ -12,7 +12,7 @@ from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import Journal
 from onevalue.store.stale_switches import TurnedOff, long_false, turned_off
 from onevalue.store.store import Store
-from onevalue.web.views.merges import stamp_told
+from onevalue.web.views.merges import serialize_stamp
 
 WRITES_READ_MAX = 32
 """Writes that are looked up at a time: own writes wait for the same thread."""
@@ -24,7 +24,7 @@ TOLD_MAX = 100
 """Switches that are told."""
 
 
-class LeftOff:
+class StaleSwitches:
     """Remembers what the writes that are looked up have turned off.
 
     Args:
@@ -57,7 +57,12 @@ class LeftOff:
             except (JournalError, LateError):  # the next one who asks learns it
                 break
         found = [
-            {"path": path_text(path), "names": list(path), **stamp_told(stamp), "message": self._known[stamp].message}
+            {
+                "path": path_text(path),
+                "names": list(path),
+                **serialize_stamp(stamp),
+                "message": self._known[stamp].message,
+            }
             for stamp in sorted(wanted, key=lambda stamp: stamp.key, reverse=True)
             if stamp in self._known
             for path in sorted(self._known[stamp].paths.intersection(wanted[stamp]))

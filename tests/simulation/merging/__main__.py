@@ -7,7 +7,7 @@ import time
 from multiprocessing import get_context
 from os import cpu_count
 
-from tests.simulation.merging.planted import BUGS, find
+from tests.simulation.merging.injected_bugs import BUGS, find
 from tests.simulation.merging.schedules import play
 
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from onevalue.common.errors import ConflictError, TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_MAX, Value
-from onevalue.replication.delta_bases import Bases, Basis
+from onevalue.replication.delta_bases import DeltaBase, KnownBases
 from onevalue.store.crdt import merging
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.state import State, context_of, with_context
@@ -26,7 +26,7 @@ class Event:
     """An event: the state without its past, and how to derive that; an old node says nothing of it."""
 
     held: Held
-    basis: Basis | None
+    basis: DeltaBase | None
 
 
 def followed(one: Held, other: Held) -> Held:
@@ -172,4 +172,4 @@ class Node:
         """Start with what the disk holds."""
         self.up, self.starts = True, self.starts + 1
         self.current = self.disk if self.old else replace(self.disk, state=with_context(self.disk.state))
-        self.bases = Bases(self.name, str(self.starts), self.current.state)
+        self.bases = KnownBases(self.name, str(self.starts), self.current.state)

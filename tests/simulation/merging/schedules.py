@@ -14,9 +14,9 @@ from onevalue.store.crdt.local_writes import PERMANENT, SETS_STAGE, Intent, afte
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import State, context_of
+from tests.simulation.merging.checker import Checker
 from tests.simulation.merging.model import OBJECT, BrokenError, broken_flags, copied, fields_of, plain, rollout_in
 from tests.simulation.merging.nodes import Event, Held, Node
-from tests.simulation.merging.referee import Referee
 
 FLAG = {"state": 0, "defaultVariant": "on", "variants": {"on": 1, "off": 0}}
 
@@ -80,8 +80,8 @@ class Cluster:
         ]
         if kind == "downgrade":
             self.nodes[0].deepens, self.nodes[0].ignores_deep = False, True
-        self.referee = Referee(first, exact=kind in EXACT, deep=deep, paths=ALL_PATHS)
-        self.referee.whole = kind == "large"
+        self.checker = Checker(first, exact=kind in EXACT, deep=deep, paths=ALL_PATHS)
+        self.checker.whole = kind == "large"
         self.events: list[tuple[Node, Node, Event]] = []
         self._for_s = 60.0 if rng.random() < 0.6 else 0.0
         self._paths = rng.sample(PATHS, rng.choice([3, 6, len(PATHS)]))  # few of them collide more often
@@ -95,7 +95,7 @@ class Cluster:
         old = node.current
         result = action(*arguments)
         self.log.append((node.name, action.__name__, node.current.state.tag, node.current.state.text.decode()))
-        self.referee.step(node, old)
+        self.checker.step(node, old)
         return result
 
     def exchange(self, one: Node, other: Node, *, answered: bool = True) -> None:
@@ -111,7 +111,7 @@ class Cluster:
         if (made := node.draft(value, author, self.clock, intent)) is not None:
             self._last[node.name] = node.current.state.whole, value
             self.log.append((node.name, "writes", made.tag, made.text.decode(), intent))
-            self.do(node, node.begin, Held(made, self.referee.write(node, made, intent)))
+            self.do(node, node.begin, Held(made, self.checker.write(node, made, intent)))
 
     def expire(self, node: Node) -> None:
         """Begin the write that ends one of the overrides, as onevalue/temporary does."""
@@ -206,19 +206,19 @@ class Cluster:
     def finish(self) -> None:
         """Heal the cluster, and check that it agrees, and that a last write stands as it was written."""
         self.settle()
-        if not self.referee.exact:
-            self.referee.end(self.nodes)
+        if not self.checker.exact:
+            self.checker.end(self.nodes)
         elif self.has_ids or not rollout_in(self.nodes[0].current.state.whole):
             node = self.nodes[0]
             while context_of(node.current.state).timers:
                 self.expire(node)
                 self.do(node, node.end)
                 self.settle()
-            self.referee.after_all(node.current.state.whole)
+            self.checker.after_all(node.current.state.whole)
         self._write_last()
 
     def _write_last(self) -> None:
-        if not self.referee.exact:  # a value that won as a whole may have dropped a write, which would be news again
+        if not self.checker.exact:  # a value that won as a whole may have dropped a write, which would be news again
             kept = frozenset[int].intersection(*(node.current.truth for node in self.nodes))
             self.events = [each for each in self.events if each[2].held.truth <= kept]
         for _ in range(2):
@@ -289,7 +289,7 @@ class Cluster:
         elif not node.old and self.rng.random() < 0.3:
             self._lose_disk(node)
         node.start()
-        if self.referee.exact and (gone := node.promised - node.current.truth):
+        if self.checker.exact and (gone := node.promised - node.current.truth):
             raise BrokenError(f"{node.name} has lost write {min(gone)} in a crash, though the disk had it")
 
     def _lose_disk(self, node: Node) -> None:

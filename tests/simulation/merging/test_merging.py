@@ -10,8 +10,8 @@ from onevalue.replication.delta_bases import KNOWN_MAX
 from onevalue.store.crdt.local_writes import Intent
 from onevalue.store.stage import ROLLOUT
 from onevalue.store.state import State
+from tests.simulation.merging.injected_bugs import BUGS, find
 from tests.simulation.merging.nodes import Node
-from tests.simulation.merging.planted import BUGS, find
 from tests.simulation.merging.schedules import Cluster, play
 
 SEEDS = 150
@@ -110,7 +110,7 @@ def test_a_flag_is_never_mixed():
 def test_two_level_clusters_are_not_mixed():
     """Staging and production meet: one of them stands whole, and a node says so."""
     story = Story("two-level")
-    story.cluster.referee.exact = False
+    story.cluster.checker.exact = False
     values = [{"db": "staging", "mail": 0}, {"db": "live", "pay": 1}]
     for node, value in zip(story.cluster.nodes, values, strict=False):
         story.cluster.clock += 60

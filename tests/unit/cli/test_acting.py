@@ -18,13 +18,13 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli import watch
-from onevalue.cli.running import ENVIRONMENT_VALUE_MAX, handling, inherited
+from onevalue.cli.program_runner import ENVIRONMENT_VALUE_MAX, handling, inherited
 from onevalue.cli.watch import Latest, Reports, Runner, line, paragraph, states
 from onevalue.client import http as wire
-from onevalue.client.answers import Answer, Reading, reading_of
 from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S
 from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, Response, reading_of
 from onevalue.common.errors import RefusedError
 from tests.support.scripted_node import event, state_json
 
@@ -37,12 +37,12 @@ class ReportsTests(SynchronousTestCase):
     """How the node of this host learns whether a run has ended well."""
 
     def test_a_report_that_the_node_cannot_take_yet_is_sent_again(self) -> None:
-        refusals: list[Outcome] = [Answer(503, None, b""), Lost("no answer in time")]
+        refusals: list[Outcome] = [Response(503, None, b""), Lost("no answer in time")]
         sent = SimpleQueue[object]()
 
         def exchange(_url: str, request: Request, *_: object) -> Outcome:
             sent.put(json.loads(request.body or b""))
-            return refusals.pop(0) if refusals else Answer(200, None, b"{}")
+            return refusals.pop(0) if refusals else Response(200, None, b"{}")
 
         reading = reading_of(state_json(7, 42))
         with patch.object(wire, "exchange", exchange), patch.object(watch, "REPORT_PAUSE_S", 0.0):
@@ -56,13 +56,13 @@ class ReportsTests(SynchronousTestCase):
 class ScriptedNodes:
     """Nodes with streams from a script: an error, an answer, or chunks."""
 
-    def __init__(self, urls: list[str], *streams: Exception | Answer | list[bytes]) -> None:
+    def __init__(self, urls: list[str], *streams: Exception | Response | list[bytes]) -> None:
         self.urls = urls
         self.asked: list[tuple[str, str | None]] = []
         self._streams = list(streams)
 
     @contextmanager
-    def stream(self, url: str, path: str, headers: Mapping[str, str]) -> Iterator[Answer | Iterator[bytes]]:
+    def stream(self, url: str, path: str, headers: Mapping[str, str]) -> Iterator[Response | Iterator[bytes]]:
         """See Nodes."""
         assert path == "/v1/watch"
         self.asked.append((url, headers.get("Last-Event-ID")))
@@ -71,7 +71,7 @@ class ScriptedNodes:
         stream = self._streams.pop(0)
         if isinstance(stream, Exception):
             raise stream
-        yield stream if isinstance(stream, Answer) else iter(stream)
+        yield stream if isinstance(stream, Response) else iter(stream)
 
 
 class HearingTests(SynchronousTestCase):
@@ -96,7 +96,7 @@ class HearingTests(SynchronousTestCase):
             [event(4, 1), event(5, 2)],
             ConnectionRefusedError(111, "Connection refused"),
             TimeoutError(),
-            Answer(503, None, b"{}"),
+            Response(503, None, b"{}"),
             [event(3, 0) + event(6, 3)],
         )
         heard, pauses, told, _ = self.hear(nodes)
@@ -132,18 +132,18 @@ class HearingTests(SynchronousTestCase):
 
     def test_pauses_are_short_again_after_something_came(self) -> None:
         """Come back fast to a node that restarts, however often it does."""
-        bad: list[Exception | Answer | list[bytes]] = [OSError("reset") for _ in range(8)]
+        bad: list[Exception | Response | list[bytes]] = [OSError("reset") for _ in range(8)]
         _, pauses, _, _ = self.hear(ScriptedNodes(["a"], *bad, [b": beat\n\n"]))
         assert pauses[7] > PAUSE_MAX_S / 2 - 1e-9
         assert pauses[8] <= RETRY_MIN_S
 
     def test_refusals_of_all_nodes_end_it(self) -> None:
         """Go on while one node does not refuse. Status 503 is no refusal."""
-        refusal = Answer(401, None, b"{}")
-        unable = Answer(503, None, b"{}")
+        refusal = Response(401, None, b"{}")
+        unable = Response(503, None, b"{}")
         assert self.hear(ScriptedNodes(["a"], refusal))[3] is RefusedError
         assert self.hear(ScriptedNodes(["a", "b"], refusal, refusal))[3] is RefusedError
-        others: list[Exception | Answer | list[bytes]] = [unable, OSError("reset"), [event(1, 1)], [b"data: 5\n\n"]]
+        others: list[Exception | Response | list[bytes]] = [unable, OSError("reset"), [event(1, 1)], [b"data: 5\n\n"]]
         for other in others:
             assert self.hear(ScriptedNodes(["a", "b"], refusal, other, refusal))[3] is EndError
 

@@ -13,9 +13,9 @@ from onevalue import __version__
 from onevalue.cli import main as cli
 from onevalue.cli.main import EXITS, EXITS_AT
 from onevalue.cli.nodes import token_in
-from onevalue.cli.verb import cell, json_text, table, utc
-from onevalue.client.answers import Answer
+from onevalue.cli.subcommand import cell, json_text, table, utc
 from onevalue.client.failover import NotSent
+from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from tests.support.certificates import Authority
 from tests.support.command_in_memory import URL, CommandTestCase, answer
@@ -248,7 +248,7 @@ class WhereTests(CommandTestCase):
         """Check this for every verb that reads an answer."""
         for verb, path in [("get", "value"), ("members", "members"), ("history", "history"), ("status", "status")]:
             for body in [b"", b"[]", b"<html>"]:
-                self.script = {f"GET /v1/{path}": [Answer(200, None, body)]}
+                self.script = {f"GET /v1/{path}": [Response(200, None, body)]}
                 status, out, err = self.run_(verb)
                 assert (status, out, err.startswith("onevalue: the answer")) == (1, "", True), (verb, body, err)
 

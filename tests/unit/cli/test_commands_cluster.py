@@ -5,8 +5,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost
+from onevalue.client.responses import Response
 from onevalue.common.key_text import encode_key
 from onevalue.common.members import KeyResult, QueryResult, Status
 from onevalue.common.types import Generation
@@ -204,7 +204,7 @@ class KeysTests(CommandTestCase):
         self.answer_with(answers=1)
         status, _, err = self.run_("keys", "use", stdin=encode_key(KEY).encode())
         assert (status, err) == (1, "onevalue: 504 only 1 of 2 members answered in time; ask again\n")
-        self.script = {"POST /v1/keys/use": [Answer(504, None, b"<html>")]}
+        self.script = {"POST /v1/keys/use": [Response(504, None, b"<html>")]}
         status, _, err = self.run_("keys", "use", stdin=encode_key(KEY).encode())
         assert (status, "whether all members did it is not known" in err) == (5, True)
 

@@ -9,10 +9,11 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from unittest.mock import patch
 
-from onevalue.cli import process_tree, task_player
-from onevalue.client.answers import Answer
+from onevalue.cli import process_tree
+from onevalue.cli import task_runner as task_player
 from onevalue.client.failover import Lost, Outcome, Request
-from onevalue.client.task_turn import FAILED
+from onevalue.client.responses import Response
+from onevalue.client.task_attempt import FAILED
 from tests.support.command_in_memory import CommandTestCase, answer
 
 ENDED = {
@@ -65,7 +66,7 @@ class OnceTests(CommandTestCase):
 
     def test_a_command_that_lasts_is_reported_to_live(self) -> None:
         """So that the others do not take this host for lost."""
-        with patch("onevalue.client.task_turn.LIVE_INTERVAL_S", 0.01):
+        with patch("onevalue.client.task_attempt.LIVE_INTERVAL_S", 0.01):
             assert self.run_("once", "migrate", "sleep", "0.1")[0] == 0
         assert [each["do"] for each in self.requests[:2]] == ["begin", "live"]
 
@@ -120,7 +121,7 @@ class OnceTests(CommandTestCase):
 
     def test_a_failed_release_names_the_remedy(self) -> None:
         """The task would block all hosts."""
-        with patch("secrets.token_hex", return_value=ENDED["run"]), patch("onevalue.client.task_turn.PATIENCE_S", 0):
+        with patch("secrets.token_hex", return_value=ENDED["run"]), patch("onevalue.client.task_attempt.PATIENCE_S", 0):
             self.script["POST /v1/tasks"] = [answer(200, {"task": {**ENDED, "status": None}}), Lost("timeout")]
             status, _, err = self.run_("once", "migrate", self.program("broken", "#!/no/such/shell\n"))
         assert (status, "--forget migrate" in err) == (127, True)
@@ -166,7 +167,7 @@ class OnceTests(CommandTestCase):
 
     def test_a_node_without_tasks_says_how_to_get_them(self) -> None:
         """Nothing is run."""
-        nothing = Answer(404, None, b"there is nothing at this path")
+        nothing = Response(404, None, b"there is nothing at this path")
         self.script = {"POST /v1/tasks": [nothing], "GET /v1/tasks": [nothing]}
         for words, status in ((["migrate", "false"], FAILED), (["--list"], 1)):
             found, _, err = self.run_("once", *words)

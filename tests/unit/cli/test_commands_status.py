@@ -5,7 +5,7 @@ import time
 from typing import Any
 
 from onevalue.cli import status as status_
-from onevalue.cli.verb import utc
+from onevalue.cli.subcommand import utc
 from onevalue.client.failover import Lost
 from onevalue.store.reports import Report
 from onevalue.store.stage import Stage, staged
@@ -42,10 +42,10 @@ class StatusTests(CommandTestCase):
     """The six lines, and `--all`."""
 
     def lines(
-        self, *troubles: dict[str, Any], fleet: dict[str, Any] | None = None, **changed: object
+        self, *problems: dict[str, Any], fleet: dict[str, Any] | None = None, **changed: object
     ) -> dict[str, str]:
         """Return the lines by name, for answers that differ in these fields."""
-        told = FLEET | {"health": {"level": "", "troubles": troubles}} | (fleet or {})
+        told = FLEET | {"health": {"level": "", "troubles": problems}} | (fleet or {})
         self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, told)]}
         return self.shown()
 
@@ -128,7 +128,7 @@ class StatusTests(CommandTestCase):
 
     def test_the_first_line_says_what_is_wrong_and_the_next_what_mends_it(self) -> None:
         """This host comes first. What may pass is named as well, but is no alarm. Print no control characters."""
-        for troubles, health, mend in (
+        for problems, health, remedy in (
             ([N2_IS_DOWN], "not healthy: n2 is down", "start n2 again"),
             ([N2_IS_DOWN, N3_IS_LATE], "not healthy: n2 is down; n3 has an older value", "start n2 again"),
             ([N3_IS_LATE], "not yet healthy: n3 has an older value", None),
@@ -139,8 +139,8 @@ class StatusTests(CommandTestCase):
             ),
             ([{**N2_IS_DOWN, "text": "n2\x1b[2J"}], r"not healthy: n2\u001b[2J", "start n2 again"),
         ):
-            found = self.lines(*troubles)
-            assert (found["health"], found.get("mend")) == (health, mend)
+            found = self.lines(*problems)
+            assert (found["health"], found.get("mend")) == (health, remedy)
 
     def test_whichever_node_is_asked_it_names_the_host_in_trouble(self) -> None:
         """Ask with a token that may only read."""
@@ -153,18 +153,18 @@ class StatusTests(CommandTestCase):
 
     def test_a_check_says_by_its_exit_status_who_is_in_trouble(self) -> None:
         """Print one line, also in a pipe. Wait longer for hosts that are late."""
-        for troubles, ended, line in (
+        for problems, ended, line in (
             ([], 0, "healthy"),
             ([N2_IS_DOWN], 6, "not healthy: n2 is down"),
             ([N3_IS_LATE], 6, "not yet healthy: n3 has an older value"),
             ([N2_IS_DOWN, HERE_IS_FULL], 1, f"not healthy: n2 is down; {HERE_IS_FULL['text']}"),
         ):
-            told = FLEET | {"health": {"level": "", "troubles": troubles}}
+            told = FLEET | {"health": {"level": "", "troubles": problems}}
             self.script = {"GET /v1/fleet": [answer(200, told), answer(200, told)]}
             assert self.run_("status", "--check") == (ended, f"{line}\n", "")
             assert self.asked[-1][1].path == f"/v1/fleet?within={status_.CHECK_TIME_S:g}"
             status, out, _ = self.run_("status", "--check", "--json")
-            assert (status, json.loads(out)["health"]["troubles"]) == (ended, troubles)
+            assert (status, json.loads(out)["health"]["troubles"]) == (ended, problems)
         self.script = {"GET /v1/status": [Lost("refused")]}
         status, out, err = self.run_("status", "--check")
         assert (status, out, "refused" in err) == (1, "", True)

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost
+from onevalue.client.responses import Response
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -62,7 +62,7 @@ class OlderNodeTests(CommandTestCase):
 
     def test_an_answer_that_is_none_is_an_error(self) -> None:
         self.hosts()
-        self.script["GET /v1/members"] = [Answer(200, None, b'{"members": [7]}')]
+        self.script["GET /v1/members"] = [Response(200, None, b'{"members": [7]}')]
         assert self.run_("status") == (1, "", "onevalue: the answer is no list of members\n")
 
     def test_a_ttl_is_refused_before_writing(self) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.verb import acks, part_path, seconds, tag, within
+from onevalue.cli.subcommand import acks, part_path, seconds, tag, within
 from onevalue.client.nodes import split, url_of
 from onevalue.common.types import Generation
 from onevalue.store.state import State

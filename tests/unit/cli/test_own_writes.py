@@ -13,9 +13,9 @@ import pytest
 
 from onevalue.cli import own_writes
 from onevalue.cli.heartbeat import Heartbeat
-from onevalue.cli.running import Program
-from onevalue.client.answers import Answer
+from onevalue.cli.program_runner import Program
 from onevalue.client.failover import Outcome, Request
+from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from onevalue.store.state import ERA_SIZE
 from tests.support.command_in_memory import CommandTestCase, answer
@@ -64,7 +64,7 @@ class OwnWritesTests(CommandTestCase):
     def watch(self, *failing: str, beats: int = 1, options: tuple[str, ...] = ()) -> str:
         """Run the command while the node sends its state so many times. Return standard error."""
         state = {**(self.history[-1] if self.history else state_json(0, 42)), "node": "n1"}
-        beat = Answer(200, None, f"data: {json.dumps(state)}\n\n".encode())
+        beat = Response(200, None, f"data: {json.dumps(state)}\n\n".encode())
         self.script["GET /v1/watch"] = [*[beat] * beats, REFUSAL]
         program = [sys.executable, "-c", PROGRAM, str(self.posts), *failing]
         with patch.object(own_writes.time, "sleep", lambda _: None):
@@ -198,12 +198,12 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         self.write(1, 1)
         self.write(2, 2)
-        self.script["GET /v1/watch"] = [Answer(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
+        self.script["GET /v1/watch"] = [Response(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
         end = "import os, signal, time; os.kill(os.getppid(), signal.SIGTERM)"
         line = ("watch", "--own-writes", str(self.told), "--exec", sys.executable, "-c")
         assert self.run_(*line, end)[0] == 0
         assert json.loads(self.told.read_text())["tag"] == self.history[0]["tag"]
-        self.script["GET /v1/watch"] = [Answer(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
+        self.script["GET /v1/watch"] = [Response(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
         with patch.object(own_writes, "STOP_TIME_MAX_S", 1):
             status, _, err = self.run_(*line, f"{end}; time.sleep(60)")
         assert (status, "was ended by signal 9" in err) == (0, True)
@@ -211,7 +211,7 @@ class OwnWritesTests(CommandTestCase):
 
     def test_a_signal_ends_a_pause_at_once(self) -> None:
         """Nothing runs then."""
-        teller = own_writes.Teller(Program(["true"], {}), own_writes.OwnWrites(None, None, print), print)  # type: ignore[arg-type]
+        teller = own_writes.WriteNotifier(Program(["true"], {}), own_writes.OwnWrites(None, None, print), print)  # type: ignore[arg-type]
         with pytest.raises(own_writes.EndedError):
             teller.end()
         assert signal.alarm(0) == 0

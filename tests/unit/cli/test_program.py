@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.program import why_failed, why_missing, why_not_begun
+from onevalue.cli.exec_errors import why_failed, why_missing, why_not_begun
 
 
 class ProgramTests(SynchronousTestCase):

@@ -4,7 +4,7 @@ import io
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.text import Style, styled, write_json
+from onevalue.cli.terminal import Style, styled, write_json
 
 
 class Terminal(io.StringIO):

@@ -6,20 +6,20 @@ from collections.abc import Sequence
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, proposed_state, read, write
+from onevalue.client.responses import Response
 from onevalue.common.errors import OutcomeOpenError, UnreachableError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import ERA_SIZE, State
 
 URLS = ["http://a", "http://b", "http://c"]
-GOOD = Answer(200, '"1-x"', b"{}")
+GOOD = Response(200, '"1-x"', b"{}")
 REFUSED, GONE = NotSent("refused"), Lost("reset")
 TAG = State(Generation(4), 1).tag
 
 
-def carry_out(plan: Plan, outcomes: Sequence[Outcome]) -> tuple[list[str], Answer]:
+def carry_out(plan: Plan, outcomes: Sequence[Outcome]) -> tuple[list[str], Response]:
     """Return the URLs that were asked, and the answer that counts, for these outcomes."""
     asked = [next(plan)]
     try:
@@ -30,12 +30,12 @@ def carry_out(plan: Plan, outcomes: Sequence[Outcome]) -> tuple[list[str], Answe
     raise AssertionError(f"the plan goes on after {asked}")
 
 
-def problem(status: int, **fields: object) -> Answer:
+def problem(status: int, **fields: object) -> Response:
     """Return an answer with a problem document."""
-    return Answer(status, None, json.dumps({"status": status, "detail": f"is {status}", **fields}).encode())
+    return Response(status, None, json.dumps({"status": status, "detail": f"is {status}", **fields}).encode())
 
 
-def conflict(generation: int, value: Value) -> Answer:
+def conflict(generation: int, value: Value) -> Response:
     """Return the 412 of a node that holds this state."""
     state = State(Generation(generation), value)
     return problem(412, current={**state.to_json(), "tag": state.tag})

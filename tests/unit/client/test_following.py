@@ -1,4 +1,4 @@
-"""Test `Following`, which never goes back to an older state, and `JitteredBackoff`."""
+"""Test `StateFollower`, which never goes back to an older state, and `JitteredBackoff`."""
 
 import json
 import random
@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, Following, JitteredBackoff
+from onevalue.client.event_stream import PAUSE_MAX_S, RETRY_MAX_S, RETRY_MIN_S, JitteredBackoff, StateFollower
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
@@ -29,11 +29,11 @@ def state(generation: int, value: Value) -> State:
 
 
 class FollowingTests(SynchronousTestCase):
-    """`Following`."""
+    """`StateFollower`."""
 
     def test_newer_states_are_given_and_others_are_not(self) -> None:
         """Compare states by generation, then as nodes compare values."""
-        following = Following()
+        following = StateFollower()
         told = [state(2, 1), state(1, 9), state(2, 1), state(2, 0), state(2, "text"), state(3, 0)]
         heard = following.receive(b"".join(map(event, told)))
         assert [(each.generation, each.value) for each in heard] == [(2, 1), (2, "text"), (3, 0)]
@@ -42,7 +42,7 @@ class FollowingTests(SynchronousTestCase):
 
     def test_the_next_stream_begins_with_what_is_known(self) -> None:
         """Send the tag as Last-Event-ID, and skip older states."""
-        following = Following()
+        following = StateFollower()
         assert "Last-Event-ID" not in following.begin()
         following.receive(event(state(5, 1)) + b"data: {")
         assert following.begin()["Last-Event-ID"] == state(5, 1).tag
@@ -51,11 +51,11 @@ class FollowingTests(SynchronousTestCase):
 
     def test_other_kinds_and_heartbeats_are_nothing(self) -> None:
         """Skip them."""
-        assert Following().receive(b": beat\n\nevent: other\ndata: nonsense\n\n") == []
+        assert StateFollower().receive(b": beat\n\nevent: other\ndata: nonsense\n\n") == []
 
     def test_the_pause_that_a_node_asks_for_is_known(self) -> None:
         """Return it in seconds."""
-        following = Following()
+        following = StateFollower()
         following.receive(b"retry: 1500\n")
         assert following.retry_s == 1.5
 
@@ -72,7 +72,7 @@ class FollowingTests(SynchronousTestCase):
         wrong += [{"time": "now"}, {"tag": ""}, {"tag": 7}, {"tag": "x" * 65}, {"tag": "\x1b"}, {"value": "\ud800"}]
         bodies = [json.dumps({**good, **each}) for each in wrong] + ["[]", "{}", "4", "x", '{"value": NaN}', "[" * 9999]
         for body in bodies:
-            following = Following()
+            following = StateFollower()
             following.receive(event(state(2, 1)))
             with pytest.raises(RemoteProtocolError):
                 following.receive(f"data: {body}\n\n".encode())
@@ -84,7 +84,7 @@ class FollowingTests(SynchronousTestCase):
     @given(st.lists(any_states, max_size=10))
     def test_it_never_goes_back(self, told: list[State]) -> None:
         """For any states, return growing ones only, and the largest last."""
-        following = Following()
+        following = StateFollower()
         heard = [reading.state for each in told for reading in following.receive(event(each))]
         assert all(one < other for one, other in pairwise(heard))
         assert heard[-1:] == ([max(told)] if told else [])

@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
 from onevalue.client import in_memory
-from onevalue.client.answers import Reading
+from onevalue.client.responses import Reading
 from onevalue.store.stage import Stage, staged
 from tests.support.scripted_node import STREAM_HEAD, ScriptedNode, answer, event, scripted_node, state_json
 from tests.unit.client.test_nodes import free_url

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.event_stream import Event, EventParser
+from onevalue.client.event_stream import EventParser, ServerSentEvent
 from onevalue.common.errors import RemoteProtocolError
 from tests.support.strategies import LAW
 
@@ -22,7 +22,7 @@ streams = st.lists(st.sampled_from(_FIELDS) | st.text(max_size=5), max_size=20).
 """Streams of fields that mean something, and of some that mean nothing, with all kinds of line ends."""
 
 
-def events(*pieces: bytes) -> list[Event]:
+def events(*pieces: bytes) -> list[ServerSentEvent]:
     """Return the events of these pieces."""
     parser = EventParser()
     return [event for piece in pieces for event in parser.receive(piece)]
@@ -33,40 +33,45 @@ class MeaningTests(SynchronousTestCase):
 
     def test_lines_of_data_are_joined(self) -> None:
         """Put LF between them, and remove one space after the colon."""
-        assert events(b"data: YHOO\ndata:+2\ndata:  10\n\n") == [Event("message", "YHOO\n+2\n 10", "")]
+        assert events(b"data: YHOO\ndata:+2\ndata:  10\n\n") == [ServerSentEvent("message", "YHOO\n+2\n 10", "")]
 
     def test_an_event_ends_with_an_empty_line(self) -> None:
         """Skip an event without one, and an event without data."""
-        assert events(b"data: first\n\nevent: x\n\ndata: second\n") == [Event("message", "first", "")]
-        assert events(b"data\n\ndata\ndata\n\ndata:") == [Event("message", "", ""), Event("message", "\n", "")]
+        assert events(b"data: first\n\nevent: x\n\ndata: second\n") == [ServerSentEvent("message", "first", "")]
+        assert events(b"data\n\ndata\ndata\n\ndata:") == [
+            ServerSentEvent("message", "", ""),
+            ServerSentEvent("message", "\n", ""),
+        ]
 
     def test_all_line_ends_are_equal(self) -> None:
         """Accept CR, LF and CRLF, also mixed."""
-        assert events(b"data: 1\r\rdata: 2\n\ndata: 3\r\n\r\n") == [Event("message", each, "") for each in "123"]
+        assert events(b"data: 1\r\rdata: 2\n\ndata: 3\r\n\r\n") == [
+            ServerSentEvent("message", each, "") for each in "123"
+        ]
 
     def test_a_crlf_may_be_cut_in_two(self) -> None:
         """Count both halves as one line end."""
         assert events(b"data: 1\r", b"\n", b"\r", b"\ndata: 2\r", b"\r") == [
-            Event("message", "1", ""),
-            Event("message", "2", ""),
+            ServerSentEvent("message", "1", ""),
+            ServerSentEvent("message", "2", ""),
         ]
 
     def test_a_bom_is_skipped_at_the_beginning_only(self) -> None:
         """Count a later one as part of a field's name."""
-        assert events(b"\xef\xbb", b"\xbfdata: 1\n\n\xef\xbb\xbfdata: 2\n\n") == [Event("message", "1", "")]
+        assert events(b"\xef\xbb", b"\xbfdata: 1\n\n\xef\xbb\xbfdata: 2\n\n") == [ServerSentEvent("message", "1", "")]
 
     def test_comments_and_unknown_fields_mean_nothing(self) -> None:
         """Do not end an event at them."""
-        assert events(b": beat\n\ndata: 1\n: beat\nfoo: bar\n\n:\n\n") == [Event("message", "1", "")]
+        assert events(b": beat\n\ndata: 1\n: beat\nfoo: bar\n\n:\n\n") == [ServerSentEvent("message", "1", "")]
 
     def test_the_last_id_stays_and_the_kind_does_not(self) -> None:
         """Clear the id with an empty one, and ignore an id with NUL."""
         stream = b"id: 5\nevent: a\ndata: 1\n\ndata: 2\n\nid: 6\0\ndata: 3\n\nid\ndata: 4\n\n"
         assert events(stream) == [
-            Event("a", "1", "5"),
-            Event("message", "2", "5"),
-            Event("message", "3", "5"),
-            Event("message", "4", ""),
+            ServerSentEvent("a", "1", "5"),
+            ServerSentEvent("message", "2", "5"),
+            ServerSentEvent("message", "3", "5"),
+            ServerSentEvent("message", "4", ""),
         ]
 
     def test_retry_is_digits_only(self) -> None:
@@ -80,7 +85,7 @@ class MeaningTests(SynchronousTestCase):
 
     def test_what_is_no_utf8_is_replaced(self) -> None:
         """Use the replacement character, as the standard does."""
-        assert events(b"data: \xff\n\n") == [Event("message", "\ufffd", "")]
+        assert events(b"data: \xff\n\n") == [ServerSentEvent("message", "\ufffd", "")]
 
 
 class BoundTests(SynchronousTestCase):
@@ -94,7 +99,7 @@ class BoundTests(SynchronousTestCase):
                 assert parser.receive(piece) == []
             with pytest.raises(RemoteProtocolError):
                 parser.receive(pieces[-1])
-        assert EventParser(10).receive(b"data: 1234\n\n") == [Event("message", "1234", "")]
+        assert EventParser(10).receive(b"data: 1234\n\n") == [ServerSentEvent("message", "1234", "")]
 
     def test_an_event_has_a_bound(self) -> None:
         """Count all lines of an event, also empty ones, and begin anew with the next event."""

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common import addresses
 from onevalue.common.addresses import (
-    Place,
+    GossipAddresses,
     advertised_address,
     has_address,
     http_at,
@@ -51,7 +51,7 @@ class SplitTests(SynchronousTestCase):
                 split_host_port(text, 7946)
 
 
-def placed(bind: str | None, advertise: str | None, join: Sequence[str]) -> Place:
+def placed(bind: str | None, advertise: str | None, join: Sequence[str]) -> GossipAddresses:
     """Return where a node with these options listens, and what it advertises."""
     nothing = ("", 0)
     return place(own_address(bind) if bind else nothing, advertised_address(advertise) if advertise else nothing, join)

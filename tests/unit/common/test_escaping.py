@@ -4,20 +4,20 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.escaping import blanked, harmless
+from onevalue.common.escaping import blanked, escape_controls
 
 
 class LetterTests(SynchronousTestCase):
-    """`harmless`."""
+    """`escape_controls`."""
 
     def test_letters_of_all_languages_stay(self) -> None:
         """Also a space that does not break (French), a joiner (Hindi), and joined emoji."""
         for text in ("Обслуживание в\xa010 часов", "नमस्\u200dते", "Wartung 👩\u200d🎨", "25\u202f%", 'a "b" \\ c'):
-            assert harmless(text) == text
+            assert escape_controls(text) == text
 
     def test_what_steers_a_terminal_or_turns_the_line_is_shown_as_a_code(self) -> None:
         for char in "\x00\t\n\x1b\x7f\x9b\u200f\u2028\u202e\u2066\u2069\udcff":
-            assert harmless(f"a{char}b").isascii()
-            assert json.loads(f'"{harmless(char)}"') == char
+            assert escape_controls(f"a{char}b").isascii()
+            assert json.loads(f'"{escape_controls(char)}"') == char
             assert blanked(f"a{char}b") == "a b"
-        assert harmless("\u202etxt") == r"\u202etxt"
+        assert escape_controls("\u202etxt") == r"\u202etxt"

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.members import Happening, UserEvent
-from onevalue.common.observers import HAPPENINGS_PER_TURN, Observed, Observers
+from onevalue.common.members import MemberEvent, UserEvent
+from onevalue.common.observers import MEMBER_EVENTS_PER_TURN, Observable, Observers
 
 EVENT = UserEvent("deploy", b"7", b"", relay_wanted=False)
 
@@ -17,7 +17,7 @@ class ObserversTests(SynchronousTestCase):
         """Register an observer that fails before one that notes its arguments."""
         self.faults: list[Exception] = []
         self.heard: list[object] = []
-        self.engine = Observed()
+        self.engine = Observable()
         self.observers = self.engine._observers = Observers(self.faults.append)
 
     def _fail(self, _: object = None) -> None:
@@ -29,9 +29,9 @@ class ObserversTests(SynchronousTestCase):
         self.engine.observe_members(lambda: self.heard.append("members"))
         self.engine.observe_events(self._fail)
         self.engine.observe_events(self.heard.append)
-        self.engine.observe_happenings(self._fail)
-        self.engine.observe_happenings(self.heard.append)
-        happening = Happening("failed", "n2 failed", "n2")
+        self.engine.observe_member_events(self._fail)
+        self.engine.observe_member_events(self.heard.append)
+        happening = MemberEvent("failed", "n2 failed", "n2")
         self.observers.members.send()
         self.observers.events.send([EVENT])
         self.observers.report(lambda: [happening])
@@ -59,19 +59,19 @@ class ObserversTests(SynchronousTestCase):
         assert self.heard == []
 
     def test_in_one_turn_no_more_is_put_into_words_than_people_read(self) -> None:
-        """Make HAPPENINGS_PER_TURN happenings a turn, and none without observers."""
+        """Make MEMBER_EVENTS_PER_TURN happenings a turn, and none without observers."""
         asked: list[None] = []
 
-        def found() -> list[Happening]:
+        def found() -> list[MemberEvent]:
             asked.append(None)
-            return [Happening("joined", "")]
+            return [MemberEvent("joined", "")]
 
         self.observers.report(found)
         assert asked == []
-        self.engine.observe_happenings(self.heard.append)
-        for _ in range(HAPPENINGS_PER_TURN + 5):
+        self.engine.observe_member_events(self.heard.append)
+        for _ in range(MEMBER_EVENTS_PER_TURN + 5):
             self.observers.report(found)
-        assert len(asked) == len(self.heard) == HAPPENINGS_PER_TURN
+        assert len(asked) == len(self.heard) == MEMBER_EVENTS_PER_TURN
         self.observers.begin_turn()
         self.observers.report(found)
-        assert len(asked) == HAPPENINGS_PER_TURN + 1
+        assert len(asked) == MEMBER_EVENTS_PER_TURN + 1

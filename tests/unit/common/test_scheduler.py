@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.scheduler import TURN_TIME_S, Turns
+from onevalue.common.scheduler import TURN_TIME_S, Scheduler
 from tests.support.fakes import TURN_S, TurnClock
 
 
@@ -13,7 +13,7 @@ class TurnsTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.clock = TurnClock()
-        self.turns = Turns(self.clock)
+        self.turns = Scheduler(self.clock)
         self.done: list[str] = []
 
     def work(self, name: str, steps: int, step_s: float = 0.0) -> Callable[[], bool]:

@@ -12,7 +12,7 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.key_text import encode_key, fingerprint
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import KeyResult, QueryRequest, QueryResult
-from onevalue.gossip.queries import KEEPING_TIME_MAX_S, Inquiries, Keep
+from onevalue.gossip.queries import KEEPING_TIME_MAX_S, Keep, QueryManager
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.wire.encryption import Envelope, Keyring
@@ -46,9 +46,9 @@ class InquiriesTestCase(SynchronousTestCase):
         self.log = LimitedLog(log, self.reactor.seconds)
         self.inquiries = self.make(self.kept.append)
 
-    def make(self, keep: Keep | None) -> Inquiries:
+    def make(self, keep: Keep | None) -> QueryManager:
         """Return the queries of the node; `keep` writes its keyrings to disk."""
-        return Inquiries(
+        return QueryManager(
             reactor=self.reactor, serf=self.serf, lines=self.log, drain=self.drain, keep=keep, keys=self.keys
         )
 

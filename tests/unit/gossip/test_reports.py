@@ -7,7 +7,7 @@ from twisted.logger import Logger, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.logs import LimitedLog
-from onevalue.common.members import EVENT_NAME, Happening, Status, UserEvent
+from onevalue.common.members import EVENT_NAME, MemberEvent, Status, UserEvent
 from onevalue.common.types import Incarnation, LamportTime
 from onevalue.gossip.reports import PAYLOAD_SHOWN_MAX, happenings, lines_of, write_lines
 from onevalue.gossip.serf import events
@@ -83,7 +83,7 @@ class EventLinesTests(SynchronousTestCase):
             ]
 
 
-def happened(each: events.SerfEvent) -> list[Happening]:
+def happened(each: events.SerfEvent) -> list[MemberEvent]:
     """Return what the live page of node n1 shows of an event."""
     return list(happenings(each, lines_of(each, "n1"), "n1"))
 

@@ -12,15 +12,15 @@ from onevalue.gossip.serf.lamport import (
     LAMPORT_TIME_MAX,
     RING_SIZE_MAX,
     RING_SLOTS,
-    Admission,
     LamportClock,
     LamportRing,
+    RingVerdict,
 )
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import EventSlot, UserEventMessage, decode_serf, encode_serf
 from tests.support.serf_net import time_of
 
-NEW, DUPLICATE, TOO_OLD, REFUSED = Admission.NEW, Admission.DUPLICATE, Admission.TOO_OLD, Admission.REFUSED
+NEW, DUPLICATE, TOO_OLD, REFUSED = RingVerdict.NEW, RingVerdict.DUPLICATE, RingVerdict.TOO_OLD, RingVerdict.REFUSED
 
 
 class RingTests(SynchronousTestCase):
@@ -31,7 +31,7 @@ class RingTests(SynchronousTestCase):
         self.clock = LamportClock()
         self.ring: LamportRing[str] = LamportRing(self.clock, time_of(0))
 
-    def _offer(self, ltime: int, key: str, size: int = 10) -> Admission:
+    def _offer(self, ltime: int, key: str, size: int = 10) -> RingVerdict:
         return self.ring.offer(time_of(ltime), key, size)
 
     def test_equal_time_and_equal_key_are_one_entry(self) -> None:

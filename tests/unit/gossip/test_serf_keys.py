@@ -226,9 +226,9 @@ class PollTests(SynchronousTestCase):
 
     def test_what_is_remembered_is_bounded(self) -> None:
         """Keep a bounded number of messages and keys, but count all answers."""
-        complaints = [encode_key_response(KeyResponse(result=False, message="no"))] * (MESSAGES_MAX + 5)
+        violations = [encode_key_response(KeyResponse(result=False, message="no"))] * (MESSAGES_MAX + 5)
         listed = [encode_key_response(KeyResponse(True, "", (f"k{n}",), f"k{n}")) for n in range(KEYS_LISTED_MAX + 5)]
-        told_of = self.outcome(complaints)
+        told_of = self.outcome(violations)
         assert (len(told_of.messages), told_of.errors) == (MESSAGES_MAX, MESSAGES_MAX + 5)
         told_of = self.outcome(listed)
         assert len(told_of.keys) == len(told_of.primary_keys) == KEYS_LISTED_MAX

@@ -18,7 +18,7 @@ from onevalue.gossip.serf.own_queries import (
     NO_REBROADCAST,
     QUERIES_MAX,
     QUERY_TIME_MAX_S,
-    Question,
+    OutgoingQuery,
 )
 from onevalue.gossip.serf.queries import DIRECT_MAX
 from onevalue.gossip.serf.query_answers import RELAYS_PER_ANSWER_MAX
@@ -173,7 +173,7 @@ class AnswerTests(SynchronousTestCase):
 class AskTests(SynchronousTestCase):
     """Queries of this node."""
 
-    def ask(self, net: SerfNet, question: Question, at: str = "n1") -> int:
+    def ask(self, net: SerfNet, question: OutgoingQuery, at: str = "n1") -> int:
         """Ask the question at a node."""
         ids: list[int] = []
         net.call(at, lambda _, now: ids.append(net.serfs[at].ask(question, now)))
@@ -203,10 +203,10 @@ class AskTests(SynchronousTestCase):
     def test_a_query_is_sent_at_once_to_those_that_it_names(self) -> None:
         """Or to all; of many members to some."""
         serf = started(*range(2, DIRECT_MAX + 4))
-        serf.ask(Question("which", filters=[NodeFilter(("n3", "n9", "n1", "nobody"))]), 1.0)
+        serf.ask(OutgoingQuery("which", filters=[NodeFilter(("n3", "n9", "n1", "nobody"))]), 1.0)
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
         assert sorted(asked) == [("10.0.0.3", PORT), ("10.0.0.9", PORT)]
-        serf.ask(Question("which"), 1.0)
+        serf.ask(OutgoingQuery("which"), 1.0)
         asked = [address for message, address in sent(serf) if isinstance(message, Query)]
         assert len(set(asked)) == len(asked) == DIRECT_MAX
 
@@ -214,7 +214,7 @@ class AskTests(SynchronousTestCase):
         """Get one of each from every member, and end the query after the last answer."""
         net = self.joined(5)
         begun = net.now
-        request = self.ask(net, Question("which", ack=True))
+        request = self.ask(net, OutgoingQuery("which", ack=True))
         net.run_until(self.answering(net, *net.names), 1.0)
         assert sorted(event.sender for event in net.told("n1", events.QueryAcked)) == net.names
         answers = net.told("n1", events.QueryAnswered)
@@ -227,7 +227,7 @@ class AskTests(SynchronousTestCase):
     def test_a_query_that_nobody_answers_ends_at_its_time(self) -> None:
         """Wait for 16 gossip intervals for each digit of the number of members."""
         net = self.joined(3)
-        self.ask(net, Question("nobody-knows"))
+        self.ask(net, OutgoingQuery("nobody-knows"))
         net.run(3.1)
         assert net.told("n1", events.QueryDone) == []
         net.run(0.2)
@@ -236,7 +236,7 @@ class AskTests(SynchronousTestCase):
     def test_only_those_whom_it_concerns_are_awaited(self) -> None:
         """Wait only for members whose name and tags match."""
         net = self.joined(4)
-        self.ask(net, Question("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
+        self.ask(net, OutgoingQuery("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
         net.run_until(self.answering(net, *net.names), 1.0)
         assert [event.sender for event in net.told("n1", events.QueryAnswered)] == ["n3"]
         assert len(net.told("n1", events.QueryDone)) == 1
@@ -245,7 +245,7 @@ class AskTests(SynchronousTestCase):
         """Where the asker knows how many match, nobody waits for the time of a query that is slow to count."""
         for expected, is_over in ((2, True), (None, False)):
             net = self.joined(9)
-            self.ask(net, Question("which", filters=[TagFilter("index", "[34]")], expected=expected))
+            self.ask(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
             net.run_until(self.answering(net, *net.names), 1.0)
             assert sorted(event.sender for event in net.told("n1", events.QueryAnswered)) == ["n3", "n4"]
             assert bool(net.told("n1", events.QueryDone)) is is_over
@@ -253,7 +253,7 @@ class AskTests(SynchronousTestCase):
     def test_a_ping_of_all_ends_with_the_last_ack(self) -> None:
         """Wait for acks only: no member answers it otherwise."""
         net = self.joined(4)
-        self.ask(net, Question("_serf_ping", ack=True))
+        self.ask(net, OutgoingQuery("_serf_ping", ack=True))
         assert net.run_until(lambda: bool(net.told("n1", events.QueryDone)), 2.0)
         assert len(net.told("n1", events.QueryAcked)) == 4
 
@@ -261,7 +261,7 @@ class AskTests(SynchronousTestCase):
         """Count an answer once, whether it comes directly or through a relay."""
         net = self.joined(6)
         net.cut(["n1"], ["n6"])
-        self.ask(net, Question("which", ack=True, relay_factor=4))
+        self.ask(net, OutgoingQuery("which", ack=True, relay_factor=4))
         net.run_until(self.answering(net, *net.names), 3.0)
         assert sorted(event.sender for event in net.told("n1", events.QueryAnswered)) == net.names
         assert sorted(event.sender for event in net.told("n1", events.QueryAcked)) == net.names
@@ -269,7 +269,7 @@ class AskTests(SynchronousTestCase):
     def test_answers_of_strangers_and_late_ones_are_counted_only(self) -> None:
         """Ignore another id, another time, a second answer of one member, and an answer after the end."""
         serf = started(2, 3)
-        request = serf.ask(Question("which", timeout_s=1.0), 0.0)
+        request = serf.ask(OutgoingQuery("which", timeout_s=1.0), 0.0)
         (own,) = [m for m in map(decode_serf, serf.broadcasts(3, 1400)) if isinstance(m, Query)]
         good = QueryResponse(own.ltime, own.query_id, "n2", 0, b"a")
         told(serf)
@@ -291,23 +291,23 @@ class AskTests(SynchronousTestCase):
         """Refuse internal names, long payloads, wrong numbers and expressions, and too many queries; send nothing."""
         serf = started()
         for question in (
-            Question("_serf_install-key", b"x"),
-            Question("_serf_ping", b"payload"),
-            Question("q", bytes(1100)),
-            Question("q", timeout_s=0.0),
-            Question("q", timeout_s=QUERY_TIME_MAX_S + 1),
-            Question("q", timeout_s=float("nan")),
-            Question("q", relay_factor=256),
-            Question("q", expected=0),
-            Question("q", filters=[TagFilter("index", "(")]),
+            OutgoingQuery("_serf_install-key", b"x"),
+            OutgoingQuery("_serf_ping", b"payload"),
+            OutgoingQuery("q", bytes(1100)),
+            OutgoingQuery("q", timeout_s=0.0),
+            OutgoingQuery("q", timeout_s=QUERY_TIME_MAX_S + 1),
+            OutgoingQuery("q", timeout_s=float("nan")),
+            OutgoingQuery("q", relay_factor=256),
+            OutgoingQuery("q", expected=0),
+            OutgoingQuery("q", filters=[TagFilter("index", "(")]),
         ):
             with pytest.raises(LocalProtocolError):
                 serf.ask(question, 0.0)
         assert serf.broadcasts(3, 1400) == []
         for _ in range(QUERIES_MAX):
-            serf.ask(Question("q"), 0.0)
+            serf.ask(OutgoingQuery("q"), 0.0)
         with pytest.raises(BusyError, match="wait"):
-            serf.ask(Question("q"), 0.0)
+            serf.ask(OutgoingQuery("q"), 0.0)
         for _ in range(INTERNAL_QUERIES_MAX):  # for Serf's own there is room all the same
             serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
         with pytest.raises(BusyError, match="wait"):
@@ -316,7 +316,7 @@ class AskTests(SynchronousTestCase):
     def test_each_of_several_ends_at_its_own_time(self) -> None:
         """Keep a timeout for each query."""
         serf = started(2)
-        asked = [serf.ask(Question("which", timeout_s=seconds), 0.0) for seconds in (3.0, 1.0, 2.0)]
+        asked = [serf.ask(OutgoingQuery("which", timeout_s=seconds), 0.0) for seconds in (3.0, 1.0, 2.0)]
         asked.append(serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0))
         assert len(dict.fromkeys(asked)) == len(asked), "each has an id of its own"
         ended: list[tuple[int, float]] = []
@@ -331,7 +331,7 @@ class AskTests(SynchronousTestCase):
         """Set the flag of the query."""
         for ack, flags in ((False, 0), (True, ACK_WANTED)):
             serf = started(2)
-            serf.ask(Question("which", ack=ack), 0.0)
+            serf.ask(OutgoingQuery("which", ack=ack), 0.0)
             (raw,) = serf.broadcasts(3, 1000)
             asked = decode_serf(raw)
             assert isinstance(asked, Query)
@@ -340,7 +340,7 @@ class AskTests(SynchronousTestCase):
     def test_an_own_query_can_be_given_up(self) -> None:
         """End it, and make room for another."""
         serf = started()
-        request = serf.ask(Question("q"), 0.0)
+        request = serf.ask(OutgoingQuery("q"), 0.0)
         serf.end_query(request)
         serf.end_query(request)
         assert [e for e in told(serf) if isinstance(e, events.QueryDone)] == [events.QueryDone(request)]

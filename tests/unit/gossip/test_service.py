@@ -20,7 +20,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.common.members import Happening, QueryRequest
+from onevalue.common.members import MemberEvent, QueryRequest
 from onevalue.common.membership import IMembership
 from onevalue.common.types import Address, Incarnation, SequenceNumber
 from onevalue.gossip.driver import FAULT_PAUSE_S
@@ -203,8 +203,8 @@ class RefusedTests(GossipTestCase):
 
     def test_people_are_told_in_words(self) -> None:
         """Pass events on as happenings, with the words of the log."""
-        seen: list[Happening] = []
-        self.gossip.observe_happenings(seen.append)
+        seen: list[MemberEvent] = []
+        self.gossip.observe_member_events(seen.append)
         self.gossip.startService()
         self.hear_of("n2")
         assert [(each.kind, each.name) for each in seen] == [("joined", "n1"), ("joined", "n2")]

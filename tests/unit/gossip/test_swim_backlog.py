@@ -1,4 +1,4 @@
-"""Long work in slices (`Backlog`), and push/pulls that are merged that way."""
+"""Long work in slices (`WorkBacklog`), and push/pulls that are merged that way."""
 
 from collections.abc import Callable
 
@@ -13,9 +13,9 @@ from onevalue.gossip.swim.timers import (
     BACKLOG_WORKS_MAX,
     SLICE_COST,
     SLICE_PAUSE_S,
-    Backlog,
     Timers,
     Work,
+    WorkBacklog,
 )
 from onevalue.gossip.wire.memberlist_messages import Ack, NodeState, NodeStatus, Ping, PushPull
 from tests.support.swim_bench import Bench, address_of, alive
@@ -30,7 +30,7 @@ class BacklogTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.timers = Timers()
-        self.backlog = Backlog(self.timers, "backlog")
+        self.backlog = WorkBacklog(self.timers, "backlog")
         self.done: list[tuple[str, float]] = []
 
     def work(self, name: str, steps: int) -> Callable[[float], Work]:

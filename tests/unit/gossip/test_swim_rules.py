@@ -8,23 +8,23 @@ from onevalue.common.types import Incarnation
 from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.swim.state_rules import (
     INCARNATION_MAX,
-    Judgement,
-    judge_alive,
-    judge_dead,
-    judge_suspect,
+    Transition,
     may_reclaim,
     next_incarnation,
+    transition_for_alive,
+    transition_for_dead,
+    transition_for_suspect,
 )
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Suspect
 
 VSN = bytes([1, 5, 2, 2, 5, 5])
 HERE, THERE = bytes([10, 0, 0, 1]), bytes([10, 0, 0, 2])
 IGNORE, CONFLICT, CONFIRM, REFUTE, ACCEPT = (
-    Judgement.IGNORE,
-    Judgement.CONFLICT,
-    Judgement.CONFIRM,
-    Judgement.REFUTE,
-    Judgement.ACCEPT,
+    Transition.IGNORE,
+    Transition.CONFLICT,
+    Transition.CONFIRM,
+    Transition.REFUTE,
+    Transition.ACCEPT,
 )
 
 
@@ -44,8 +44,8 @@ def _judge(
     own: bool = False,
     leaving: bool = False,
     reclaim: bool = False,
-) -> Judgement:
-    return judge_alive(known, news, local=local, own=own, leaving=leaving, reclaim=reclaim)
+) -> Transition:
+    return transition_for_alive(known, news, local=local, own=own, leaving=leaving, reclaim=reclaim)
 
 
 class AliveTests(SynchronousTestCase):
@@ -124,8 +124,8 @@ class ForgeryTests(SynchronousTestCase):
             for local in (False, True):
                 verdicts = [
                     _judge(_known(), _alive(incarnation), local=local),
-                    judge_suspect(_known(), news[0], local=local, suspected=False),
-                    judge_dead(_known(), news[1], local=local, leaving=False),
+                    transition_for_suspect(_known(), news[0], local=local, suspected=False),
+                    transition_for_dead(_known(), news[1], local=local, leaving=False),
                 ]
                 assert [verdict is IGNORE for verdict in verdicts] == [is_ignored] * 3, (incarnation, local)
             assert (_judge(None, _alive(incarnation)) is IGNORE) == is_ignored
@@ -143,20 +143,20 @@ class SuspectTests(SynchronousTestCase):
                     expected = REFUTE if local else ACCEPT
                     if incarnation < 5 or status is not NodeStatus.ALIVE:
                         expected = IGNORE
-                    got = judge_suspect(_known(status), news, local=local, suspected=False)
+                    got = transition_for_suspect(_known(status), news, local=local, suspected=False)
                     assert got is expected, (status, incarnation, local)
 
     def test_a_running_suspicion_takes_confirmations_that_are_not_old(self) -> None:
         """Confirm with the same or a larger incarnation, and ignore a smaller one."""
         for incarnation, verdict in [(4, IGNORE), (5, CONFIRM), (6, CONFIRM)]:
             news = Suspect(Incarnation(incarnation), "n", "x")
-            got = judge_suspect(_known(NodeStatus.SUSPECT), news, local=False, suspected=True)
+            got = transition_for_suspect(_known(NodeStatus.SUSPECT), news, local=False, suspected=True)
             assert got is verdict, incarnation
 
     def test_an_unknown_node_cannot_be_suspect_or_dead(self) -> None:
         """Ignore news about unknown names."""
-        assert judge_suspect(None, Suspect(Incarnation(9), "n", "x"), local=False, suspected=False) is IGNORE
-        assert judge_dead(None, Dead(Incarnation(9), "n", "x"), local=False, leaving=False) is IGNORE
+        assert transition_for_suspect(None, Suspect(Incarnation(9), "n", "x"), local=False, suspected=False) is IGNORE
+        assert transition_for_dead(None, Dead(Incarnation(9), "n", "x"), local=False, leaving=False) is IGNORE
 
 
 class DeadTests(SynchronousTestCase):
@@ -171,7 +171,7 @@ class DeadTests(SynchronousTestCase):
                     expected = REFUTE if local and not leaving else ACCEPT
                     if incarnation < 5 or status in {NodeStatus.DEAD, NodeStatus.LEFT}:
                         expected = IGNORE
-                    got = judge_dead(_known(status), news, local=local, leaving=leaving)
+                    got = transition_for_dead(_known(status), news, local=local, leaving=leaving)
                     assert got is expected, (status, incarnation, local, leaving)
 
 

@@ -3,8 +3,8 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
-from onevalue.common.problems import Trouble
-from onevalue.health.checks import Here, judge
+from onevalue.common.problems import Problem
+from onevalue.health.checks import LocalHealth, judge
 from onevalue.health.hosts import MISSED_MAX_S, Absences, Hosts
 from tests.support.fakes import make_member
 
@@ -16,7 +16,7 @@ class HeadlineTests(SynchronousTestCase):
 
     def says(self, hosts: Hosts, level: str, text: str) -> None:
         """Check the headline for these hosts."""
-        found = judge(Here(), hosts)
+        found = judge(LocalHealth(), hosts)
         assert (found.level, f"{found.text} {found.more}".strip()) == (level, text)
 
     def test_all_hosts_have_it(self) -> None:
@@ -115,16 +115,16 @@ class HeadlineTests(SynchronousTestCase):
         self.says(rekeyed, "bad", "2 of 3 hosts have it. web-2 has another key.")
         stranger = Hosts(have=2, absent={"web-3": "has another key"}, down={"web-3": 60.0})
         assert stranger.count == 3
-        assert [trouble.text for trouble in judge(Here(), stranger).troubles] == ["web-3 has another key"]
-        assert judge(Here(), stranger).level == "bad"
+        assert [problem.text for problem in judge(LocalHealth(), stranger).problems] == ["web-3 has another key"]
+        assert judge(LocalHealth(), stranger).level == "bad"
 
     def test_machines_of_one_name_are_counted(self) -> None:
         """It concerns this host if it is one of them."""
         hosts = Hosts(have=1, namesakes={"raspberrypi": ["10.0.0.7", "10.0.0.8", "10.0.0.9"]})
-        [trouble] = judge(Here(name="raspberrypi"), hosts).troubles
-        assert trouble.text == "3 machines are called raspberrypi: 10.0.0.7, 10.0.0.8, 10.0.0.9"
-        assert (trouble.here, "--name" in trouble.mend) == (True, True)
-        assert not judge(Here(name="n1"), hosts).troubles[0].here
+        [problem] = judge(LocalHealth(name="raspberrypi"), hosts).problems
+        assert problem.text == "3 machines are called raspberrypi: 10.0.0.7, 10.0.0.8, 10.0.0.9"
+        assert (problem.here, "--name" in problem.remedy) == (True, True)
+        assert not judge(LocalHealth(name="n1"), hosts).problems[0].here
 
     def test_of_a_large_fleet_some_hosts_speak_for_all(self) -> None:
         """It is healthy if all of those have the value."""
@@ -134,22 +134,22 @@ class HeadlineTests(SynchronousTestCase):
 
     def test_a_node_that_knows_nothing_of_others_does_not_speak_for_them(self) -> None:
         """Say only that this node is learning, or cut off."""
-        assert judge(Here(learning=True), Hosts(have=0, silent=["n1"]))[:2] == (
+        assert judge(LocalHealth(learning=True), Hosts(have=0, silent=["n1"]))[:2] == (
             "wait",
             "This host is asking the others for the value.",
         )
         alone = "No other member answers."
-        found = judge(Here(isolated=alone), Hosts(have=1, down={"n2": 5.0}))
+        found = judge(LocalHealth(isolated=alone), Hosts(have=1, down={"n2": 5.0}))
         assert (found.level, found.text) == ("bad", alone)
         assert "may be old" in found.more
-        found = judge(Here(isolated=alone), Hosts(have=1, absent={"n2": "has another key"}))
+        found = judge(LocalHealth(isolated=alone), Hosts(have=1, absent={"n2": "has another key"}))
         assert found.more.startswith("n2 has another key. The value may be old.")
-        assert [bool(trouble.mend) for trouble in found.troubles] == [False, True]
-        strict = judge(Here(isolated=alone, voters=("n1", "n2", "n3")), Hosts(have=1))
+        assert [bool(problem.remedy) for problem in found.problems] == [False, True]
+        strict = judge(LocalHealth(isolated=alone, voters=("n1", "n2", "n3")), Hosts(have=1))
         assert strict.more == "The value may be old. Nobody can write here until they answer."
 
     def test_why_voters_that_are_there_decide_nothing_is_told(self) -> None:
-        found = judge(Here(not_ready="most voters have lost disks"), Hosts(have=3))
+        found = judge(LocalHealth(not_ready="most voters have lost disks"), Hosts(have=3))
         assert found[:3] == (
             "bad",
             "This host takes no writes: most voters have lost disks.",
@@ -158,14 +158,14 @@ class HeadlineTests(SynchronousTestCase):
 
     def test_without_a_majority_of_the_voters_nobody_can_write(self) -> None:
         down = {"n2": None, "n3": None}
-        found = judge(Here(voters=("n1", "n2", "n3")), Hosts(have=2, down=down))
+        found = judge(LocalHealth(voters=("n1", "n2", "n3")), Hosts(have=2, down=down))
         assert found[:2] == ("bad", "Nobody can write, as 2 of 3 voters are down.")
         assert found.more.startswith("2 of 4 hosts have the value.")
-        assert judge(Here(voters=("n1", "n2", "n4")), Hosts(have=2, down=down)).text == "2 of 4 hosts have it."
+        assert judge(LocalHealth(voters=("n1", "n2", "n4")), Hosts(have=2, down=down)).text == "2 of 4 hosts have it."
 
     def test_a_new_start_of_this_host_is_told_last(self) -> None:
         """It changes nothing about how the cluster is."""
-        found = judge(Here(up_s=130.0), Hosts(have=3))
+        found = judge(LocalHealth(up_s=130.0), Hosts(have=3))
         assert found[:3] == ("good", "All 3 hosts have it.", "This host was started 2 min ago.")
 
 
@@ -174,10 +174,10 @@ class TroubleTests(SynchronousTestCase):
 
     def test_all_trouble_of_this_host_is_marked_as_its_own(self) -> None:
         """Of another host it is not. What may pass in a moment comes last."""
-        stale = Trouble("the value file of n1 is old: no such folder", here=True)
-        here = Here(name="n1", disk="it is full.", problems=[stale])
+        stale = Problem("the value file of n1 is old: no such folder", here=True)
+        here = LocalHealth(name="n1", disk="it is full.", problems=[stale])
         hosts = Hosts(have=1, behind=["n2"], down={"n3": 300.0}, failing={"n1": "no database"})
-        assert [(trouble.text, trouble.here, trouble.waits) for trouble in judge(here, hosts).troubles] == [
+        assert [(problem.text, problem.here, problem.waits) for problem in judge(here, hosts).problems] == [
             ("the disk of n1 takes no writes: it is full", True, False),
             ("the value file of n1 is old: no such folder", True, False),
             ("a program on n1 failed with the value: no database", True, False),
@@ -188,28 +188,28 @@ class TroubleTests(SynchronousTestCase):
     def test_who_was_not_asked_is_no_trouble(self) -> None:
         """Nobody asks the hosts for each scrape of the metrics."""
         silent = Hosts(have=1, silent=["n2", "n3"])
-        assert judge(Here(), silent, asked=False).troubles == []
+        assert judge(LocalHealth(), silent, asked=False).problems == []
         said = ["n2 has not said which value it has", "n3 has not said which value it has"]
-        assert [trouble.text for trouble in judge(Here(), silent).troubles] == said
+        assert [problem.text for problem in judge(LocalHealth(), silent).problems] == said
 
     def test_an_unreachable_host_is_not_assumed_to_be_stopped(self) -> None:
         for hosts in (Hosts(have=1, down={"n2": 5.0}), Hosts(have=1, cluster_size=2)):
-            assert "reachable" in judge(Here(), hosts).troubles[0].mend
+            assert "reachable" in judge(LocalHealth(), hosts).problems[0].remedy
 
     def test_the_fix_for_another_key_names_the_keyring(self) -> None:
         """After a rotation it overrides --key-file. The advice is the same for many hosts."""
         for count in (1, 9):
             for why, word in (("has another key", "keyring.json"), ("has another --label", "--label")):
                 hosts = Hosts(have=1, absent={f"n{n}": why for n in range(count)})
-                assert word in judge(Here(), hosts).troubles[0].mend
+                assert word in judge(LocalHealth(), hosts).problems[0].remedy
 
     def test_what_mends_it_is_said(self) -> None:
         """With the command, where there is one."""
         hosts = Hosts(have=1, down={"n3": None}, stuck={"n2": "it is full"}, cluster_size=5)
-        mends = [trouble.mend for trouble in judge(Here(), hosts).troubles]
-        assert "make room on n2" in mends[0]
-        assert "onevalue force-leave n3" in mends[1]
-        assert "--cluster-size" in mends[2]
+        remedies = [problem.remedy for problem in judge(LocalHealth(), hosts).problems]
+        assert "make room on n2" in remedies[0]
+        assert "onevalue force-leave n3" in remedies[1]
+        assert "--cluster-size" in remedies[2]
 
 
 class AbsenceTests(SynchronousTestCase):

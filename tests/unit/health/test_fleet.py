@@ -5,9 +5,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
-from onevalue.health.checks import Here, judge
+from onevalue.health.checks import LocalHealth, judge
 from onevalue.health.fleet import ALL_ASKED_MAX, FOLLOWING_S, HEARD_MAX, HEARD_TIME_MAX_S
-from onevalue.health.node_status import Holding
+from onevalue.health.node_status import HostStatus
 from onevalue.store.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -36,7 +36,7 @@ class FleetTestCase(SynchronousTestCase):
 
     def hear(self, name, state, **more):
         """Let a host say that it holds a state."""
-        self.fleet.hear(name, Holding(state.tag, **more), self.clock.seconds())
+        self.fleet.hear(name, HostStatus(state.tag, **more), self.clock.seconds())
 
     def condition(self, name):
         """Return how a member is."""
@@ -62,23 +62,23 @@ class HoldingTests(FleetTestCase):
         self.hear("n2", self.write())
         later = State(Generation(9), 9, "n3")
         self.hear("n3", later)
-        health = judge(Here(), self.fleet.hosts())
+        health = judge(LocalHealth(), self.fleet.hosts())
         assert (health.text, health.more) == ("2 of 3 hosts have it.", "n3 has a newer value than this host.")
-        assert [(each.text, each.here) for each in health.troubles] == [("n3 has a newer value than this host", True)]
+        assert [(each.text, each.here) for each in health.problems] == [("n3 has a newer value than this host", True)]
         self.store.merge(later, Source.EVENT)
         assert (self.condition("n3"), self.fleet.hosts().ahead) == ("has it", [])
 
     def test_a_host_that_has_missed_a_write_of_all_others_is_not_well(self):
-        self.patch(self.node.spread, "holds", lambda _: True)  # as of the last exchanges
+        self.patch(self.node.replicator, "holds", lambda _: True)  # as of the last exchanges
         for name in ("n2", "n3"):
             self.hear(name, State(Generation(1), 9, "n3"))
-        [trouble] = judge(Here(), self.fleet.hosts()).troubles
-        assert trouble.text == "n2 and n3 have a newer value than this host"
+        [problem] = judge(LocalHealth(), self.fleet.hosts()).problems
+        assert problem.text == "n2 and n3 have a newer value than this host"
 
     def test_a_host_may_be_ahead_while_its_writes_keep_coming(self):
         self.hear("n2", self.write(origin="n3"))
         self.hear("n3", State(Generation(9), 9, "n3"))
-        assert judge(Here(), self.fleet.hosts()).level == "good"
+        assert judge(LocalHealth(), self.fleet.hosts()).level == "good"
         self.clock.advance(FOLLOWING_S)
         assert self.fleet.hosts().ahead == ["n3"]
 
@@ -94,21 +94,21 @@ class HoldingTests(FleetTestCase):
         assert self.condition("n3") == "has it"
 
     def test_exchanges_tell_as_well(self):
-        self.patch(self.node.spread, "holds", {"n2": True, "n3": False}.get)
+        self.patch(self.node.replicator, "holds", {"n2": True, "n3": False}.get)
         assert [self.condition(name) for name in ("n2", "n3")] == ["has it", "behind"]
 
     def test_while_this_node_learns_it_knows_nothing(self):
-        self.node.spread.start(0.0, somebody_to_ask=True)
+        self.node.replicator.start(0.0, has_peers=True)
         assert self.condition("n2") == "unknown"
 
     def test_an_answer_that_came_later_but_was_sent_before_changes_nothing(self):
         old, new = self.store.current, self.write()
-        self.fleet.hear("n2", Holding(new.tag), 10.0)
-        self.fleet.hear("n2", Holding(old.tag), 9.0)
+        self.fleet.hear("n2", HostStatus(new.tag), 10.0)
+        self.fleet.hear("n2", HostStatus(old.tag), 9.0)
         assert self.fleet.heard_of("n2").holding.tag == new.tag
 
     def test_a_malformed_tag_is_ignored(self):
-        self.fleet.hear("n2", Holding("x"), 10.0)
+        self.fleet.hear("n2", HostStatus("x"), 10.0)
         assert self.fleet.heard_of("n2") is None
 
     def test_answers_are_bounded_and_forgotten_with_their_host(self):
@@ -124,13 +124,13 @@ class HostsTests(FleetTestCase):
 
     def test_trouble_that_a_host_has_told_is_kept_for_a_time(self):
         """And it ends with the next answer, or when the host is down. Of itself this node knows more."""
-        self.hear("n1", self.store.current, trouble="it is full")
-        self.hear("n2", self.store.current, trouble="it is full", worry="the value file of n2 is old: gone")
+        self.hear("n1", self.store.current, problem="it is full")
+        self.hear("n2", self.store.current, problem="it is full", warning="the value file of n2 is old: gone")
         assert self.fleet.hosts().stuck == {"n2": "it is full"}
         assert self.fleet.hosts().uneasy == {"n2": "the value file of n2 is old: gone"}
         self.clock.advance(HEARD_TIME_MAX_S)
         assert (self.fleet.hosts().stuck, self.fleet.hosts().uneasy) == ({}, {})
-        self.hear("n2", self.store.current, trouble="it is full")
+        self.hear("n2", self.store.current, problem="it is full")
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED, http="http:8080"))
         assert self.fleet.hosts().stuck == {}
 

@@ -5,17 +5,23 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.health.node_status import ANSWER_SIZE_MAX, TROUBLE_SIZE_MAX, Holding, decode_holding, encode_holding
+from onevalue.health.node_status import (
+    ANSWER_SIZE_MAX,
+    PROBLEM_SIZE_MAX,
+    HostStatus,
+    decode_host_status,
+    encode_host_status,
+)
 from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.state import State
 
 
 class HoldingTests(SynchronousTestCase):
-    """`encode_holding` and `decode_holding`."""
+    """`encode_host_status` and `decode_host_status`."""
 
     def test_an_answer_has_the_state_and_how_long_it_was_held(self) -> None:
         state = State(Generation(3), 7, "n2", 1.5)
-        assert json.loads(encode_holding(state, learning=False, held_s=1.23456)) == {
+        assert json.loads(encode_host_status(state, learning=False, held_s=1.23456)) == {
             "applied": None,
             "generation": 3,
             "held_s": 1.2346,
@@ -28,28 +34,28 @@ class HoldingTests(SynchronousTestCase):
 
     def test_it_is_read_back(self) -> None:
         state, report = State(Generation(3), 7), Report("0" * 16, ok=False, reason="no database")
-        answer = encode_holding(state, learning=False, held_s=2.0, report=report, trouble="the disk is full")
-        assert decode_holding(answer) == Holding(state.tag, report, "the disk is full", held_s=2.0)
+        answer = encode_host_status(state, learning=False, held_s=2.0, report=report, problem="the disk is full")
+        assert decode_host_status(answer) == HostStatus(state.tag, report, "the disk is full", held_s=2.0)
 
     def test_what_does_not_fit_is_left_out(self) -> None:
         """Keep the tag in any case, and the reasons of programs and disk, of which a piece is enough."""
         state = State(Generation(2**62), "x" * ANSWER_SIZE_MAX, "€" * 256, 1.5)
         report = Report("0" * 16, ok=False, reason="\u0001" * REASON_SIZE_MAX)
-        for trouble, length in (("", 0), ("x" * 500, TROUBLE_SIZE_MAX)):
-            answer = encode_holding(state, learning=False, held_s=0.0, report=None, trouble=trouble)
+        for problem, length in (("", 0), ("x" * 500, PROBLEM_SIZE_MAX)):
+            answer = encode_host_status(state, learning=False, held_s=0.0, report=None, problem=problem)
             assert len(answer) <= ANSWER_SIZE_MAX
-            found = decode_holding(answer)
-            assert (found.tag, len(found.trouble)) == (state.tag, length)
-        assert decode_holding(encode_holding(state, learning=False, held_s=0.0, report=report)).report == report
+            found = decode_host_status(answer)
+            assert (found.tag, len(found.problem)) == (state.tag, length)
+        assert decode_host_status(encode_host_status(state, learning=False, held_s=0.0, report=report)).report == report
 
     def test_only_answers_of_our_nodes_count(self) -> None:
         """Ignore malformed answers: anybody can send them."""
         for payload in (b"", b"\xff", b"[]", b"7", b'{"tag": 7}', b"[" * 5000):
-            assert decode_holding(payload) is None
+            assert decode_host_status(payload) is None
         for held in (b"true", b'"x"', b"-1", b"NaN", b"Infinity", b"null"):
-            found = decode_holding(b'{"tag": "x", "held_s": %b, "trouble": 7}' % held)
-            assert (found.held_s, found.trouble) == (None, "")
+            found = decode_host_status(b'{"tag": "x", "held_s": %b, "trouble": 7}' % held)
+            assert (found.held_s, found.problem) == (None, "")
 
     def test_early_versions_do_not_know_rollouts(self) -> None:
-        assert not decode_holding(b'{"tag": "1-x"}').knows_stages
-        assert decode_holding(b'{"tag": "1-x", "applied": null}').knows_stages
+        assert not decode_host_status(b'{"tag": "1-x"}').knows_stages
+        assert decode_host_status(b'{"tag": "1-x", "applied": null}').knows_stages

@@ -3,9 +3,9 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import EVENT_NAME, Member, Status, UserEvent
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.common.types import Generation
-from onevalue.health.checks import Observed
+from onevalue.health.checks import ObservedProblem
 from onevalue.health.report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_TOLD_S
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
@@ -25,7 +25,7 @@ class IsolatedTests(SynchronousTestCase):
             make_member("n1"), *(make_member(f"m{number}", status=status) for number, status in enumerate(others))
         )
         if learning:
-            node.spread.start(0.0, somebody_to_ask=True)
+            node.replicator.start(0.0, has_peers=True)
         return node.health.isolated() or ""
 
     def test_a_node_among_others_is_not(self):
@@ -67,32 +67,32 @@ class HereTests(SynchronousTestCase):
     def test_disk_checks_and_engine_are_evaluated_each_time(self):
         journal = FailingJournal()
         node = WebNode(journal, serves=False)
-        assert (node.health.health().level, node.health.worry()) == ("good", "")
+        assert (node.health.health().level, node.health.warning()) == ("good", "")
         journal.fail("the disk is full")
-        problems = [Trouble("the value file of n1 is old: no such folder", here=True), Trouble("a voter is down")]
+        problems = [Problem("the value file of n1 is old: no such folder", here=True), Problem("a voter is down")]
         node.health.checks.append(lambda: problems)
-        assert [trouble.text for trouble in node.health.health().troubles] == [
+        assert [problem.text for problem in node.health.health().problems] == [
             "the disk of n1 takes no writes: the disk is full",
             "the value file of n1 is old: no such folder",
             "a voter is down",
         ]
-        assert node.health.worry() == "the value file of n1 is old: no such folder"
+        assert node.health.warning() == "the value file of n1 is old: no such folder"
         problems.clear()
         journal.fail(None)
         node.membership.engine_trouble = "The Serf agent is away."
-        assert [trouble.text for trouble in node.health.health().troubles] == ["The Serf agent is away"]
+        assert [problem.text for problem in node.health.health().problems] == ["The Serf agent is away"]
 
     def test_an_observed_problem_of_another_host_is_passed_on_but_is_not_this_hosts(self):
         node = WebNode(serves=False)
-        node.health.checks.append(lambda: [Observed("n3 does not respond to n1")])
-        assert node.health.worry() == "n3 does not respond to n1"
-        assert [each.here for each in node.health.health().troubles] == [False]
+        node.health.checks.append(lambda: [ObservedProblem("n3 does not respond to n1")])
+        assert node.health.warning() == "n3 does not respond to n1"
+        assert [each.here for each in node.health.health().problems] == [False]
 
     def test_a_node_that_others_do_not_reach_says_so(self):
         """On its host, and to those who ask from elsewhere."""
         node = WebNode(serves=False)
         node.membership.out_of_reach = "others do not reach n1 at 10.0.0.1:7946"
-        assert node.health.health().troubles[0].text == node.health.worry() == node.membership.out_of_reach
+        assert node.health.health().problems[0].text == node.health.warning() == node.membership.out_of_reach
 
     def test_a_newer_value_that_it_cannot_get_is_told_with_its_place(self):
         """After some seconds, while its holder is there; also to those who ask from elsewhere."""
@@ -100,15 +100,15 @@ class HereTests(SynchronousTestCase):
 
         def see(n2: Member) -> None:
             node.membership.set_members(make_member("n1"), n2)
-            node.spread.members_changed(node.membership.members(), node.clock.seconds())
+            node.replicator.members_changed(node.membership.members(), node.clock.seconds())
 
         see(make_member("n2", "10.0.0.2", http="http:8080"))
         event = encode_event(State(Generation(7), "x" * 5000, "n2", 12.5))
-        node.spread.receive_events([UserEvent(EVENT_NAME, event, b"", relay_wanted=False)], node.clock.seconds())
+        node.replicator.receive_events([UserEvent(EVENT_NAME, event, b"", relay_wanted=False)], node.clock.seconds())
         assert node.health.missed() is None
         node.clock.advance(MISSED_AFTER_S)
         old = "n1 has an old value: it cannot fetch generation 7 of n2 "
-        assert node.health.health().troubles[0].text == node.health.worry() == f"{old}from http://10.0.0.2:8080"
+        assert node.health.health().problems[0].text == node.health.warning() == f"{old}from http://10.0.0.2:8080"
         see(make_member("n2", http="-"))
         assert node.health.missed() == f"{old}as its HTTP is for its own host only"
         see(make_member("n2", http="-", status=Status.FAILED))
@@ -116,12 +116,12 @@ class HereTests(SynchronousTestCase):
 
     def test_a_node_that_stops_or_learns_takes_no_writes(self):
         node = WebNode(serves=False)
-        node.spread.start(0.0, somebody_to_ask=True)
+        node.replicator.start(0.0, has_peers=True)
         assert node.health.health().level == "wait"
         node = WebNode(serves=False)
         node.context.writer.close()
-        [trouble] = node.health.health().troubles
-        assert trouble.text == "this host takes no writes: this node is stopping; write on another"
+        [problem] = node.health.health().problems
+        assert problem.text == "this host takes no writes: this node is stopping; write on another"
 
     def test_a_start_is_news_for_some_minutes_if_there_was_a_value_before(self):
         for written_s, after_s, is_news in [

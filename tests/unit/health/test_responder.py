@@ -3,10 +3,10 @@
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.common.types import Generation
-from onevalue.health.node_status import decode_holding
-from onevalue.health.responder import OwnHolding
+from onevalue.health.node_status import decode_host_status
+from onevalue.health.responder import StatusResponder
 from onevalue.store.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -15,17 +15,17 @@ from tests.support.web_node import WebNode
 
 
 class OwnHoldingTests(SynchronousTestCase):
-    """`OwnHolding`."""
+    """`StatusResponder`."""
 
     def setUp(self) -> None:
         self.clock, self.journal = Clock(), FailingJournal()
         self.node = WebNode(self.journal, serves=False)
         self.store = self.node.store
-        self.own = OwnHolding(
+        self.own = StatusResponder(
             seconds=self.clock.seconds,
             membership=self.node.membership,
             store=self.store,
-            spread=self.node.spread,
+            replicator=self.node.replicator,
             applied=self.node.applied,
             journal=self.journal,
             health=self.node.health,
@@ -37,37 +37,37 @@ class OwnHoldingTests(SynchronousTestCase):
         for generation, pause_s in ((8, 0.0), (8, 2.5), (9, 0.25)):
             self.store.merge(State(Generation(generation), generation), Source.EVENT)
             self.clock.advance(pause_s)
-            held.append(decode_holding(self.own.answer(b"")).held_s)
+            held.append(decode_host_status(self.own.answer(b"")).held_s)
         assert held == [0.0, 2.5, 0.25]
 
     def test_it_says_why_the_disk_takes_no_writes(self) -> None:
         """All other hosts can show it."""
-        troubles = []
-        for trouble in ("the disk is full", None):
-            self.journal.fail(trouble)
-            troubles.append(decode_holding(self.own.answer(b"")).trouble)
-        assert troubles == ["the disk is full", ""]
+        problems = []
+        for problem in ("the disk is full", None):
+            self.journal.fail(problem)
+            problems.append(decode_host_status(self.own.answer(b"")).problem)
+        assert problems == ["the disk is full", ""]
 
     def test_it_says_what_else_is_wrong_on_its_host(self) -> None:
-        self.node.health.checks.append(lambda: [Trouble("the value file of n1 is old: no such folder", here=True)])
-        assert decode_holding(self.own.answer(b"")).worry == "the value file of n1 is old: no such folder"
+        self.node.health.checks.append(lambda: [Problem("the value file of n1 is old: no such folder", here=True)])
+        assert decode_host_status(self.own.answer(b"")).warning == "the value file of n1 is old: no such folder"
 
     def test_asked_for_trouble_only_who_has_it_answers(self) -> None:
         """That is a disk, a copy of the value, a program that failed, or an older state than the one that is named."""
         tag, newer = self.store.current.tag.encode(), State(Generation(9), 9).tag.encode()
-        assert [self.own.answer_trouble(asked) for asked in (tag, b"", b"\xff")] == [b"", b"", b""]
-        assert decode_holding(self.own.answer_trouble(newer)).tag == self.store.current.tag
+        assert [self.own.answer_problem_query(asked) for asked in (tag, b"", b"\xff")] == [b"", b"", b""]
+        assert decode_host_status(self.own.answer_problem_query(newer)).tag == self.store.current.tag
         self.journal.fail("the disk is full")
-        assert decode_holding(self.own.answer_trouble(tag)).trouble == "the disk is full"
+        assert decode_host_status(self.own.answer_problem_query(tag)).problem == "the disk is full"
         self.journal.fail(None)
         self.node.applied.take(Report(self.store.here.value_tag, ok=False, reason="no database"))
-        assert decode_holding(self.own.answer_trouble(tag)).report.reason == "no database"
+        assert decode_host_status(self.own.answer_problem_query(tag)).report.reason == "no database"
 
     def test_who_holds_the_state_of_another_side_has_trouble(self) -> None:
         """Whether its generation is the same or higher. But a write that has just come may be on its way to all."""
         self.store.merge(State(Generation(9), "here"), Source.EVENT)
         rival, older = (State(Generation(generation), "there").tag.encode() for generation in (9, 8))
-        assert decode_holding(self.own.answer_trouble(rival)).tag == self.store.current.tag
-        assert self.own.answer_trouble(older) == b""
+        assert decode_host_status(self.own.answer_problem_query(rival)).tag == self.store.current.tag
+        assert self.own.answer_problem_query(older) == b""
         self.clock.advance(1.0)
-        assert decode_holding(self.own.answer_trouble(older)).tag == self.store.current.tag
+        assert decode_host_status(self.own.answer_problem_query(older)).tag == self.store.current.tag

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.node.self_report import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLines
+from onevalue.node.log_messages import CHANGES_LOGGED_MAX, CHANGES_PERIOD_S, ChangeLogger
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
@@ -14,12 +14,12 @@ from onevalue.store.store import Source, Store
 
 
 class ChangeLinesTests(SynchronousTestCase):
-    """ChangeLines, in virtual time."""
+    """ChangeLogger, in virtual time."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.store = Store(State(Generation(0), 42))
-        ChangeLines(self.store, self.clock.seconds)
+        ChangeLogger(self.store, self.clock.seconds)
         self.lines: list[str] = []
         globalLogPublisher.addObserver(self.observe)
         self.addCleanup(globalLogPublisher.removeObserver, self.observe)

@@ -5,7 +5,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.copied import machine_mark
+from onevalue.node.copied_directory import machine_mark
 
 
 class MarkTests(SynchronousTestCase):

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.members import Member, Status
 from onevalue.common.types import Generation
-from onevalue.node.self_report import MEMBERS_SHOWN_MAX, DebugLine
+from onevalue.node.log_messages import MEMBERS_SHOWN_MAX, DebugLogger
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from tests.support.fakes import FakeMembership, make_member
@@ -27,7 +27,7 @@ class BrokenMembership(FakeMembership):
 
 
 class DebugLineTests(SynchronousTestCase):
-    """DebugLine, in virtual time."""
+    """DebugLogger, in virtual time."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -38,13 +38,13 @@ class DebugLineTests(SynchronousTestCase):
 
     def observe(self, event: LogEvent) -> None:
         """Keep the lines of this module."""
-        if event.get("log_namespace") == "onevalue.node.self_report.DebugLine":
+        if event.get("log_namespace") == "onevalue.node.log_messages.DebugLogger":
             self.lines.append(formatEvent(event))
 
-    def make(self, interval_s: float) -> DebugLine:
+    def make(self, interval_s: float) -> DebugLogger:
         """Start a service."""
         store = Store(State(Generation(3), 44))
-        service = DebugLine(reactor=self.clock, store=store, membership=self.membership, interval_s=interval_s)
+        service = DebugLogger(reactor=self.clock, store=store, membership=self.membership, interval_s=interval_s)
         service.startService()
         return service
 

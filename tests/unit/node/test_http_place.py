@@ -10,7 +10,7 @@ import pytest
 from twisted.internet.endpoints import AdoptedStreamServerEndpoint
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from onevalue.common.addresses import HttpPlace
+from onevalue.common.addresses import HttpAddress
 from onevalue.common.types import host_port
 from onevalue.node.http_endpoint import described, inherited, read_http
 
@@ -37,7 +37,7 @@ class InheritedTests(SynchronousTestCase):
         found.listen()
         return found
 
-    def place(self, found: socket.socket, domain: int | None = None) -> HttpPlace:
+    def place(self, found: socket.socket, domain: int | None = None) -> HttpAddress:
         """Return the place of this socket."""
         endpoint = AdoptedStreamServerEndpoint(None, found.fileno(), found.family if domain is None else domain)
         return inherited(TEXT, endpoint)
@@ -121,7 +121,7 @@ class DescriptionTests(SynchronousTestCase):
 
     def test_a_port_is_on_the_addresses_of_gossip(self) -> None:
         """Leave the host open, and the description with it."""
-        assert read_http("8081") == HttpPlace("", "http", "", 8081)
+        assert read_http("8081") == HttpAddress("", "http", "", 8081)
 
     def test_the_tag_tells_what_members_can_reach(self) -> None:
         """Advertise a fixed TCP or TLS port on the advertised address, or on all interfaces of its family."""

@@ -14,7 +14,7 @@ from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import __version__
-from onevalue.common.addresses import HttpPlace, http_at
+from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.errors import ConfigError
 from onevalue.common.members import CALLS_TAG, HTTP_TAG, VERSION_TAG
 from onevalue.common.secret_files import token_file
@@ -197,7 +197,7 @@ class HttpAccessTests(SynchronousTestCase):
             assert words in str(caught.value)
             assert "\n" not in str(caught.value)
         http = one.endpoint("127.0.0.1", 8443)
-        assert parse(f"--http={http}").http == HttpPlace(http, "https", "127.0.0.1", 8443)
+        assert parse(f"--http={http}").http == HttpAddress(http, "https", "127.0.0.1", 8443)
 
 
 class DataDirTests(SynchronousTestCase):

@@ -7,7 +7,7 @@ import pytest
 from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.addresses import HttpPlace, http_at
+from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.secret_files import auth_file
 from onevalue.node.config import OPTIONS
 from tests.unit.node.test_options import parse
@@ -81,4 +81,4 @@ class EngineOptionTests(SynchronousTestCase):
     def test_http_is_served_on_loopback_unless_told_otherwise(self) -> None:
         """Where the agent is says nothing of who should reach this node."""
         assert parse("--engine", "agent").http == http_at("127.0.0.1", 8080)
-        assert parse("--engine", "agent", "--http", "tcp:8080").http == HttpPlace("tcp:8080", "http", "0.0.0.0", 8080)
+        assert parse("--engine", "agent", "--http", "tcp:8080").http == HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)

@@ -16,7 +16,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.node.reloading import Reloader
-from onevalue.node.systemd import READY_LOOK_S, READY_TIME_MAX_S, STATUS_LOOK_S, Manager, Notices, take_manager
+from onevalue.node.systemd import (
+    READY_LOOK_S,
+    READY_TIME_MAX_S,
+    STATUS_LOOK_S,
+    NotifySocket,
+    SystemdNotifier,
+    take_manager,
+)
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.store.writer import Writer
@@ -59,29 +66,29 @@ class ManagerTests(SynchronousTestCase):
         """A path, and a name of the abstract kind; all assignments are one datagram."""
         for address in (str(self.folder / "notify"), f"@onevalue-test-{os.getpid()}"):
             systemd = self.listen(address)
-            assert Manager(address).tell("READY=1", "STATUS=Grüße")
+            assert NotifySocket(address).tell("READY=1", "STATUS=Grüße")
             assert systemd.heard() == ["READY=1,STATUS=Grüße"]
 
     def test_nobody_who_listens_is_no_error(self) -> None:
         """Nor is an address that cannot be, nor text that is none."""
         for address in (str(self.folder / "nobody"), "/" + "x" * 200, "@\0" + "y" * 200, "/a\0b"):
-            assert not Manager(address).tell("READY=1")
+            assert not NotifySocket(address).tell("READY=1")
         systemd = self.listen(str(self.folder / "notify"))
-        assert Manager(str(self.folder / "notify")).tell("STATUS=\udcff")
+        assert NotifySocket(str(self.folder / "notify")).tell("STATUS=\udcff")
         assert systemd.heard() == ["STATUS=?"]
 
     def test_a_full_queue_does_not_hold_it_up(self) -> None:
         """The manager reads nothing: what does not fit is not sent, and the sender says so."""
         address = str(self.folder / "notify")
         self.listen(address)
-        told = [Manager(address).tell("STATUS=" + "x" * 1000) for _ in range(3000)]
+        told = [NotifySocket(address).tell("STATUS=" + "x" * 1000) for _ in range(3000)]
         assert told[0]
         assert not told[-1]
 
     def test_the_environment_names_it_once(self) -> None:
         """What is started from here is not told of it."""
         environ = {"NOTIFY_SOCKET": "/run/x", "WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "7", "HOME": "/"}
-        assert take_manager(environ, pid=7) == Manager("/run/x", 30.0)
+        assert take_manager(environ, pid=7) == NotifySocket("/run/x", 30.0)
         assert environ == {"HOME": "/"}
         assert take_manager(environ, pid=7) is None
 
@@ -96,7 +103,7 @@ class ManagerTests(SynchronousTestCase):
             ("", "7", None),
         ]:
             environ = {"NOTIFY_SOCKET": "@x", "WATCHDOG_USEC": usec, "WATCHDOG_PID": pid}
-            assert take_manager(environ, pid=7) == Manager("@x", watchdog_s), (usec, pid)
+            assert take_manager(environ, pid=7) == NotifySocket("@x", watchdog_s), (usec, pid)
 
     def test_addresses_of_other_kinds_are_none(self) -> None:
         """Relative paths, and systemd's vsock."""
@@ -121,10 +128,10 @@ class NoticesTests(SynchronousTestCase):
 
     def observe(self, event: LogEvent) -> None:
         """Keep the lines of this module."""
-        if event.get("log_namespace") == "onevalue.node.systemd.Notices":
+        if event.get("log_namespace") == "onevalue.node.systemd.SystemdNotifier":
             self.lines.append(formatEvent(event))
 
-    def make(self, watchdog_s: float | None = None) -> Notices:
+    def make(self, watchdog_s: float | None = None) -> SystemdNotifier:
         """Start a service, and stop it with the test."""
         context = self.node.context
         parts: Any = SimpleNamespace(
@@ -132,16 +139,16 @@ class NoticesTests(SynchronousTestCase):
             writer=context.writer,
             health=context.health,
         )
-        manager = Manager(str(self.folder / "notify"), watchdog_s)
-        notices = Notices(self.clock, manager, parts, monotonic=lambda: 12.5)
+        manager = NotifySocket(str(self.folder / "notify"), watchdog_s)
+        notices = SystemdNotifier(self.clock, manager, parts, monotonic=lambda: 12.5)
         notices.startService()
         self.clock.advance(READY_LOOK_S)
         return notices
 
     def learn(self) -> None:
         """Let the node learn from now on."""
-        self.node.spread.start(0.0, somebody_to_ask=True)
-        assert self.node.spread.learning
+        self.node.replicator.start(0.0, has_peers=True)
+        assert self.node.replicator.learning
 
     def test_a_node_that_takes_writes_is_ready_at_once(self) -> None:
         """With one line of what it holds and who is there."""
@@ -156,7 +163,7 @@ class NoticesTests(SynchronousTestCase):
         assert line.startswith("STATUS=not ready: this node is still learning what its cluster holds; holds 42")
         self.clock.advance(1.0)
         assert self.systemd.heard() == []
-        self.node.spread.addresses_tried(1.0, nobody_else=True)
+        self.node.replicator.addresses_tried(1.0, nobody_else=True)
         self.clock.advance(READY_LOOK_S)
         [line] = self.systemd.heard()
         assert line.startswith("READY=1,STATUS=ready;")
@@ -189,7 +196,7 @@ class NoticesTests(SynchronousTestCase):
         """A disk that refuses, an agent that is away, or that nobody else is there who was."""
         self.make()
         self.systemd.heard()
-        self.node.journal.trouble = "database or disk is full"
+        self.node.journal.problem = "database or disk is full"
         self.membership.engine_trouble = "The Serf agent is away."
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         self.clock.advance(STATUS_LOOK_S)

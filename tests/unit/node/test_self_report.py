@@ -11,9 +11,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.data_directory import lock_folder
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.node import options, self_report
+from onevalue.node import log_messages as self_report
+from onevalue.node import options
 from onevalue.node.config import NodeConfig
-from onevalue.node.self_report import (
+from onevalue.node.log_messages import (
     exposure,
     named_by_container,
     renamed,

@@ -8,12 +8,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.members import HTTP_TAG, Candidate
 from onevalue.node.separation import Separation
 from onevalue.replication.cluster_name import SETTLE_S, ClusterName
-from onevalue.store.journal.identity import Home
+from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY, Contents
 from onevalue.store.store import Store
 from tests.support.replication_node import state
 
-HOME = Home("n1", "machine", "production")
+HOME = DirectoryIdentity("n1", "machine", "production")
 UPGRADED = replace(EMPTY, state=state(5), home=HOME.text)
 
 

@@ -121,7 +121,7 @@ class WholeNodeTests(WholeNodeTestCase):
         first = self.start("first", host=host)
         second = self.start("second", f"--join={self.address(first)}", "--join-timeout=0.5", host=host)
         gossip = self.part(first, GossipService)
-        one, other = (self.part(node, Broadcaster)._spread for node in (first, second))
+        one, other = (self.part(node, Broadcaster)._replicator for node in (first, second))
 
         def seen(status: Status) -> bool:
             return any(m.name == "second" and m.status is status for m in gossip.members())
@@ -129,7 +129,7 @@ class WholeNodeTests(WholeNodeTestCase):
         yield self.until(lambda: seen(Status.ALIVE), "the second is a member")
         yield self.until(lambda: not other.learning, "the second takes writes")
         yield self.part(second, Broadcaster)._writer.write(7)
-        yield self.until(lambda: one.statement().state.value == 7, "the value is on the first")
+        yield self.until(lambda: one.sync_message().state.value == 7, "the value is on the first")
         yield second.stopService()
         yield self.until(lambda: seen(Status.LEFT), "the second has left")
         yield first.stopService()
@@ -169,9 +169,9 @@ class WholeNodeTests(WholeNodeTestCase):
                 joins = [f"--join={self.address(nodes[0])}"] if nodes else []
                 http = f"--http=tcp:{port}:interface=127.0.0.1"
                 nodes.append(self.start(name, http, "--broadcast-interval=0.02", *joins, host="127.0.0.1"))
-            spread = self.part(nodes[0], Broadcaster)._spread
-            yield self.until(lambda: spread.counters["exchanges"] > 3, "they exchange states")
-            [contact] = spread._contacts.tagged()
+            replicator = self.part(nodes[0], Broadcaster)._replicator
+            yield self.until(lambda: replicator.counters["exchanges"] > 3, "they exchange states")
+            [contact] = replicator._contacts.tagged()
             hanging = contact._replace(name="c", port=silent.getsockname()[1])
             self.part(nodes[0], Broadcaster)._start(Exchange(hanging, Source.ANTI_ENTROPY))
             yield deferLater(reactor, POLL_S, lambda: None)

@@ -71,7 +71,7 @@ class NodeBesideAgentTests(TestCase):
             yield deferLater(reactor, 0.02, lambda: None)
         state = yield writer.write(7)
         assert state.value == 7
-        assert "is away" in self.part(node, AgentEngine).trouble()
+        assert "is away" in self.part(node, AgentEngine).problem()
 
     def test_its_keys_are_those_of_the_file_and_read_again_at_sighup(self) -> None:
         """Whatever it kept when it was a member itself; a broken file changes nothing."""

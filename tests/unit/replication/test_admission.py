@@ -55,9 +55,11 @@ class PushTests(SynchronousTestCase):
     def test_a_push_is_merged_and_tells_its_outcome(self) -> None:
         """Report whether the state changed, for both forms of a push."""
         node = Node()
-        assert node.spread.receive_original(state(1, 5), node.now).changed
-        assert not node.spread.receive_original(state(1, 5), node.now).changed
-        outcome = node.spread.receive_statement(Node("b", initial=state(2, 5)).spread.statement(), node.now)
+        assert node.replicator.receive_original(state(1, 5), node.now).changed
+        assert not node.replicator.receive_original(state(1, 5), node.now).changed
+        outcome = node.replicator.receive_sync_message(
+            Node("b", initial=state(2, 5)).replicator.sync_message(), node.now
+        )
         assert (outcome.changed, outcome.refused) == (True, None)
         assert (node.store.current, node.sources) == (state(2, 5), [Source.NOTIFY] * 2)
 
@@ -65,7 +67,7 @@ class PushTests(SynchronousTestCase):
         """Refuse the largest generations with a reason, and go on writing."""
         node = Node()
         node.meet(*members(5))
-        outcome = node.spread.receive_original(state(GENERATION_MAX - 1, 666), node.now)
+        outcome = node.replicator.receive_original(state(GENERATION_MAX - 1, 666), node.now)
         assert not outcome.changed
         assert outcome.refused
         assert str(GENERATION_MAX - 1) in outcome.refused
@@ -78,7 +80,7 @@ class PushTests(SynchronousTestCase):
         node = Node()
         node.meet(*members(5))
         node.answer("m00000", state(0, 42))  # the first contact of all
-        node.spread.receive_original(state(2**40, 5), node.now)
+        node.replicator.receive_original(state(2**40, 5), node.now)
         node.turn()
         assert len(node.under_way) == PULLS_AFTER_REFUSAL == 2
         node.answer(next(iter(node.under_way)), state(2**40, 5))
@@ -91,12 +93,12 @@ class PushTests(SynchronousTestCase):
         node.answer("m00000", state(0, 42))
         before = len(node.asked)
         for _ in range(40):
-            node.spread.receive_original(state(2**40, 5), node.now)
-            node.spread.receive_statement(Node("b", initial=state(2**41)).spread.statement(), node.now)
+            node.replicator.receive_original(state(2**40, 5), node.now)
+            node.replicator.receive_sync_message(Node("b", initial=state(2**41)).replicator.sync_message(), node.now)
             node.turn()
             node.run(PULL_PAUSE_S / 10)
         assert len(node.asked) - before == 4 * PULLS_AFTER_REFUSAL
-        assert node.spread.counters["states_refused"] == 80
+        assert node.replicator.counters["states_refused"] == 80
 
     def test_only_members_that_tell_their_state_are_asked(self) -> None:
         """Do not ask originals and plain members, which cannot answer with a state."""
@@ -104,7 +106,7 @@ class PushTests(SynchronousTestCase):
         node.meet(member("b"), *[member(f"plain{number}", None) for number in range(9)])
         node.answer("b", state(0, 42))
         for _ in range(5):
-            node.spread.receive_original(state(2**40, 5), node.now)
+            node.replicator.receive_original(state(2**40, 5), node.now)
             node.turn()
             node.run(PULL_PAUSE_S)
         assert [name for _, name in node.asked] == ["b", "b"]
@@ -114,4 +116,4 @@ class PushTests(SynchronousTestCase):
         node = Node()
         node.meet(member("b"))
         node.answer("b", state(PULLED_GENERATION_MAX + 1, 1))
-        assert (node.store.current, node.spread.counters["states_refused"]) == (state(0, 42), 1)
+        assert (node.store.current, node.replicator.counters["states_refused"]) == (state(0, 42), 1)

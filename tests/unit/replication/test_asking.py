@@ -12,11 +12,11 @@ from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, Broadcaster
 from onevalue.replication.http_exchange import answer_statement
 from onevalue.replication.signing import Signer
-from onevalue.replication.sync_messages import Exchange, Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -32,12 +32,12 @@ class Node:
     def __init__(self, name: str, clock: Clock) -> None:
         self.store = Store(State(Generation(0), 42))
         self.journal = MemoryJournal()
-        self.spread = Spread(name=name, store=self.store, settings=SpreadSettings(), rng=Random(1))
-        self.spread.start(0.0, somebody_to_ask=False)
+        self.replicator = Replicator(name=name, store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator.start(0.0, has_peers=False)
         self.writer = Writer(
             store=self.store,
             journal=self.journal,
-            spread=self.spread,
+            replicator=self.replicator,
             clock=clock.seconds,
             wall_clock=lambda: 1.0,
             soon=at_once,
@@ -55,11 +55,11 @@ class AskBeforeTests(SynchronousTestCase):
         self.broadcaster = Broadcaster(
             reactor=self.clock,
             exchange_states=self.exchange,
-            spread=self.asking.spread,
+            replicator=self.asking.replicator,
             membership=membership,
             writer=self.asking.writer,
             interval_s=3600.0,
-            somebody_to_ask=False,
+            has_peers=False,
         )
         self.broadcaster.startService()
         self.addCleanup(self.broadcaster.stopService)
@@ -67,14 +67,14 @@ class AskBeforeTests(SynchronousTestCase):
         self.clock.advance(0)
         self.is_old = False
 
-    def exchange(self, _exchange: Exchange, statement: Statement) -> "Deferred[Statement | None]":
+    def exchange(self, _exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
         """Carry bytes to n2 and back. A node of the version before does not know the field."""
-        said = json.loads(encode_statement(statement))
+        said = json.loads(encode_sync_message(sync_message))
         if self.is_old:
             said.pop("before", None)
         node, body = self.writing, json.dumps(said).encode()
-        answered = answer_statement(node.spread, SIGNER, node.journal, None, None, body, self.clock.seconds())
-        return answered.addCallback(lambda answer: decode_statement(answer[0]))
+        answered = answer_statement(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
+        return answered.addCallback(lambda answer: decode_sync_message(answer[0]))
 
     def write(self, value: Value, message: str = "") -> State:
         """Write at n2."""

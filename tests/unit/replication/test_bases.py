@@ -8,10 +8,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.members import CALLS_AT_GOSSIP, EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.replication.delta_bases import KNOWN_MAX, Bases, Basis
+from onevalue.replication.delta_bases import KNOWN_MAX, DeltaBase, KnownBases
 from onevalue.replication.fetching import PATIENCE_S
-from onevalue.replication.rumours import Told, decode_event, encode_event
-from onevalue.replication.sync_messages import Statement
+from onevalue.replication.rumours import FullState, decode_event, encode_event
+from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, with_context
@@ -25,7 +25,7 @@ class Writer:
     """Another node, b, as its events show it."""
 
     def __init__(self) -> None:
-        self.bases = Bases("b", "x1", FIRST)
+        self.bases = KnownBases("b", "x1", FIRST)
         self.current = FIRST
         self.time = 1.7e9
 
@@ -54,7 +54,7 @@ class EventTests(SynchronousTestCase):
 
     def hear(self, **more: Any) -> None:
         """Hear the newest event of b."""
-        self.node.spread.receive_events([self.other.event(**more)], self.node.now)
+        self.node.replicator.receive_events([self.other.event(**more)], self.node.now)
         self.node.turn()
 
     @property
@@ -113,7 +113,7 @@ class EventTests(SynchronousTestCase):
     def test_one_that_nobody_explains_counts_after_a_while(self) -> None:
         """Take the larger value whole, and say so."""
         told: list[State] = []
-        self.node.spread.tell_whole = told.append
+        self.node.replicator.tell_whole = told.append
         self.other.write(1)
         self.other.event()
         self.other.write(2)
@@ -130,7 +130,7 @@ class EventTests(SynchronousTestCase):
             self.setUp()
             both = {"b": member("b", http), "me": member("me")}
             both[who] = replace(both[who], tags=dict([*both[who].tags.items(), CALLS_AT_GOSSIP]))
-            self.node.spread.members_changed([*both.values()], self.node.now)
+            self.node.replicator.members_changed([*both.values()], self.node.now)
             self.other.write({"checkout": True})
             self.hear()
             self.node.write({"checkout": False})
@@ -139,8 +139,8 @@ class EventTests(SynchronousTestCase):
             self.other.write({"checkout": True, "percent": 2})
             self.hear()
             self.node.run(3 * PATIENCE_S)
-            assert (self.held.value, self.node.spread.missed.generation) == ({"checkout": False}, 3)
-            self.node.spread.receive_statement(Statement("b", False, self.other.current), self.node.now)
+            assert (self.held.value, self.node.replicator.missed.generation) == ({"checkout": False}, 3)
+            self.node.replicator.receive_sync_message(SyncMessage("b", False, self.other.current), self.node.now)
             assert self.held.value == {"checkout": False, "percent": 2}
 
     def test_a_node_that_has_stood_still_waits_anew(self) -> None:
@@ -198,18 +198,18 @@ class BasesTests(SynchronousTestCase):
 
     def test_as_many_as_are_allowed(self) -> None:
         """Forget the state that was used least lately."""
-        bases, states = Bases("a", "1", FIRST), [FIRST]
+        bases, states = KnownBases("a", "1", FIRST), [FIRST]
         for value in range(KNOWN_MAX):
             states.append(apply_write(states[-1], state(value + 1, value), "a~1"))
             bases.note(states[-1])
         event = state(99, "x")
-        assert bases.derived(event, Basis(FIRST.digest, "1")) is None
-        assert bases.derived(event, Basis(states[1].digest, "1")) is not None
+        assert bases.derived(event, DeltaBase(FIRST.digest, "1")) is None
+        assert bases.derived(event, DeltaBase(states[1].digest, "1")) is not None
 
     def test_marks_that_do_not_fit_are_left_out(self) -> None:
         """Then the past follows from no base, and the others ask."""
         also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
-        payload = encode_event(state(21, "x" * 50), "a", Basis(FIRST.digest, "x7k2", Intent(also=also)))
+        payload = encode_event(state(21, "x" * 50), "a", DeltaBase(FIRST.digest, "x7k2", Intent(also=also)))
         told = decode_event(payload)
-        assert isinstance(told, Told)
-        assert told.basis == replace(Basis("", "x7k2"))
+        assert isinstance(told, FullState)
+        assert told.basis == replace(DeltaBase("", "x7k2"))

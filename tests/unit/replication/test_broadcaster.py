@@ -21,13 +21,13 @@ from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, FAULT_PAUSE_S, Broadcaster
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.rumours import encode_event
 from onevalue.replication.signing import Signer
-from onevalue.replication.sync_messages import STATEMENT_SIZE_MAX, Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import SYNC_MESSAGE_SIZE_MAX, Exchange, SyncMessage, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -40,7 +40,7 @@ INTERVAL_S = 2.0
 URL = "http://10.0.0.2:8080"
 
 
-class FaultySpread(Spread):
+class FaultySpread(Replicator):
     """A Spread whose next `faults` turns raise. With `always_due`, its deadline is always past."""
 
     faults = 0
@@ -88,11 +88,11 @@ class BroadcasterTests(SynchronousTestCase):
         self.client = SilentClient()
         self.membership = FakeMembership("n1")
         self.store = Store(State(Generation(3), 44))
-        self.spread = FaultySpread(name="n1", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = FaultySpread(name="n1", store=self.store, settings=SpreadSettings(), rng=Random(1))
         writer = Writer(
             store=self.store,
             journal=MemoryJournal(),
-            spread=self.spread,
+            replicator=self.replicator,
             clock=self.clock.seconds,
             wall_clock=lambda: 1.0,
             soon=at_once,
@@ -101,11 +101,11 @@ class BroadcasterTests(SynchronousTestCase):
         self.broadcaster = Broadcaster(
             reactor=self.clock,
             exchange_states=partial(exchange_states, self.client, Signer(Envelope(), bytes)),
-            spread=self.spread,
+            replicator=self.replicator,
             membership=self.membership,
             writer=writer,
             interval_s=INTERVAL_S,
-            somebody_to_ask=False,
+            has_peers=False,
         )
         self.broadcaster.startService()
 
@@ -159,11 +159,11 @@ class BroadcasterTests(SynchronousTestCase):
         """Log the sender's name if there is one, and a bounded number of lines."""
         state = State(Generation(2**41), 1)
         with capturedLogs() as told:
-            self.spread.receive_original(state, 0.0)
-            self.spread.receive_original(replace(state, origin="n\n9"), 0.0)
+            self.replicator.receive_original(state, 0.0)
+            self.replicator.receive_original(replace(state, origin="n\n9"), 0.0)
             lines = [formatEvent(event) for event in told]
             for _ in range(2 * LINES_MAX):
-                self.spread.receive_original(state, 0.0)
+                self.replicator.receive_original(state, 0.0)
         why = "generation 2199023255552 is more than 4294967296 ahead of ours"
         assert lines == [f"a state that {who} pushed was refused: {why}" for who in ("somebody", "n\\n9")]
         assert len(told) == LINES_MAX
@@ -179,7 +179,7 @@ class BroadcasterTests(SynchronousTestCase):
 
     def test_a_fault_of_ours_never_stops_the_rounds(self) -> None:
         """Log the error, and go on after a pause."""
-        self.spread.faults = 1
+        self.replicator.faults = 1
         self.meet("n2")
         assert not self.client.asked
         assert self.faults_logged() == 1
@@ -188,7 +188,7 @@ class BroadcasterTests(SynchronousTestCase):
 
     def test_a_fault_that_repeats_does_not_fill_the_log(self) -> None:
         """Pause even if the deadline is always past."""
-        self.spread.faults, self.spread.always_due = 1000, True
+        self.replicator.faults, self.replicator.always_due = 1000, True
         for _ in range(20):
             self.clock.advance(FAULT_PAUSE_S / 2)
         assert 5 <= self.faults_logged() <= 25
@@ -196,21 +196,21 @@ class BroadcasterTests(SynchronousTestCase):
     def test_a_deadline_that_is_always_past_does_not_spin(self) -> None:
         """Call Spread once in a turn of the reactor."""
         self.clock.advance(0)
-        self.spread.always_due = True
+        self.replicator.always_due = True
         self.meet("n2")
-        before = self.spread.turns
+        before = self.replicator.turns
         self.clock.advance(1.0)
-        assert self.spread.turns <= before + 2
+        assert self.replicator.turns <= before + 2
 
     def test_a_burst_of_writes_is_one_rumour(self) -> None:
         """Send only the newest of several states in one turn of the reactor."""
         self.meet("n2")
-        turns = self.spread.turns
+        turns = self.replicator.turns
         for value in range(100):
             self.successResultOf(self.writer.write(value))
         assert not self.membership.sent_values
         self.clock.advance(0)
-        assert self.spread.turns == turns + 1
+        assert self.replicator.turns == turns + 1
         [(payload, direct)] = self.membership.sent_values
         assert b'"value":99' in payload
         assert [member.name for member in direct] == ["n2"]
@@ -290,17 +290,17 @@ class ExchangeTests(TestCase):
         self.addCleanup(port.stopListening)
         return Contact("n2", "127.0.0.1", port.getHost().port, "http", original=False), lost
 
-    def exchange(self, contact: Contact) -> "Deferred[Statement | None]":
+    def exchange(self, contact: Contact) -> "Deferred[SyncMessage | None]":
         """Begin an exchange."""
-        statement = Statement("n1", learning=False, state=State(Generation(1), 2))
+        sync_message = SyncMessage("n1", learning=False, state=State(Generation(1), 2))
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
-        return exchange_states(quiet_client(reactor, 30.0), Signer(Envelope(), bytes), exchange, statement)
+        return exchange_states(quiet_client(reactor, 30.0), Signer(Envelope(), bytes), exchange, sync_message)
 
     @inlineCallbacks
     def test_an_answer_is_a_statement(self) -> Steps:
         """Accept an answer with and without a length."""
-        theirs = Statement("n2", learning=True, state=State(Generation(7), 8, "n2", 1.5))
-        body = encode_statement(theirs)
+        theirs = SyncMessage("n2", learning=True, state=State(Generation(7), 8, "n2", 1.5))
+        body = encode_sync_message(theirs)
         for length in (b"Content-Length: %d\r\n" % len(body), b""):
             contact, lost = self.serve(b"HTTP/1.1 200 OK\r\n%s\r\n%s" % (length, body), close=True)
             assert (yield self.exchange(contact)) == theirs
@@ -324,7 +324,7 @@ class ExchangeTests(TestCase):
     def test_an_answer_without_end_is_cut(self) -> Steps:
         """Close the connection when the limit is reached."""
         head = b"HTTP/1.1 200 OK\r\nContent-Length: 10000000\r\n\r\n"
-        contact, lost = self.serve(head + b" " * (STATEMENT_SIZE_MAX + 1))
+        contact, lost = self.serve(head + b" " * (SYNC_MESSAGE_SIZE_MAX + 1))
         yield self.assertFailure(self.exchange(contact), RemoteProtocolError)
         yield lost
 

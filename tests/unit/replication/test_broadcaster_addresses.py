@@ -15,12 +15,12 @@ from twisted.web.server import Request, Site
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import Broadcaster
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
-from onevalue.replication.sync_messages import Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -28,8 +28,8 @@ from tests.support.fakes import FakeMembership, at_once, make_member
 from tests.support.journals import MemoryJournal
 
 reactor: Any = _reactor
-OURS = Statement("me", learning=False, state=State(Generation(3), 7))
-THEIRS = Statement("it", learning=False, state=State(Generation(4), 8))
+OURS = SyncMessage("me", learning=False, state=State(Generation(3), 7))
+THEIRS = SyncMessage("it", learning=False, state=State(Generation(4), 8))
 
 
 class _Member(Resource):
@@ -52,7 +52,7 @@ class AddressTests(TestCase):
     """IPv4 and IPv6 addresses, with both forms of the request."""
 
     async def _exchanged(self, host: str, *, original: bool) -> None:
-        member = _Member(b"" if original else encode_statement(THEIRS))
+        member = _Member(b"" if original else encode_sync_message(THEIRS))
         port = reactor.listenTCP(0, Site(member), interface=host)
         self.addCleanup(port.stopListening)
         number = port.getHost().port
@@ -100,23 +100,23 @@ class FaultTests(SynchronousTestCase):
         """Count neither this member nor the next ones of the round as busy."""
         clock, client = Clock(), _BrokenClient()
         store = Store(State(Generation(0), 42))
-        spread = Spread(name="me", store=store, settings=SpreadSettings(), rng=Random(1))
+        replicator = Replicator(name="me", store=store, settings=SpreadSettings(), rng=Random(1))
         membership = FakeMembership("me")
         broadcaster = Broadcaster(
             reactor=clock,
             exchange_states=partial(exchange_states, client, Signer(Envelope(), bytes)),
-            spread=spread,
+            replicator=replicator,
             membership=membership,
             writer=Writer(
                 store=store,
                 journal=MemoryJournal(),
-                spread=spread,
+                replicator=replicator,
                 clock=clock.seconds,
                 wall_clock=lambda: 0,
                 soon=at_once,
             ),
             interval_s=2.0,
-            somebody_to_ask=False,
+            has_peers=False,
         )
         broadcaster.startService()
         membership.set_members(
@@ -124,6 +124,6 @@ class FaultTests(SynchronousTestCase):
         )
         clock.pump([0.1] * 61)
         assert sorted(client.asked[1:]) == ["a"] * 3 + ["b"] * 3
-        assert spread.counters["failures"] == spread.counters["exchanges"] == 7
+        assert replicator.counters["failures"] == replicator.counters["exchanges"] == 7
         self.successResultOf(broadcaster.stopService())
         assert not clock.getDelayedCalls()

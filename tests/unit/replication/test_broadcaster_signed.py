@@ -24,12 +24,12 @@ from onevalue.common.errors import UndecipherableError
 from onevalue.common.types import Generation
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import Broadcaster
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.sync_messages import Exchange, Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
@@ -94,23 +94,23 @@ class SignedTests(SynchronousTestCase):
         self.node = WebNode(state=THEIRS, envelope=theirs)
         self.between = Between(self.node)
         self.store = Store(OURS)
-        self.spread = Spread(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
         self.membership = FakeMembership("me")
         self.broadcaster = Broadcaster(
             reactor=self.clock,
             exchange_states=partial(exchange_states, self.between, Signer(ours, Random(3).randbytes)),
-            spread=self.spread,
+            replicator=self.replicator,
             membership=self.membership,
             writer=Writer(
                 store=self.store,
                 journal=MemoryJournal(),
-                spread=self.spread,
+                replicator=self.replicator,
                 clock=self.clock.seconds,
                 wall_clock=lambda: 0,
                 soon=at_once,
             ),
             interval_s=INTERVAL_S,
-            somebody_to_ask=learning,
+            has_peers=learning,
         )
         self.broadcaster.startService()
         self.addCleanup(self.broadcaster.stopService)
@@ -130,7 +130,7 @@ class SignedTests(SynchronousTestCase):
 
     def counted(self) -> tuple[int, int]:
         """Return the number of failed exchanges, and of those with an answer that was not authentic."""
-        return self.spread.counters["failures"], self.spread.counters["answers_unauthenticated"]
+        return self.replicator.counters["failures"], self.replicator.counters["answers_unauthenticated"]
 
     def assert_refused(self, on_answer: Callable[[Response], Response]) -> None:
         """Check that the exchange fails with the changed answer, and works with the unchanged one."""
@@ -139,13 +139,13 @@ class SignedTests(SynchronousTestCase):
         self.meet()
         assert self.counted() == (1, 1)
         assert self.store.current == OURS
-        assert self.spread.learning
+        assert self.replicator.learning
         assert self.membership.exchanged_with == []
         self.between.on_answer = lambda response: response
         self.clock.advance(1.0)  # learning asks again after a pause
         assert self.counted() == (1, 1)
         assert self.store.current == THEIRS
-        assert not self.spread.learning
+        assert not self.replicator.learning
         assert self.membership.exchanged_with == ["n1"]
 
     def test_members_with_a_key_exchange_states(self) -> None:
@@ -205,10 +205,10 @@ class SignedTests(SynchronousTestCase):
 
             def pass_on(_: Response, name: str = name) -> Response:
                 other = WebNode(state=State(Generation(5), 50), envelope=envelope(OLD, label=b"blue"))
-                other.spread.name = name
+                other.replicator.name = name
                 path, body, headers = self.between.requests[-1]
                 answer = other.request("POST", path, body, headers)
-                assert decode_statement(answer.body).name == name
+                assert decode_sync_message(answer.body).name == name
                 return answer
 
             self.assert_refused(pass_on)
@@ -243,15 +243,15 @@ class SignedTests(SynchronousTestCase):
     def test_an_answer_in_the_original_s_way_does_not_count_where_signatures_are_demanded(self) -> None:
         """Refuse it: a request to an original has no nonce, so nobody could sign the answer."""
         contact = Contact("old", "10.0.0.1", 8080, "http", original=True)
-        exchange, said = Exchange(contact, Source.ANTI_ENTROPY), Statement("me", learning=False, state=OURS)
-        for body in (b"", encode_statement(Statement("old", learning=False, state=THEIRS))):
+        exchange, said = Exchange(contact, Source.ANTI_ENTROPY), SyncMessage("me", learning=False, state=OURS)
+        for body in (b"", encode_sync_message(SyncMessage("old", learning=False, state=THEIRS))):
             self.build(envelope(OLD), envelope(OLD))
             self.between.on_answer = lambda response, body=body: replace(response, status=200, body=body)
             for ours, taken in ((envelope(OLD), False), (envelope(OLD, incoming=False), True)):
                 client: Any = self.between
                 done = exchange_states(client, Signer(ours, Random(3).randbytes), exchange, said)
                 if taken:
-                    assert self.successResultOf(done) == (decode_statement(body) if body else None)
+                    assert self.successResultOf(done) == (decode_sync_message(body) if body else None)
                 else:
                     self.failureResultOf(done, UndecipherableError)
             assert [headers for _, _, headers in self.between.requests] == [{}, {}]
@@ -323,9 +323,9 @@ class WireTests(TestCase):
         self.addCleanup(port.stopListening)
         contact = Contact("n1", "127.0.0.1", port.getHost().port, "http", original=False)
         signer = Signer(envelope(OLD, label=b"blue"), Random(4).randbytes)
-        said = Statement("é", learning=False, state=OURS)
+        said = SyncMessage("é", learning=False, state=OURS)
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
         answer = exchange_states(quiet_client(reactor, 30.0), signer, exchange, said)
         heard = await answer.addTimeout(30, reactor)
-        assert heard == Statement("n1", learning=False, state=THEIRS)
-        assert node.spread.counters["statements_unauthenticated"] == 0
+        assert heard == SyncMessage("n1", learning=False, state=THEIRS)
+        assert node.replicator.counters["statements_unauthenticated"] == 0

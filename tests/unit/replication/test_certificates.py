@@ -22,14 +22,14 @@ from onevalue.replication.certificates import CA_FILE_SIZE_MAX, read_authorities
 from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
-from onevalue.replication.sync_messages import Exchange, Statement, encode_statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.certificates import Authority, Pair
 
 reactor: Any = _reactor
-OURS = Statement("me", learning=False, state=State(Generation(3), 7))
-THEIRS = Statement("it", learning=False, state=State(Generation(4), 8))
+OURS = SyncMessage("me", learning=False, state=State(Generation(3), 7))
+THEIRS = SyncMessage("it", learning=False, state=State(Generation(4), 8))
 HOST = "127.0.0.1"
 
 
@@ -42,7 +42,7 @@ class Member(Resource):
     def render(self, _: Request) -> bytes:
         """Answer any method."""
         self.asked += 1
-        return encode_statement(THEIRS)
+        return encode_sync_message(THEIRS)
 
 
 class Plain(Protocol):
@@ -66,17 +66,17 @@ class ExchangeTests(TestCase):
         self.trusted: Authority | None = self.ours
         self.member = Member()
 
-    async def exchange(self, pair: Pair, host: str = HOST) -> Statement | None:
+    async def exchange(self, pair: Pair, host: str = HOST) -> SyncMessage | None:
         """Start the member with this certificate, and return its answer."""
         return await self.exchange_with(pair.endpoint(host, 0), host)
 
-    async def exchange_with(self, description: str, host: str = HOST) -> Statement | None:
+    async def exchange_with(self, description: str, host: str = HOST) -> SyncMessage | None:
         """Start the member at this endpoint, and return its answer."""
         port: Any = await endpoint_of(reactor, description).listen(Site(self.member))
         self.addCleanup(port.stopListening)
         return await self.ask(host, port.getHost().port)
 
-    async def ask(self, host: str, port: int) -> Statement | None:
+    async def ask(self, host: str, port: int) -> SyncMessage | None:
         """Return the answer of the member at this address."""
         contact = Contact("it", host, port, "https", original=False)
         client = quiet_client(reactor, 30.0, None if self.trusted is None else read_authorities(self.trusted.file))

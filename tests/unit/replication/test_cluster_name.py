@@ -9,7 +9,7 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import CLUSTER_TAG, EVENT_NAME, HTTP_TAG, KEYS_TAG, Candidate, Member, Status, UserEvent
 from onevalue.gossip.agent.screened import ScreenedMembers
 from onevalue.replication.cluster_name import NAME_SIZE_MAX, REFUSED_MAX, REFUSED_S, SETTLE_S, ClusterName
-from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from tests.support.replication_node import Node, member, state
 
 OLD = {HTTP_TAG: "http:8080"}
@@ -156,25 +156,27 @@ class ReplicationTests(SynchronousTestCase):
 
     def test_request_is_refused_and_the_response_reveals_nothing(self) -> None:
         """Not even that the state is on disk."""
-        spread = self.production.spread
-        request = decode_statement(encode_statement(self.staging.spread.statement()))
-        assert spread.receive_statement(request, 1.0).refused == "stage belongs to another cluster, staging"
-        response = decode_statement(encode_statement(spread.answer_to(request, spread.held, durable=True)))
+        replicator = self.production.replicator
+        request = decode_sync_message(encode_sync_message(self.staging.replicator.sync_message()))
+        assert replicator.receive_sync_message(request, 1.0).refused == "stage belongs to another cluster, staging"
+        response = decode_sync_message(
+            encode_sync_message(replicator.answer_to(request, replicator.held, durable=True))
+        )
         assert (response.state, response.durable, response.cluster) == (None, False, "production")
-        assert (response.tag == spread.held.tag, spread.held) == (False, state(0, 42))
+        assert (response.tag == replicator.held.tag, replicator.held) == (False, state(0, 42))
 
     def test_response_is_refused(self) -> None:
         """Another cluster has taken over a member's address."""
         node = self.production
         node.meet(member("stage"))
-        node.spread.answered(node.under_way.pop("stage"), self.staging.spread.statement(), node.now)
-        assert (node.store.current, node.spread.counters["failures"]) == (state(0, 42), 1)
+        node.replicator.answered(node.under_way.pop("stage"), self.staging.replicator.sync_message(), node.now)
+        assert (node.store.current, node.replicator.counters["failures"]) == (state(0, 42), 1)
 
     def test_malformed_name(self) -> None:
         """It must be a string."""
-        fields = json.loads(encode_statement(Statement("n", learning=False, state=state(1))))
+        fields = json.loads(encode_sync_message(SyncMessage("n", learning=False, state=state(1))))
         with pytest.raises(RemoteProtocolError, match="cluster must be a string"):
-            decode_statement(json.dumps(fields | {"cluster": 7}).encode())
+            decode_sync_message(json.dumps(fields | {"cluster": 7}).encode())
 
     def test_events_of_each_form_are_dropped(self) -> None:
         """They are neither applied, fetched nor relayed. A node of the same cluster applies them."""
@@ -186,8 +188,8 @@ class ReplicationTests(SynchronousTestCase):
         ]
         peer = Node("peer", cluster=ClusterName("peer", "staging"))
         for node in self.production, peer:
-            node.spread.receive_events(events, node.now)
+            node.replicator.receive_events(events, node.now)
             node.turn()
-        assert (self.production.spread.counters["events_malformed"], self.production.rumours) == (3, [])
-        assert (self.production.store.current.value, self.production.spread.missed) == (42, None)
+        assert (self.production.replicator.counters["events_malformed"], self.production.rumours) == (3, [])
+        assert (self.production.store.current.value, self.production.replicator.missed) == (42, None)
         assert peer.store.current.value == 7

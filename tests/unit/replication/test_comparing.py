@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.replication.comparing import CALLED_EVERY, mark_of
+from onevalue.replication.digest_comparison import CALLED_EVERY, mark_of
 from tests.support.replication_node import Node, member, members, state
 
 WANTED = SpreadSettings().members_to_notify
@@ -26,7 +26,7 @@ class ComparingTests(SynchronousTestCase):
         node, called = _settled(), []
         for compared in (0, 1, WANTED, WANTED + 1, 0):
             for each in members(compared):
-                node.spread.compare(each.name, node.spread.held_mark)
+                node.replicator.compare(each.name, node.replicator.held_mark)
             asked = node.round()
             called.append(len(asked))
             for name in asked:
@@ -38,7 +38,7 @@ class ComparingTests(SynchronousTestCase):
         node, called = _settled(), 0
         for _ in range(3 * CALLED_EVERY):
             for each in members(WANTED):
-                node.spread.compare(each.name, node.spread.held_mark)
+                node.replicator.compare(each.name, node.replicator.held_mark)
             asked = node.round()
             called += len(asked)
             for name in asked:
@@ -50,7 +50,7 @@ class ComparingTests(SynchronousTestCase):
         for mark in (mark_of(state(7, 1)), b"of a later release"):
             node = _settled()
             before = len(node.asked)
-            node.spread.compare("m00003", mark)
+            node.replicator.compare("m00003", mark)
             node.turn()
             assert [name for _, name in node.asked[before:]] == ["m00003"]
 
@@ -58,20 +58,20 @@ class ComparingTests(SynchronousTestCase):
         """As an exchange does."""
         node = _settled()
         node.write(43)
-        assert node.spread.holds("m00003") is None
-        node.spread.compare("m00003", node.spread.held_mark)
-        assert node.spread.holds("m00003") is True
+        assert node.replicator.holds("m00003") is None
+        node.replicator.compare("m00003", node.replicator.held_mark)
+        assert node.replicator.holds("m00003") is True
 
     def test_what_does_not_count(self) -> None:
         """Ignore members that cannot be called, and all acks while learning or without anti-entropy."""
         stranger, idle = _settled(), _settled(settings=SpreadSettings(members_to_notify=0))
-        stranger.spread.compare("serf", b"?")
-        idle.spread.compare("m00003", b"?")
+        stranger.replicator.compare("serf", b"?")
+        idle.replicator.compare("m00003", b"?")
         learning = Node()
         learning.start()
         learning.meet(*members(10))
-        assert learning.spread.held_mark == b""
-        learning.spread.compare("m00009", b"?")
+        assert learning.replicator.held_mark == b""
+        learning.replicator.compare("m00009", b"?")
         for node in (stranger, idle, learning):
             before = len(node.asked)
             node.turn()
@@ -87,5 +87,5 @@ class ComparingTests(SynchronousTestCase):
         for name in list(node.under_way):
             node.answer(name, None if name == "old" else node.store.current)
         for name in ("b", "c"):
-            node.spread.compare(name, node.spread.held_mark)
+            node.replicator.compare(name, node.replicator.held_mark)
         assert len(node.round()) == WANTED

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import BusyError
 from onevalue.common.members import Member, Status
 from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX, PARALLEL_MAX, PAUSE_S, SPARE, Confirmed
-from onevalue.replication.sync_messages import Statement
+from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
@@ -29,7 +29,7 @@ class Desk:
         self.node.write(value)
         written = self.node.store.current
         until = self.node.now + within_s
-        self.node.spread.confirm(written, needed, by_all=by_all, until=until, done=self.results.append)
+        self.node.replicator.confirm(written, needed, by_all=by_all, until=until, done=self.results.append)
         self.node.turn()
         return written
 
@@ -40,8 +40,8 @@ class Desk:
     def holds(self, name: str, held: State, *, durable: bool = True) -> None:
         """Let a member that is asked answer with this state."""
         exchange = self.node.under_way.pop(name)
-        said = Statement(name, learning=False, state=held, durable=durable)
-        self.node.spread.answered(exchange, said, self.node.now)
+        said = SyncMessage(name, learning=False, state=held, durable=durable)
+        self.node.replicator.answered(exchange, said, self.node.now)
         self.node.turn()
 
     @property
@@ -60,7 +60,7 @@ class AskingTests(SynchronousTestCase):
         written = desk.write(7, 3)
         assert len(desk.asked()) == 2 + SPARE
         exchange = desk.node.under_way[desk.asked()[0]]
-        said = desk.node.spread.statement_for(exchange)
+        said = desk.node.replicator.statement_for(exchange)
         assert (said.confirm, said.state) == (True, written)
 
     def test_never_more_at_once_than_the_bound(self) -> None:
@@ -168,10 +168,10 @@ class CountingTests(SynchronousTestCase):
             desk = Desk([member("a")])
             desk.node.write("x" * 5000)
             written, until = desk.node.store.current, desk.node.now + 5.0
-            desk.node.spread.confirm(written, 2, by_all=False, until=until, done=desk.results.append)
+            desk.node.replicator.confirm(written, 2, by_all=False, until=until, done=desk.results.append)
             desk.node.turn()
-            said = Statement("a", learning=False, state=None, named=named or written.tag, durable=True)
-            desk.node.spread.answered(desk.node.under_way.pop("a"), said, desk.node.now)
+            said = SyncMessage("a", learning=False, state=None, named=named or written.tag, durable=True)
+            desk.node.replicator.answered(desk.node.under_way.pop("a"), said, desk.node.now)
             assert desk.only == Confirmed(2, 2, None, None)
 
     def test_what_came_before_it_was_asked_for_counts_too(self) -> None:
@@ -182,7 +182,7 @@ class CountingTests(SynchronousTestCase):
             written = desk.node.store.current
             assert desk.node.store.merge(came, Source.EVENT)
             until = desk.node.now + 1.0
-            desk.node.spread.confirm(written, 4, by_all=False, until=until, done=desk.results.append)
+            desk.node.replicator.confirm(written, 4, by_all=False, until=until, done=desk.results.append)
             desk.node.turn()
             desk.node.run(1.0)
             assert desk.results.pop() == Confirmed(1, 4, superseded_by, winner)
@@ -216,7 +216,7 @@ class CountingTests(SynchronousTestCase):
         desk = Desk(members(3))
         desk.node.write(7)
         written, until = desk.node.store.current, desk.node.now + 5.0
-        desk.node.spread.confirm(written, 2, by_all=False, until=until, done=desk.results.append, durable=False)
+        desk.node.replicator.confirm(written, 2, by_all=False, until=until, done=desk.results.append, durable=False)
         desk.node.turn()
         one, two, _ = desk.asked()
         desk.holds(one, written)
@@ -256,8 +256,8 @@ class CountingTests(SynchronousTestCase):
         written = desk.write(7, 2)
         exchange = desk.node.under_way.pop("a")
         for name in ("me", "b"):
-            said = Statement(name, learning=False, state=written, durable=True)
-            desk.node.spread.answered(exchange, said, desk.node.now)
+            said = SyncMessage(name, learning=False, state=written, durable=True)
+            desk.node.replicator.answered(exchange, said, desk.node.now)
         assert desk.results == []
 
     def test_who_holds_it_and_has_not_written_it_is_not_sent_it_again(self) -> None:
@@ -266,12 +266,12 @@ class CountingTests(SynchronousTestCase):
         large = "x" * 5000
         desk.node.write(large)
         written = desk.node.store.current
-        desk.node.spread.confirm(written, 2, by_all=False, until=desk.node.now + 5, done=desk.results.append)
+        desk.node.replicator.confirm(written, 2, by_all=False, until=desk.node.now + 5, done=desk.results.append)
         desk.node.turn()
-        assert desk.node.spread.statement_for(desk.node.under_way["a"]).state == written
+        assert desk.node.replicator.statement_for(desk.node.under_way["a"]).state == written
         desk.holds("a", written, durable=False)
         desk.node.run(PAUSE_S)
-        assert desk.node.spread.statement_for(desk.node.under_way["a"]).state is None
+        assert desk.node.replicator.statement_for(desk.node.under_way["a"]).state is None
 
 
 class EndTests(SynchronousTestCase):
@@ -289,14 +289,14 @@ class EndTests(SynchronousTestCase):
         desk.node.fail(desk.asked()[0])
         desk.node.run(10.0)
         assert desk.asked() == []
-        assert desk.node.spread.next_deadline() is None
+        assert desk.node.replicator.next_deadline() is None
 
     def test_when_the_node_stops_all_hear_how_far_they_are(self) -> None:
         """Return the result so far once."""
         desk = Desk(members(3))
         written = desk.write(7, 3, within_s=1.0)
         desk.holds(desk.asked()[0], written)
-        desk.node.spread.give_up_confirming()
+        desk.node.replicator.give_up_confirming()
         assert desk.only == Confirmed(2, 3, None, None)
         desk.node.run(2.0)
         assert len(desk.results) == 1
@@ -306,9 +306,9 @@ class EndTests(SynchronousTestCase):
         desk = Desk([])
         for _ in range(CONFIRMATIONS_MAX):
             desk.write(7, 2)
-        assert not desk.node.spread.confirms
+        assert not desk.node.replicator.confirms
         with pytest.raises(BusyError):
             desk.write(7, 2)
         desk.node.run(5.0)
         assert len(desk.results) == CONFIRMATIONS_MAX
-        assert desk.node.spread.confirms
+        assert desk.node.replicator.confirms

@@ -108,7 +108,7 @@ class PickTests(SynchronousTestCase):
         assert sorted(node.round()) == ["b", "c"]
         for _ in range(5):
             assert node.round() == []
-            node.spread.receive_original(state(2**50), node.now)
+            node.replicator.receive_original(state(2**50), node.now)
             node.run(2.0)
         node.answer("b", state(0, 42))
         assert node.round() == ["b"]
@@ -170,7 +170,7 @@ class FirstContactTests(SynchronousTestCase):
     def test_a_node_that_was_alone_asks_at_once(self) -> None:
         """Ask the first member that appears, each time the node was alone."""
         node = Node()
-        node.start(somebody_to_ask=False)
+        node.start(has_peers=False)
         node.meet(member("b"), member("c"))
         assert [name for _, name in node.asked] == ["b"]
         node.answer("b", state(3, 3))
@@ -235,7 +235,7 @@ class PlainTests(SynchronousTestCase):
             assert node.round() == ["b"]
             node.answer("b", state(0, 42))
             node.run(2.0)
-        node.spread.receive_original(state(2**50), node.now)
+        node.replicator.receive_original(state(2**50), node.now)
         node.run(2.0)
         assert {name for _, name in node.asked} == {"b"}
 
@@ -255,7 +255,7 @@ class PlainTests(SynchronousTestCase):
             node.meet(*now_there)
             node.answer("old", None)
             assert node.round() == []
-            assert node.spread._contacts.originals == 0
+            assert node.replicator._contacts.originals == 0
 
     def test_while_the_value_is_no_integer_no_trial_is_used_up(self) -> None:
         """Try the member as soon as the value is an integer."""
@@ -270,7 +270,7 @@ class PlainTests(SynchronousTestCase):
         node = settled(("old", None))
         node.round()
         node.fail("old")
-        node.spread.receive_original(state(0, 42), node.now)
+        node.replicator.receive_original(state(0, 42), node.now)
         assert node.round() == []
 
     def test_what_is_known_of_members_that_are_gone_is_forgotten(self) -> None:
@@ -280,7 +280,7 @@ class PlainTests(SynchronousTestCase):
             for name in node.round():
                 node.answer(name, None)
         node.meet()
-        contacts = node.spread._contacts
+        contacts = node.replicator._contacts
         assert (contacts._confirmed, contacts._next_trial, contacts._in_flight) == ({}, {}, {})
 
 
@@ -294,7 +294,7 @@ class OriginalTests(SynchronousTestCase):
         node.answer("old", None)
         node.write("v1")
         assert node.round() == []
-        assert node.spread.counters["originals_skipped"] == 1
+        assert node.replicator.counters["originals_skipped"] == 1
         node.write(7)
         assert node.round() == ["old"]
 
@@ -305,7 +305,7 @@ class OriginalTests(SynchronousTestCase):
         node.answer("old", None)
         node.answer("b", state(0, 42))
         node.asked.clear()
-        node.spread.round(node.now)
+        node.replicator.round(node.now)
         node.write("v1")
         node.turn()
         assert [name for _, name in node.asked] == ["b"]
@@ -317,6 +317,6 @@ class OriginalTests(SynchronousTestCase):
         """Write nothing: a higher generation would not teach the original a text."""
         node = Node(initial=state(3, "v1"))
         node.meet(member("old", None))
-        node.spread.receive_original(state(3, 5), node.now)
+        node.replicator.receive_original(state(3, 5), node.now)
         node.run(60.0)
         assert node.raised == []

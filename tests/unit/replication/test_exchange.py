@@ -10,11 +10,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
 from onevalue.replication.sync_messages import (
-    STATEMENT_SIZE_MAX,
-    Statement,
-    decode_statement,
+    SYNC_MESSAGE_SIZE_MAX,
+    SyncMessage,
+    decode_sync_message,
     encode_answer,
-    encode_statement,
+    encode_sync_message,
 )
 from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State
 from tests.support.strategies import LAW, states, texts, values
@@ -34,9 +34,9 @@ class StatementTests(SynchronousTestCase):
     @given(texts.filter(bool), st.booleans(), states)
     def test_a_round_trip_keeps_all_fields(self, name: str, learning: bool, state: State) -> None:
         """Check requests and answers."""
-        said = Statement(name, learning, state)
-        for body in (encode_statement(said), encode_answer(said, changed=True, refused="why")):
-            heard = decode_statement(body)
+        said = SyncMessage(name, learning, state)
+        for body in (encode_sync_message(said), encode_answer(said, changed=True, refused="why")):
+            heard = decode_sync_message(body)
             assert heard.state is not None
             assert (heard.name, heard.learning, heard.state.to_json()) == (name, learning, state.to_json())
 
@@ -44,17 +44,17 @@ class StatementTests(SynchronousTestCase):
     @given(states, states)
     def test_what_stood_before_a_write_is_asked_and_answered(self, write: State, before: State) -> None:
         """Name the write by its tag, and answer with the whole state, with author and message."""
-        asked = Statement("a", learning=False, state=None, named=write.tag, before=write.tag)
-        assert decode_statement(encode_statement(asked)).before == write.tag
-        told = Statement("b", learning=False, state=write, before=before)
-        heard = decode_statement(encode_answer(told, changed=False, refused=None)).before
+        asked = SyncMessage("a", learning=False, state=None, named=write.tag, before=write.tag)
+        assert decode_sync_message(encode_sync_message(asked)).before == write.tag
+        told = SyncMessage("b", learning=False, state=write, before=before)
+        heard = decode_sync_message(encode_answer(told, changed=False, refused=None)).before
         assert isinstance(heard, State)
         assert heard.to_json() == before.to_json()
 
     def test_the_bytes_of_a_statement(self) -> None:
         """Write the fields of gossip-wire.md 7.4 in canonical JSON."""
-        said = Statement("b", learning=False, state=State(Generation(3), 30, "b", 5.0))
-        assert json.loads(encode_statement(said)) == GOOD
+        said = SyncMessage("b", learning=False, state=State(Generation(3), 30, "b", 5.0))
+        assert json.loads(encode_sync_message(said)) == GOOD
         assert json.loads(encode_answer(said, changed=False, refused=None)) == {
             **GOOD,
             "changed": False,
@@ -66,11 +66,11 @@ class StatementTests(SynchronousTestCase):
     def test_unknown_fields_are_ignored(self, other: object) -> None:
         """Accept the statement of a later version."""
         body = json.dumps({**GOOD, "more": other, "state": {**GOOD["state"], "more": other}}).encode()
-        assert decode_statement(body) == decode_statement(json.dumps(GOOD).encode())
+        assert decode_sync_message(body) == decode_sync_message(json.dumps(GOOD).encode())
 
     def test_nonsense_is_refused(self) -> None:
         """Refuse missing fields, wrong types, invalid text and invalid states."""
-        decode_statement(json.dumps(GOOD).encode())
+        decode_sync_message(json.dumps(GOOD).encode())
         bad: dict[str, list[object]] = {
             "name": [None, 1, "", [], "x" * (ORIGIN_LENGTH_MAX + 1), "\ud800"],
             "learning": [None, 0, 1, "false"],
@@ -89,38 +89,38 @@ class StatementTests(SynchronousTestCase):
         odd += [{**GOOD, key: one} for key, several in bad.items() for one in several]
         for obj in odd:
             with pytest.raises(RemoteProtocolError):
-                decode_statement(json.dumps(obj).encode())
+                decode_sync_message(json.dumps(obj).encode())
 
     def test_a_tag_stands_for_a_state_if_its_generation_can_be_one(self) -> None:
         """Accept the largest generation, and one spelling only."""
         digits = "0123456789abcdef"
         told = {"name": "b", "learning": False}
         for generation in (0, 7, GENERATION_MAX):
-            heard = decode_statement(json.dumps({**told, "tag": f"{generation}-{digits}"}).encode())
+            heard = decode_sync_message(json.dumps({**told, "tag": f"{generation}-{digits}"}).encode())
             assert (heard.state, heard.generation, heard.tag) == (None, generation, f"{generation}-{digits}")
         generations = (GENERATION_MAX + 1, "9" * 19, "1" * 20, "01", "-1", "", "\u0661")
         odd: list[object] = [f"{text}-{digits}" for text in generations]
         odd += [digits, f"1{digits}", f"1-{digits[:-1]}", f"1-{digits}0", f"1-{digits.upper()}", f"1-{digits}\n"]
         for tag in [*odd, None, 1]:
             with pytest.raises(RemoteProtocolError):
-                decode_statement(json.dumps({**told, "tag": tag}).encode())
+                decode_sync_message(json.dumps({**told, "tag": tag}).encode())
 
     def test_what_is_too_long_or_too_deep_is_refused(self) -> None:
         """Accept a statement at the limit."""
         body = json.dumps(GOOD).encode()
-        decode_statement(body.ljust(STATEMENT_SIZE_MAX))
+        decode_sync_message(body.ljust(SYNC_MESSAGE_SIZE_MAX))
         digits = body.replace(b"30", b"3" * 5000)
-        deep = b"[" * (STATEMENT_SIZE_MAX // 2) + b"]" * (STATEMENT_SIZE_MAX // 2)
-        for odd in (body.ljust(STATEMENT_SIZE_MAX + 1), digits, deep, b"[" * STATEMENT_SIZE_MAX):
+        deep = b"[" * (SYNC_MESSAGE_SIZE_MAX // 2) + b"]" * (SYNC_MESSAGE_SIZE_MAX // 2)
+        for odd in (body.ljust(SYNC_MESSAGE_SIZE_MAX + 1), digits, deep, b"[" * SYNC_MESSAGE_SIZE_MAX):
             with pytest.raises(RemoteProtocolError):
-                decode_statement(odd)
+                decode_sync_message(odd)
 
     @LAW
     @given(st.binary(max_size=200) | values.map(lambda value: json.dumps(value).encode()))
     def test_any_bytes_are_a_statement_or_refused(self, body: bytes) -> None:
         """Raise nothing but RemoteProtocolError."""
         try:
-            decode_statement(body)
+            decode_sync_message(body)
         except RemoteProtocolError:
             return
 
@@ -131,7 +131,7 @@ class StatementTests(SynchronousTestCase):
         state = {"generation": 1, "value": 1, "origin": origin}
         body = json.dumps({"name": name, "learning": True, "state": state}).encode()
         try:
-            heard = decode_statement(body)
+            heard = decode_sync_message(body)
         except RemoteProtocolError:
             return
-        assert decode_statement(encode_statement(heard)) == heard
+        assert decode_sync_message(encode_sync_message(heard)) == heard

@@ -15,8 +15,13 @@ from onevalue.replication.fetching import (
     WAIT_MAX_S,
     Missed,
 )
-from onevalue.replication.rumours import OWN_EVENT_SIZE_MAX, Announced, Told, decode_event, encode_event
-from onevalue.replication.sync_messages import STATE_SENT_SIZE_MAX, Statement, decode_statement, encode_statement
+from onevalue.replication.rumours import OWN_EVENT_SIZE_MAX, Announced, FullState, decode_event, encode_event
+from onevalue.replication.sync_messages import (
+    STATE_SENT_SIZE_MAX,
+    SyncMessage,
+    decode_sync_message,
+    encode_sync_message,
+)
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.replication_node import Node, member, members, state
@@ -54,17 +59,17 @@ class EventTests(SynchronousTestCase):
             payload = encode_event(held)
             told = decode_event(payload)
             assert len(payload) <= OWN_EVENT_SIZE_MAX
-            if isinstance(told, Told):
+            if isinstance(told, FullState):
                 assert told.state == held
             else:
                 assert told == Announced(held.tag, held.generation, "b")
         assert isinstance(decode_event(encode_event(large(1))), Announced)
-        assert isinstance(decode_event(encode_event(State(Generation(7), "x" * 100))), Told)
+        assert isinstance(decode_event(encode_event(State(Generation(7), "x" * 100))), FullState)
 
     def test_an_announced_state_is_fetched_from_its_origin(self) -> None:
         """Pass the announcement on at once, and record the event as the source."""
         node = node_with(member("a"), member("b"), member("c"))
-        node.spread.receive_events([announcement(large(3))], node.now)
+        node.replicator.receive_events([announcement(large(3))], node.now)
         node.turn()
         assert [rumour.raw for _, rumour in node.rumours] == [b"raw"]
         began = node.now
@@ -73,21 +78,21 @@ class EventTests(SynchronousTestCase):
         assert node.asked[0][0] - began <= 4 * SPACING_S
         node.answer("b", large(3))
         assert (node.store.current, node.sources) == (large(3), [Source.EVENT])
-        assert node.spread.next_deadline() is None
+        assert node.replicator.next_deadline() is None
 
     def test_what_is_known_or_older_is_neither_fetched_nor_passed_on(self) -> None:
         """Refuse a generation that is too far ahead too."""
         node = node_with(member("b"), initial=large(3))
         for held in (large(3), large(2), State(Generation(2**40), LARGE, "b")):
-            node.spread.receive_events([announcement(held)], node.now)
+            node.replicator.receive_events([announcement(held)], node.now)
         node.run(1.0)
         assert node.rumours == []
-        assert node.spread.counters["fetches"] == 0
+        assert node.replicator.counters["fetches"] == 0
 
     def test_if_the_origin_does_not_answer_others_are_asked(self) -> None:
         """Ask one member at a time, with pauses, until one has the state."""
         node = node_with(*members(5), member("b"))
-        node.spread.receive_events([announcement(large(3))], node.now)
+        node.replicator.receive_events([announcement(large(3))], node.now)
         node.run(WAIT_MAX_S)
         node.fail("b")
         for _ in range(3):
@@ -105,65 +110,67 @@ class EventTests(SynchronousTestCase):
     def test_it_gives_up_after_some_members(self) -> None:
         """Stop after ATTEMPTS_MAX members."""
         node = node_with(*members(5))
-        node.spread.receive_events([announcement(large(3, "gone"))], node.now)
+        node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
         for _ in range(2 * ATTEMPTS_MAX):
             node.run(WAIT_MAX_S)
             for name in list(node.under_way):
                 node.fail(name)
         assert len(node.asked) == ATTEMPTS_MAX
-        assert node.spread.next_deadline() is None
+        assert node.replicator.next_deadline() is None
 
     def test_what_it_cannot_get_is_known_until_it_has_it_or_a_newer_one(self) -> None:
         """With the time since when, and who has announced it last."""
         node = node_with(member("b"), member("c"))
-        assert node.spread.missed is None
+        assert node.replicator.missed is None
         first = node.now
-        node.spread.receive_events([announcement(large(3))], node.now)
+        node.replicator.receive_events([announcement(large(3))], node.now)
         node.now += 100.0
-        node.spread.receive_events([announcement(large(4, "c"))], node.now)
-        assert node.spread.missed == Missed(Generation(4), "c", first)
+        node.replicator.receive_events([announcement(large(4, "c"))], node.now)
+        assert node.replicator.missed == Missed(Generation(4), "c", first)
         node.store.merge(large(3), Source.ANTI_ENTROPY)
-        assert node.spread.missed is not None
+        assert node.replicator.missed is not None
         node.store.merge(large(4, "c"), Source.ANTI_ENTROPY)
-        assert node.spread.missed is None
-        node.spread.receive_events([announcement(large(2))], node.now)
-        assert node.spread.missed is None
+        assert node.replicator.missed is None
+        node.replicator.receive_events([announcement(large(2))], node.now)
+        assert node.replicator.missed is None
 
     def test_what_nobody_has_is_left_alone_for_a_while(self) -> None:
         """Ignore new announcements for GIVE_UP_S, then try again."""
         node = node_with(*members(5))
         for _ in range(4):
-            node.spread.receive_events([announcement(large(3, "gone"))], node.now)
+            node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
             for _ in range(ATTEMPTS_MAX + 2):
                 node.run(PAUSE_S)
                 for name in list(node.under_way):
                     node.answer(name, state(0, 42))
         assert len(node.asked) == ATTEMPTS_MAX
         node.run(GIVE_UP_S)
-        node.spread.receive_events([announcement(large(3, "gone"))], node.now)
+        node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
         node.run(WAIT_MAX_S)
         assert len(node.asked) > ATTEMPTS_MAX
 
     def test_another_than_the_one_that_nobody_had_is_fetched_at_once(self) -> None:
         """Fetch another state of the same generation too."""
         node = node_with(*members(5), member("b"))
-        node.spread.receive_events([announcement(large(3, "gone"))], node.now)
+        node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
         for _ in range(ATTEMPTS_MAX + 2):
             node.run(WAIT_MAX_S)
             for name in list(node.under_way):
                 node.answer(name, state(0, 42))
         other = State(Generation(3), "z" * 2000, "b", 5.0)
-        node.spread.receive_events([announcement(other)], node.now)
+        node.replicator.receive_events([announcement(other)], node.now)
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
-        assert node.spread.counters["fetches"] == ATTEMPTS_MAX + 1
+        assert node.replicator.counters["fetches"] == ATTEMPTS_MAX + 1
 
     def test_two_of_one_generation_are_both_passed_on_and_fetched(self) -> None:
         """Compare their values, because their tags do not show which one wins."""
         node = node_with(member("a"), member("b"))
         one, two = large(3, "a"), State(Generation(3), "z" * 2000, "b", 5.0)
         for each, raw in ((one, b"one"), (two, b"two"), (one, b"one again")):
-            node.spread.receive_events([UserEvent(EVENT_NAME, encode_event(each), raw, relay_wanted=True)], node.now)
+            node.replicator.receive_events(
+                [UserEvent(EVENT_NAME, encode_event(each), raw, relay_wanted=True)], node.now
+            )
             node.turn()
         assert [rumour.raw for _, rumour in node.rumours] == [b"one", b"two"]
         node.run(WAIT_MAX_S)
@@ -175,12 +182,12 @@ class EventTests(SynchronousTestCase):
     def test_a_newer_one_takes_its_place(self) -> None:
         """Do not fetch a state that came another way."""
         node = node_with(member("a"), member("b"))
-        node.spread.receive_events([announcement(large(3, "a"))], node.now)
-        node.spread.receive_events([announcement(large(4))], node.now)
+        node.replicator.receive_events([announcement(large(3, "a"))], node.now)
+        node.replicator.receive_events([announcement(large(4))], node.now)
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
         node.answer("b", large(4))
-        node.spread.receive_events([announcement(large(5))], node.now)
+        node.replicator.receive_events([announcement(large(5))], node.now)
         node.store.merge(large(6), Source.ANTI_ENTROPY)
         node.run(WAIT_MAX_S)
         assert not node.under_way
@@ -189,7 +196,7 @@ class EventTests(SynchronousTestCase):
         """Do not pass it on either."""
         node = node_with(member("a"), member("b"))
         for held in (large(4), large(3, "a")):
-            node.spread.receive_events([announcement(held)], node.now)
+            node.replicator.receive_events([announcement(held)], node.now)
             node.turn()
         assert len(node.rumours) == 1
         node.run(WAIT_MAX_S)
@@ -207,7 +214,7 @@ class EventTests(SynchronousTestCase):
             (state(4, 1), False),
         ):
             node = node_with(member("b"))
-            node.spread.receive_events([announcement(large(3))], node.now)
+            node.replicator.receive_events([announcement(large(3))], node.now)
             node.turn()
             node.store.merge(learnt, Source.ANTI_ENTROPY)
             node.run(WAIT_MAX_S)
@@ -217,9 +224,9 @@ class EventTests(SynchronousTestCase):
         """Fetch neither of them."""
         node = node_with(member("a"), member("b"))
         for held in (large(3, "a"), State(Generation(3), "z" * 2000, "b", 5.0)):
-            node.spread.receive_events([announcement(held)], node.now)
+            node.replicator.receive_events([announcement(held)], node.now)
         node.store.merge(state(4, 1), Source.ANTI_ENTROPY)
-        assert node.spread.next_deadline() is None
+        assert node.replicator.next_deadline() is None
         node.run(WAIT_MAX_S)
         assert node.asked == []
 
@@ -232,10 +239,10 @@ class EventTests(SynchronousTestCase):
                 node = Node(seed=seed)
                 node.meet(member("b"), *members(count))
                 node.answer("b", state(0, 42))
-                node.spread.receive_events([announcement(large(3))], node.now)
+                node.replicator.receive_events([announcement(large(3))], node.now)
                 node.turn()
                 assert node.under_way == {}
-                waits.append((node.spread.next_deadline() or 0.0) - node.now)
+                waits.append((node.replicator.next_deadline() or 0.0) - node.now)
             assert 0.0 <= min(waits) < longest / 2 < max(waits) <= longest
 
     def test_whoever_else_holds_it_is_asked_next(self) -> None:
@@ -243,7 +250,7 @@ class EventTests(SynchronousTestCase):
         node = node_with(member("b"), *members(40))
         holders = ["b", "b", "m00007", "m00007", "m00003"]
         for name in holders:
-            node.spread.receive_statement(Node(name, initial=large(3)).spread.statement(), node.now)
+            node.replicator.receive_sync_message(Node(name, initial=large(3)).replicator.sync_message(), node.now)
         asked: list[str] = []
         node.run(WAIT_MAX_S)
         for _ in range(3):
@@ -252,29 +259,29 @@ class EventTests(SynchronousTestCase):
             node.run(PAUSE_S)
         assert asked == ["b", "m00007", "m00003"]
         for each in members(40):
-            node.spread.receive_statement(Node(each.name, initial=large(4)).spread.statement(), node.now)
-        wanted = node.spread._push.fetching._wanted
+            node.replicator.receive_sync_message(Node(each.name, initial=large(4)).replicator.sync_message(), node.now)
+        wanted = node.replicator._push.fetching._wanted
         assert wanted is not None
         assert wanted.holders == [each.name for each in members(HOLDERS_MAX)]
 
     def test_what_another_member_answers_meanwhile_does_not_end_the_question(self) -> None:
         """Wait for the member that was asked, whatever other exchanges bring."""
         node = node_with(*members(5), member("b"))
-        node.spread.receive_events([announcement(large(3))], node.now)
+        node.replicator.receive_events([announcement(large(3))], node.now)
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
         for name in node.round():
             node.answer(name, state(0, 42))
         node.run(10 * PAUSE_S)
         assert list(node.under_way) == ["b"]
-        assert node.spread.counters["fetches"] == 1
+        assert node.replicator.counters["fetches"] == 1
 
     def test_an_equal_generation_is_fetched_once_and_compared(self) -> None:
         """Keep the larger state, and do not fetch the other one again."""
         for ours, after in ((State(Generation(3), "a" * 2000), LARGE), (State(Generation(3), "z" * 2000), "z" * 2000)):
             node = node_with(member("b"), initial=ours)
             for _ in range(2):
-                node.spread.receive_events([announcement(large(3))], node.now)
+                node.replicator.receive_events([announcement(large(3))], node.now)
                 node.run(WAIT_MAX_S)
                 for name in list(node.under_way):
                     node.answer(name, large(3))
@@ -287,12 +294,12 @@ class StatementTests(SynchronousTestCase):
 
     def test_a_large_value_is_told_by_its_tag(self) -> None:
         """Send a small value in full."""
-        said = Node(initial=large(3)).spread.statement()
-        heard = decode_statement(encode_statement(said))
+        said = Node(initial=large(3)).replicator.sync_message()
+        heard = decode_sync_message(encode_sync_message(said))
         assert (heard.state, heard.tag, heard.generation) == (None, large(3).tag, 3)
-        assert len(encode_statement(said)) < 100
+        assert len(encode_sync_message(said)) < 100
         small = state(3, "x" * (STATE_SENT_SIZE_MAX - 2))
-        assert decode_statement(encode_statement(Node(initial=small).spread.statement())).state == small
+        assert decode_sync_message(encode_sync_message(Node(initial=small).replicator.sync_message())).state == small
 
     def test_who_has_less_gets_the_whole_in_the_answer(self) -> None:
         """Answer with the tag if the other node has the same state or a newer one."""
@@ -304,14 +311,14 @@ class StatementTests(SynchronousTestCase):
             (large(3), False),
             (large(4), False),
         ):
-            told = node.spread.answer_to(Node("b", initial=held).spread.statement(), node.spread.held)
+            told = node.replicator.answer_to(Node("b", initial=held).replicator.sync_message(), node.replicator.held)
             assert (told.state is not None) is whole, held.tag
             assert told.tag == large(3).tag
 
     def test_who_hears_of_more_fetches_it_from_the_speaker(self) -> None:
         """Answer that nothing has changed yet."""
         node = node_with(member("a"), member("b"))
-        outcome = node.spread.receive_statement(Node("b", initial=large(3)).spread.statement(), node.now)
+        outcome = node.replicator.receive_sync_message(Node("b", initial=large(3)).replicator.sync_message(), node.now)
         assert (outcome.changed, outcome.refused) == (False, None)
         node.run(WAIT_MAX_S)
         assert list(node.under_way) == ["b"]
@@ -321,15 +328,15 @@ class StatementTests(SynchronousTestCase):
     def test_an_announcement_too_far_ahead_is_refused(self) -> None:
         """Ask members for their states, as for any refused push."""
         node = node_with(member("a"), member("b"))
-        told = Statement("b", learning=False, state=None, named=f"{2**40}-0123456789abcdef")
-        outcome = node.spread.receive_statement(told, node.now)
+        told = SyncMessage("b", learning=False, state=None, named=f"{2**40}-0123456789abcdef")
+        outcome = node.replicator.receive_sync_message(told, node.now)
         assert outcome.refused is not None
         node.turn()
         assert sorted(node.under_way) == ["a", "b"]
         for name in list(node.under_way):
             node.answer(name, state(0, 42))
         node.run(WAIT_MAX_S)
-        assert node.spread.counters["fetches"] == 0
+        assert node.replicator.counters["fetches"] == 0
 
     def test_two_nodes_come_to_hold_the_same_large_value(self) -> None:
         """Begin with either of them."""
@@ -342,10 +349,12 @@ class StatementTests(SynchronousTestCase):
             for _ in range(4):
                 for this, that in ((asker, asked), (asked, asker)):
                     for name, exchange in list(this.under_way.items()):
-                        said = decode_statement(encode_statement(this.spread.statement_for(exchange)))
-                        that.spread.receive_statement(said, that.now)
-                        answer = decode_statement(encode_statement(that.spread.answer_to(said, that.spread.held)))
-                        this.spread.answered(this.under_way.pop(name), answer, this.now)
+                        said = decode_sync_message(encode_sync_message(this.replicator.statement_for(exchange)))
+                        that.replicator.receive_sync_message(said, that.now)
+                        answer = decode_sync_message(
+                            encode_sync_message(that.replicator.answer_to(said, that.replicator.held))
+                        )
+                        this.replicator.answered(this.under_way.pop(name), answer, this.now)
                         this.run(WAIT_MAX_S)
                         that.run(WAIT_MAX_S)
             assert one.store.current == two.store.current == large(3), first
@@ -356,7 +365,7 @@ class SendingTests(SynchronousTestCase):
 
     def sent(self, node: Node, name: str) -> bool:
         """Return whether the node sends its whole state to the member that it asks now."""
-        said = node.spread.statement_for(node.under_way[name])
+        said = node.replicator.statement_for(node.under_way[name])
         assert said.tag == node.store.current.tag
         return said.state is not None
 
@@ -373,7 +382,7 @@ class SendingTests(SynchronousTestCase):
     def test_at_once_if_this_node_cannot_be_asked(self) -> None:
         """Send it once, and not again to a member that does not take it."""
         node = Node(initial=large(3))
-        node.spread.members_changed([member("b"), member("me", http="-")], node.now)
+        node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
         node.turn()
         assert not self.sent(node, "b")
         node.answer("b", state(0, 42))
@@ -385,7 +394,7 @@ class SendingTests(SynchronousTestCase):
         """Send nothing to a member with the same state or a newer one."""
         for held in (large(3), large(4)):
             node = Node(initial=large(3))
-            node.spread.members_changed([member("b"), member("me", http="-")], node.now)
+            node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
             node.turn()
             node.answer("b", held)
             assert not node.under_way, held.tag
@@ -395,6 +404,6 @@ class SendingTests(SynchronousTestCase):
         node = node_with(member("b"), initial=large(3))
         node.round()
         node.answer("b", state(0, 42))
-        node.spread.answer_to(Node("b", initial=state(0, 42)).spread.statement(), node.spread.held)
+        node.replicator.answer_to(Node("b", initial=state(0, 42)).replicator.sync_message(), node.replicator.held)
         node.round()
         assert not self.sent(node, "b")

@@ -49,5 +49,5 @@ class FirstJoinTests(SynchronousTestCase):
         node = cluster.start(second, [first.address])
         self.patch(node.parts.membership, "absent", lambda: {first.address: OTHER_KEY})
         cluster.clock.run_until(cluster.clock.now + 30)
-        assert not node.parts.spread.learning
+        assert not node.parts.replicator.learning
         self.failureResultOf(node.parts.writer.write(5), NotReadyError)

@@ -1,19 +1,24 @@
-"""Test `Holdings`: the states that members had when they last answered."""
+"""Test `PeerStates`: the states that members had when they last answered."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.replication.peers import Holdings
+from onevalue.replication.peers import PeerStates
 from onevalue.store.state import State
 from tests.support.replication_node import Node, member, state
 
 
 class HoldingsTests(SynchronousTestCase):
-    """`Holdings`, by itself and in exchanges."""
+    """`PeerStates`, by itself and in exchanges."""
 
     def test_who_holds_the_state_is_known_from_exchanges(self) -> None:
         """Return None for members that have not answered."""
-        holdings, old, now, more = Holdings(), State(Generation(1), 1), State(Generation(2), 2), State(Generation(3), 3)
+        holdings, old, now, more = (
+            PeerStates(),
+            State(Generation(1), 1),
+            State(Generation(2), 2),
+            State(Generation(3), 3),
+        )
         holdings.answered("same", now.tag, old.tag)
         holdings.answered("less", old.tag, now.tag)
         holdings.answered("untold", old.tag, old.tag)
@@ -27,8 +32,8 @@ class HoldingsTests(SynchronousTestCase):
         node = Node(initial=state(1, 1))
         node.meet(member("b"), member("c"))
         for name in ("b", "c"):
-            node.spread.answer_to(Node(name).spread.statement(), node.spread.held)
-        assert (node.spread.holds("b"), node.spread.holds("c")) == (True, True)
+            node.replicator.answer_to(Node(name).replicator.sync_message(), node.replicator.held)
+        assert (node.replicator.holds("b"), node.replicator.holds("c")) == (True, True)
         node.meet(member("b"))
         node.meet(member("b"), member("c"))
-        assert (node.spread.holds("b"), node.spread.holds("c")) == (True, None)
+        assert (node.replicator.holds("b"), node.replicator.holds("c")) == (True, None)

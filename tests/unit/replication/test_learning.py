@@ -18,39 +18,39 @@ class EndTests(SynchronousTestCase):
     def test_with_nobody_to_ask_it_never_learns(self) -> None:
         """Be ready at once, and say why."""
         node = Node()
-        node.start(somebody_to_ask=False)
-        assert not node.spread.learning
-        assert node.spread.retry_after_s(node.now) == 0.0
-        assert node.spread.ready_because
-        assert node.spread.next_deadline() is None
+        node.start(has_peers=False)
+        assert not node.replicator.learning
+        assert node.replicator.retry_after_s(node.now) == 0.0
+        assert node.replicator.ready_because
+        assert node.replicator.next_deadline() is None
 
     def test_its_end_is_told(self) -> None:
         """Call each observer once."""
         node = Node()
         told: list[bool] = []
-        node.spread.observe_ready(lambda: told.append(node.spread.learning))
+        node.replicator.observe_ready(lambda: told.append(node.replicator.learning))
         node.start()
         node.meet(member("b"))
         assert told == []
         node.meet(member("b"), member("c"), member("d"))
         node.answer("b", state(7, 70))
-        why = node.spread.ready_because
+        why = node.replicator.ready_because
         node.answer("c", state(8, 80))
         node.fail("d")
-        node.spread.addresses_tried(node.now, nobody_else=True)
+        node.replicator.addresses_tried(node.now, nobody_else=True)
         node.run(TIMEOUT_S)
         node.meet(member("b"), member("e"))
         assert told == [False]
-        assert node.spread.ready_because == why
+        assert node.replicator.ready_because == why
         assert node.store.current == state(8, 80)
 
     def test_it_ends_though_nothing_at_all_happens(self) -> None:
         """End at the time limit, without members and without dialled addresses."""
         node = Node()
-        node.spread.start(node.now, somebody_to_ask=True)
+        node.replicator.start(node.now, has_peers=True)
         node.turn()
         node.run(TIMEOUT_S)
-        assert not node.spread.learning
+        assert not node.replicator.learning
 
     def test_who_fails_after_the_end_is_not_remembered(self) -> None:
         """Keep no memory of it."""
@@ -60,7 +60,7 @@ class EndTests(SynchronousTestCase):
         node.answer("m00000", state(7, 70))
         for name in list(node.under_way):
             node.fail(name)
-        assert (node.spread._learning._silent, node.spread._learning._not_before) == ({}, {})
+        assert (node.replicator._learning._silent, node.replicator._learning._not_before) == ({}, {})
 
     def test_a_ready_member_ends_it(self) -> None:
         """Merge its state first, even if no push could bring that generation."""
@@ -68,14 +68,14 @@ class EndTests(SynchronousTestCase):
             node = Node()
             node.start()
             node.meet(member("b"))
-            assert node.spread.learning
-            assert node.spread.statement().learning
+            assert node.replicator.learning
+            assert node.replicator.sync_message().learning
             node.answer("b", held)
-            assert not node.spread.learning
-            assert not node.spread.statement().learning
+            assert not node.replicator.learning
+            assert not node.replicator.sync_message().learning
             assert node.store.current == held
             assert node.sources in ([], [Source.JOIN])
-            assert "b" in node.spread.ready_because
+            assert "b" in node.replicator.ready_because
 
     def test_a_state_that_is_not_admitted_does_not_end_it(self) -> None:
         """Ask the member again, as after a failure, and accept another member's answer."""
@@ -83,11 +83,11 @@ class EndTests(SynchronousTestCase):
         node.start()
         node.meet(member("b"), member("c"))
         node.answer("b", state(GENERATION_MAX, 1))
-        assert node.spread.learning
+        assert node.replicator.learning
         assert node.store.current == state(0, 42)
-        assert node.spread.counters["states_refused"] == 1
+        assert node.replicator.counters["states_refused"] == 1
         node.answer("c", state(3, 30))
-        assert not node.spread.learning
+        assert not node.replicator.learning
         assert node.store.current == state(3, 30)
 
     def test_it_ends_when_the_time_is_up_and_not_before(self) -> None:
@@ -97,24 +97,24 @@ class EndTests(SynchronousTestCase):
             node.start()
             begun = node.now
             node.meet(*others)
-            node.spread.addresses_tried(node.now, nobody_else=False)
-            assert node.spread.next_deadline() == begun + TIMEOUT_S
-            assert node.spread.retry_after_s(node.now) == TIMEOUT_S
+            node.replicator.addresses_tried(node.now, nobody_else=False)
+            assert node.replicator.next_deadline() == begun + TIMEOUT_S
+            assert node.replicator.retry_after_s(node.now) == TIMEOUT_S
             node.run(TIMEOUT_S - 0.01)
-            assert node.spread.learning
-            assert 0 < node.spread.retry_after_s(node.now) < 0.02
-            assert node.spread.retry_after_s(node.now + 1.0) == 0.0
+            assert node.replicator.learning
+            assert 0 < node.replicator.retry_after_s(node.now) < 0.02
+            assert node.replicator.retry_after_s(node.now + 1.0) == 0.0
             node.run(0.02)
-            assert not node.spread.learning
-            assert "own cluster" in node.spread.ready_because
+            assert not node.replicator.learning
+            assert "own cluster" in node.replicator.ready_because
 
     def test_it_ends_when_all_addresses_are_its_own(self) -> None:
         """End at once."""
         node = Node()
         node.start()
-        node.spread.addresses_tried(node.now, nobody_else=True)
-        assert not node.spread.learning
-        assert node.spread.next_deadline() is None
+        node.replicator.addresses_tried(node.now, nobody_else=True)
+        assert not node.replicator.learning
+        assert node.replicator.next_deadline() is None
 
     def test_a_late_answer_is_still_merged(self) -> None:
         """Merge it after the end too."""
@@ -129,8 +129,8 @@ class EndTests(SynchronousTestCase):
         """Merge the state, but go on: its sender may know less than the cluster."""
         node = Node()
         node.start()
-        assert node.spread.receive_original(state(4, 44), node.now).changed
-        assert node.spread.learning
+        assert node.replicator.receive_original(state(4, 44), node.now).changed
+        assert node.replicator.learning
 
 
 class ColdStartTests(SynchronousTestCase):
@@ -141,7 +141,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.meet(member("b"), member("c"))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         for name in ("b", "c"):
             node.answer(name, state(3, 30), learning=True)
         assert node.under_way == {}
@@ -151,9 +151,9 @@ class ColdStartTests(SynchronousTestCase):
         node.run(0.02)
         assert list(node.under_way) == ["b", "c"]
         node.answer("b", state(3, 30), learning=True)
-        assert node.spread.learning
+        assert node.replicator.learning
         node.answer("c", state(4, 40), learning=True)
-        assert not node.spread.learning
+        assert not node.replicator.learning
         assert node.store.current == state(4, 40)
 
     def test_not_before_each_address_was_tried(self) -> None:
@@ -164,9 +164,9 @@ class ColdStartTests(SynchronousTestCase):
         for _ in range(2):
             node.answer("b", state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
-        assert node.spread.learning
-        node.spread.addresses_tried(node.now, nobody_else=False)
-        assert not node.spread.learning
+        assert node.replicator.learning
+        node.replicator.addresses_tried(node.now, nobody_else=False)
+        assert not node.replicator.learning
 
     def test_not_beside_a_member_that_may_be_an_original(self) -> None:
         """Wait for the time limit, for a ready member, or until the plain member has left."""
@@ -174,7 +174,7 @@ class ColdStartTests(SynchronousTestCase):
             node = Node()
             node.start()
             node.meet(member("b"), member("c"), member("original", None))
-            node.spread.addresses_tried(node.now, nobody_else=False)
+            node.replicator.addresses_tried(node.now, nobody_else=False)
             for name in ("b", "c"):
                 node.answer(name, state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
@@ -183,15 +183,15 @@ class ColdStartTests(SynchronousTestCase):
                 node.answer("c", state(0, 42))
             else:
                 node.answer("c", state(0, 42), learning=True)
-                assert node.spread.learning
+                assert node.replicator.learning
                 if end == "time":
-                    node.spread.receive_original(state(100, 5), node.now)
-                    assert node.spread.learning, "whoever pushes may know less than others"
+                    node.replicator.receive_original(state(100, 5), node.now)
+                    assert node.replicator.learning, "whoever pushes may know less than others"
                     node.run(TIMEOUT_S)
                     assert node.store.current == state(100, 5)
                 else:
                     node.meet(member("b"), member("c"))
-            assert not node.spread.learning
+            assert not node.replicator.learning
 
     def test_where_no_original_can_be_nobody_waits_for_members_without_the_tag(self) -> None:
         """Do not wait for encrypted Serf agents."""
@@ -199,22 +199,22 @@ class ColdStartTests(SynchronousTestCase):
             node = Node(settings=SpreadSettings(encrypted=encrypted))
             node.start()
             node.meet(member("b"), *[member(f"agent{number}", None) for number in range(5)])
-            node.spread.addresses_tried(node.now, nobody_else=False)
+            node.replicator.addresses_tried(node.now, nobody_else=False)
             node.answer("b", state(0, 42), learning=True)
             node.run(PAUSE_S + 0.01)
             node.answer("b", state(0, 42), learning=True)
-            assert node.spread.learning is not encrypted
+            assert node.replicator.learning is not encrypted
 
     def test_with_members_without_the_tag_only_the_time_decides(self) -> None:
         """Wait for the time limit: an agent cannot say whether a node comes back."""
         node = Node(settings=SpreadSettings(encrypted=True))
         node.start()
         node.meet(member("agent", None))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         node.run(TIMEOUT_S - 0.01)
-        assert node.spread.learning
+        assert node.replicator.learning
         node.run(0.02)
-        assert not node.spread.learning
+        assert not node.replicator.learning
         assert node.asked == []
 
     def test_members_that_are_silent_twice_are_not_waited_for(self) -> None:
@@ -222,28 +222,28 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.meet(member("b"), member("dead"))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         node.answer("b", state(0, 42), learning=True)
         node.fail("dead")
         node.run(PAUSE_S + 0.01)
         assert list(node.under_way) == ["b", "dead"]
         node.answer("b", state(0, 42), learning=True)
         node.fail("dead")
-        assert not node.spread.learning, "dead was silent, so nobody waits for it"
+        assert not node.replicator.learning, "dead was silent, so nobody waits for it"
 
     def test_one_failure_does_not_hide_the_member_that_holds_the_value(self) -> None:
         """Ask again: a write would be acknowledged here, and then lost."""
         node = Node()
         node.start()
         node.meet(member("b"), member("holder"))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         node.answer("b", state(0, 42), learning=True)
         node.fail("holder")
         node.run(PAUSE_S + 0.01)
         node.answer("b", state(0, 42), learning=True)
-        assert node.spread.learning, "the holder has been asked once only"
+        assert node.replicator.learning, "the holder has been asked once only"
         node.answer("holder", state(100, 5))
-        assert not node.spread.learning
+        assert not node.replicator.learning
         assert node.store.current == state(100, 5)
 
     def test_only_failures_in_a_row_count(self) -> None:
@@ -251,7 +251,7 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.meet(member("b"), member("holder"))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         node.fail("holder")
         node.answer("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
@@ -260,7 +260,7 @@ class ColdStartTests(SynchronousTestCase):
         node.run(PAUSE_S + 0.01)
         assert list(node.under_way) == ["holder"]
         node.fail("holder")
-        assert node.spread.learning
+        assert node.replicator.learning
         node.run(PAUSE_S + 0.01)
         node.answer("holder", state(100, 5))
         assert node.store.current == state(100, 5)
@@ -273,7 +273,7 @@ class ColdStartTests(SynchronousTestCase):
         node.fail("b")
         node.run(PAUSE_S + 0.01)
         node.answer("b", state(5, 50))
-        assert not node.spread.learning
+        assert not node.replicator.learning
         assert node.store.current == state(5, 50)
 
     def test_when_all_are_silent_the_time_decides(self) -> None:
@@ -281,22 +281,22 @@ class ColdStartTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.meet(member("b"))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         node.fail("b")
-        assert node.spread.learning
+        assert node.replicator.learning
 
     def test_a_member_that_appears_is_asked_at_once(self) -> None:
         """Wait for its answer."""
         node = Node()
         node.start()
         node.meet(member("b"))
-        node.spread.addresses_tried(node.now, nobody_else=False)
+        node.replicator.addresses_tried(node.now, nobody_else=False)
         node.answer("b", state(0, 42), learning=True)
         node.run(PAUSE_S + 0.01)
         node.meet(member("b"), member("c"))
         assert list(node.under_way) == ["b", "c"]
         node.answer("b", state(0, 42), learning=True)
-        assert node.spread.learning
+        assert node.replicator.learning
         node.answer("c", state(8, 80))
         assert node.store.current == state(8, 80)
 
@@ -306,16 +306,16 @@ class ColdStartTests(SynchronousTestCase):
         for name, other in (("b", "c"), ("c", "b")):
             pair[name].start()
             pair[name].meet(member(other))
-            pair[name].spread.addresses_tried(pair[name].now, nobody_else=False)
+            pair[name].replicator.addresses_tried(pair[name].now, nobody_else=False)
         for _ in range(3):
             for name, other in (("b", "c"), ("c", "b")):
                 if other in pair[name].under_way:
-                    said = pair[other].spread.statement()
+                    said = pair[other].replicator.sync_message()
                     pair[name].answer(other, said.state, learning=said.learning)
             for node in pair.values():
                 node.run(PAUSE_S + 0.01)
         for node in pair.values():
-            assert not node.spread.learning
+            assert not node.replicator.learning
             assert node.store.current == state(5, 50)
             assert node.now < 1.7e9 + TIMEOUT_S
 
@@ -348,7 +348,7 @@ class QuestionTests(SynchronousTestCase):
         node = Node()
         node.start()
         node.meet(member("b"))
-        while node.spread.learning:
+        while node.replicator.learning:
             if "b" in node.under_way:
                 node.fail("b")
             node.run(0.05)
@@ -361,7 +361,7 @@ class QuestionTests(SynchronousTestCase):
         node.meet(member("b"))
         node.answer("b", None)
         assert node.under_way == {}
-        assert node.spread.counters["failures"] == 1
+        assert node.replicator.counters["failures"] == 1
         node.run(PAUSE_S + 0.01)
         assert list(node.under_way) == ["b"]
 
@@ -376,13 +376,13 @@ class QuestionTests(SynchronousTestCase):
             node.fail(name)
         node.run(20.0)
         assert len(node.asked) == asked
-        assert node.spread.next_deadline() is None
+        assert node.replicator.next_deadline() is None
 
     def test_a_tie_that_is_due_waits_without_haste(self) -> None:
         """Write nothing while learning, and name no deadline that is past."""
         node = Node(initial=state(3, 30), settings=SpreadSettings(join_timeout_s=10.0, tie_patience_s=1.0))
         node.start()
-        node.spread.receive_original(state(3, 29), node.now)
+        node.replicator.receive_original(state(3, 29), node.now)
         node.run(9.0)
         assert node.raised == []
         node.run(1.5)
@@ -392,9 +392,9 @@ class QuestionTests(SynchronousTestCase):
         """Name the deadline of the tie after the end."""
         node = Node(initial=state(3, 30))
         node.start()
-        node.spread.receive_original(state(3, 29), node.now)
+        node.replicator.receive_original(state(3, 29), node.now)
         node.turn()
-        node.spread.addresses_tried(node.now, nobody_else=True)
+        node.replicator.addresses_tried(node.now, nobody_else=True)
         node.turn()
         node.run(SpreadSettings().tie_patience_s)
         assert [one for _, one in node.raised] == [state(3, 30)]

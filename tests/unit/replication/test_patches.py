@@ -14,7 +14,7 @@ from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, can
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch, patched_json
 from onevalue.replication.rumours import DIRECT_COPIES_BURST, Announced, decode_event, slices
-from onevalue.replication.sync_messages import Statement
+from onevalue.replication.sync_messages import SyncMessage
 from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import ERA_SIZE, MESSAGE_SIZE_MAX, State
@@ -35,8 +35,8 @@ def pair(initial: State = FIRST) -> tuple[Node, Node]:
     writer, reader = Node(WRITER, initial=initial), Node("reader", initial=initial)
     writer.now = reader.now = 1.7e9 + 0.1234567
     for node, other in (writer, reader), (reader, writer):
-        node.meet(member(other.spread.name))
-        node.answer(other.spread.name, other.store.current)
+        node.meet(member(other.replicator.name))
+        node.answer(other.replicator.name, other.store.current)
         node.asked.clear()
     return writer, reader
 
@@ -52,7 +52,7 @@ def write(node: Node, value: Value, author: str = "", message: str = "") -> User
     """Write a value once the rate limit allows another event, and return that event."""
     node.run(1.0)
     base = node.store.current
-    state = State(Generation(base.generation + 1), value, node.spread.name, node.now, author, message)
+    state = State(Generation(base.generation + 1), value, node.replicator.name, node.now, author, message)
     node.store.merge(apply_write(base, state, node.store.writer), Source.SET)
     return last_event(node)
 
@@ -65,7 +65,7 @@ def limit(number: Value) -> Value:
 def deliver(node: Node, *events: UserEvent) -> None:
     """Deliver events within one turn of the reactor."""
     for event in events:
-        node.spread.receive_events([event], node.now)
+        node.replicator.receive_events([event], node.now)
     node.turn()
 
 
@@ -78,7 +78,7 @@ def assert_in_sync_without_fetch(writer: Node, reader: Node) -> None:
     """Assert that value, metadata and causal context are equal, and that the reader never fetches."""
     reader.run(10.0)
     assert reader.store.current.json_with_context == writer.store.current.json_with_context
-    assert (reader.asked, reader.spread.missed) == ([], None)
+    assert (reader.asked, reader.replicator.missed) == ([], None)
 
 
 def random_value(rng: Random, depth: int) -> Value:
@@ -261,7 +261,7 @@ class MissingBaseTests(SynchronousTestCase):
         write(writer, limit(1))
         base = writer.store.current
         deliver(reader, write(writer, limit(2)))
-        reader.spread.receive_statement(Statement(WRITER, learning=False, state=base), reader.now)
+        reader.replicator.receive_sync_message(SyncMessage(WRITER, learning=False, state=base), reader.now)
         assert_in_sync_without_fetch(writer, reader)
 
     def test_slice_head_relays_every_patch(self) -> None:

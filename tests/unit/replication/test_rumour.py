@@ -19,8 +19,8 @@ from onevalue.replication.admission import GENERATION_LEAP_MAX
 from onevalue.replication.rumours import (
     DIRECT_COPIES_BURST,
     EVENT_SIZE_MAX,
+    FullState,
     TokenBucket,
-    Told,
     decode_event,
     encode_event,
 )
@@ -42,7 +42,7 @@ def event(one: State, *, relay_wanted: bool = True, name: str = EVENT_NAME) -> U
 def state_told(payload: bytes) -> State:
     """Return the state in the payload of an event."""
     told = decode_event(payload)
-    assert isinstance(told, Told)
+    assert isinstance(told, FullState)
     return told.state
 
 
@@ -54,7 +54,7 @@ class EventTests(SynchronousTestCase):
     def test_a_round_trip_keeps_all_fields(self, one: State) -> None:
         """Keep generation, value, origin and time."""
         heard = decode_event(encode_event(one))
-        assert isinstance(heard, Told)
+        assert isinstance(heard, FullState)
         assert heard.state.to_json() == one.to_json()
 
     @LAW
@@ -92,11 +92,11 @@ class EventTests(SynchronousTestCase):
         node = Node()
         node.meet(member("b"))
         bad = UserEvent(EVENT_NAME, b"{", b"raw", relay_wanted=True)
-        node.spread.receive_events([bad], node.now)
+        node.replicator.receive_events([bad], node.now)
         assert (node.store.current, node.rumours) == (state(0, 42), [])
-        node.spread.receive_events([bad, event(state(1, 1), relay_wanted=False)], node.now)
+        node.replicator.receive_events([bad, event(state(1, 1), relay_wanted=False)], node.now)
         assert node.store.current == state(1, 1)
-        assert node.spread.counters["events_malformed"] == 2
+        assert node.replicator.counters["events_malformed"] == 2
 
     def test_those_of_one_push_pull_are_judged_one_by_one(self) -> None:
         """Skip foreign, malformed and refused events, and take the next one."""
@@ -108,17 +108,17 @@ class EventTests(SynchronousTestCase):
         ]
         for odd in bad:
             held = node.store.current.generation
-            node.spread.receive_events([odd, event(state(held + 1, 1))], node.now)
+            node.replicator.receive_events([odd, event(state(held + 1, 1))], node.now)
             assert node.store.current == state(held + 1, 1)
-        assert (node.spread.counters["events_malformed"], node.spread.counters["states_refused"]) == (1, 1)
+        assert (node.replicator.counters["events_malformed"], node.replicator.counters["states_refused"]) == (1, 1)
 
     def test_events_of_other_names_are_none_of_ours(self) -> None:
         """Change nothing, and count nothing."""
         node = Node()
-        node.spread.receive_events([event(state(1, 1), name="deploy")], node.now)
+        node.replicator.receive_events([event(state(1, 1), name="deploy")], node.now)
         node.turn()
         assert (node.store.current, node.rumours) == (state(0, 42), [])
-        assert not any(node.spread.counters.values())
+        assert not any(node.replicator.counters.values())
 
 
 class OwnEventTests(SynchronousTestCase):
@@ -136,7 +136,7 @@ class OwnEventTests(SynchronousTestCase):
         assert rumour.payload is not None
         assert rumour.raw is None
         heard = decode_event(rumour.payload)
-        assert isinstance(heard, Told)
+        assert isinstance(heard, FullState)
         assert heard.state.to_json() == node.store.current.to_json()
         assert sorted(one.name for one in rumour.direct) == ["b", "c"]
 
@@ -161,15 +161,15 @@ class OwnEventTests(SynchronousTestCase):
         in_time = [one for at, one in sent if at <= begun + 1.0]
         assert SETTINGS.events_burst < len(in_time) <= SETTINGS.events_burst + SETTINGS.events_per_s
         assert sent[-1][1] == node.store.current == state(1000, 999)
-        assert node.spread.counters["events_sent"] == len(sent)
-        assert node.spread.next_deadline() is None
+        assert node.replicator.counters["events_sent"] == len(sent)
+        assert node.replicator.next_deadline() is None
 
     def test_an_own_state_that_was_overtaken_makes_no_event(self) -> None:
         """Leave the event to the node that wrote the newer state."""
         node = Node()
         node.meet(member("b"))
         node.write(7)
-        node.spread.receive_events([event(state(1, 8), relay_wanted=False)], node.now)
+        node.replicator.receive_events([event(state(1, 8), relay_wanted=False)], node.now)
         node.turn()
         assert node.rumours == []
 
@@ -181,19 +181,19 @@ class OwnEventTests(SynchronousTestCase):
             node.write(value)
             node.turn()
         assert len(node.rumours) == SETTINGS.events_burst
-        assert node.spread.next_deadline() is not None
-        node.spread.receive_events([event(state(100, 1), relay_wanted=False)], node.now)
+        assert node.replicator.next_deadline() is not None
+        node.replicator.receive_events([event(state(100, 1), relay_wanted=False)], node.now)
         node.run(5.0)
         assert len(node.rumours) == SETTINGS.events_burst
-        assert node.spread.next_deadline() is None
+        assert node.replicator.next_deadline() is None
 
     def test_a_learnt_state_makes_no_own_event(self) -> None:
         """Make events of this node's own writes only."""
         node = Node()
         node.meet(member("b"))
-        node.spread.receive_original(state(1, 1), node.now)
+        node.replicator.receive_original(state(1, 1), node.now)
         node.answer("b", state(2, 2))
-        node.spread.receive_events([event(state(3, 3), relay_wanted=False)], node.now)
+        node.replicator.receive_events([event(state(3, 3), relay_wanted=False)], node.now)
         node.run(5.0)
         assert (node.store.current, node.rumours) == (state(3, 3), [])
 
@@ -206,7 +206,7 @@ class RelayTests(SynchronousTestCase):
         node = Node()
         node.meet(member("b"), member("c"))
         one = event(State(state(1).generation, 1, "b", 5.0))
-        node.spread.receive_events([one], node.now)
+        node.replicator.receive_events([one], node.now)
         node.turn()
         assert [(r.payload, r.raw, r.direct) for _, r in node.rumours] == [(None, one.raw, ())]
         assert node.store.current == state(1, 1)
@@ -215,8 +215,8 @@ class RelayTests(SynchronousTestCase):
     def test_a_state_that_is_held_already_travels_on(self) -> None:
         """Pass it on, because other members may not have the state yet."""
         node = Node()
-        node.spread.receive_original(state(1, 1), node.now)
-        node.spread.receive_events([event(state(1, 1))], node.now)
+        node.replicator.receive_original(state(1, 1), node.now)
+        node.replicator.receive_events([event(state(1, 1))], node.now)
         node.turn()
         assert len(node.rumours) == 1
 
@@ -224,7 +224,7 @@ class RelayTests(SynchronousTestCase):
         """Pass on the newest state only."""
         node = Node(initial=state(3, 30))
         for old in (state(2, 99), state(3, 29)):
-            node.spread.receive_events([event(old)], node.now)
+            node.replicator.receive_events([event(old)], node.now)
             node.turn()
         assert (node.rumours, node.store.current) == ([], state(3, 30))
 
@@ -233,23 +233,23 @@ class RelayTests(SynchronousTestCase):
         for order in ((state(1, 1), state(2, 2)), (state(2, 2), state(1, 1))):
             node = Node()
             for one in order:
-                node.spread.receive_events([event(one)], node.now)
+                node.replicator.receive_events([event(one)], node.now)
             node.turn()
             assert [rumour.raw for _, rumour in node.rumours] == [event(state(2, 2)).raw]
 
     def test_an_event_that_is_not_admitted_does_not_travel(self) -> None:
         """Count it as refused if it is more than GENERATION_LEAP_MAX ahead."""
         node = Node()
-        node.spread.receive_events([event(state(GENERATION_LEAP_MAX + 1))], node.now)
+        node.replicator.receive_events([event(state(GENERATION_LEAP_MAX + 1))], node.now)
         node.turn()
         assert (node.store.current, node.rumours) == (state(0, 42), [])
-        assert node.spread.counters["states_refused"] == 1
+        assert node.replicator.counters["states_refused"] == 1
 
     def test_the_events_of_a_push_pull_are_one_maximum_and_do_not_travel(self) -> None:
         """Make one change of them, without those that are refused."""
         node = Node()
         seen = [state(2, 2), state(5, 50), state(5, 49), state(GENERATION_LEAP_MAX * 2), state(1, 1)]
-        node.spread.receive_events([event(one, relay_wanted=False) for one in seen], node.now)
+        node.replicator.receive_events([event(one, relay_wanted=False) for one in seen], node.now)
         node.turn()
         assert (node.store.current, node.sources, node.rumours) == (state(5, 50), [Source.EVENT], [])
 
@@ -277,7 +277,7 @@ class CopyTests(SynchronousTestCase):
         assert sorted(reached) == [one.name for one in others]
         assert sent[-1][0] - sent[0][0] < 1000 / SETTINGS.direct_copies_per_s
         assert len(sent) < 200, "a wake-up costs more than a copy: several leave together"
-        assert node.spread.next_deadline() is None
+        assert node.replicator.next_deadline() is None
 
     def test_a_newer_event_ends_the_copies_of_the_one_before(self) -> None:
         """Begin the copies of the newer event at a random member."""

@@ -217,7 +217,7 @@ class MovingTests(SynchronousTestCase):
         plain = signer()
         assert plain.request(BODY) == {}
         assert plain.answer(NONCE, BODY) == {}
-        assert not plain.demands_signatures
+        assert not plain.requires_signatures
         for given_headers in ((None, None), (NONCE, "no"), ask(signer(OLD))):
             plain.check_request(*given_headers, BODY)
             plain.check_answer(*given_headers, BODY)
@@ -225,7 +225,7 @@ class MovingTests(SynchronousTestCase):
     def test_while_incoming_is_not_verified_anything_is_taken(self) -> None:
         """Accept unsigned bodies, other keys and malformed headers."""
         moving = signer(OLD, incoming=False)
-        assert not moving.demands_signatures
+        assert not moving.requires_signatures
         for given_headers in ((None, None), (NONCE, "no"), ask(signer(NEW))):
             moving.check_request(*given_headers, BODY)
             moving.check_answer(*given_headers, BODY)

@@ -75,7 +75,7 @@ class SliceTests(SynchronousTestCase):
             node = Node(name)
             node.meet(*[one for one in everybody if one.name != name])
             payload = encode_event(state(1, 1))
-            node.spread.receive_events([UserEvent(EVENT_NAME, payload, b"raw", relay_wanted=True)], node.now)
+            node.replicator.receive_events([UserEvent(EVENT_NAME, payload, b"raw", relay_wanted=True)], node.now)
             node.turn()
             [(_, rumour)] = node.rumours
             assert (rumour.payload, rumour.raw) == (None, b"raw")

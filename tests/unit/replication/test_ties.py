@@ -20,17 +20,17 @@ class TieTests(SynchronousTestCase):
 
     def push(self, one: State) -> PushOutcome:
         """Let the original push its state."""
-        return self.node.spread.receive_original(one, self.node.now)
+        return self.node.replicator.receive_original(one, self.node.now)
 
     def test_a_tie_is_raised_after_its_patience(self) -> None:
         """Write the same value once, and not before."""
         assert not self.push(state(3, 29)).changed
-        assert self.node.spread.next_deadline() == self.begun + PATIENCE_S
+        assert self.node.replicator.next_deadline() == self.begun + PATIENCE_S
         self.node.run(PATIENCE_S - 0.01)
         assert self.node.raised == []
         self.node.run(100.0)
         assert self.node.raised == [(self.begun + PATIENCE_S, state(3, 30))]
-        assert self.node.spread.next_deadline() is None
+        assert self.node.replicator.next_deadline() is None
 
     def test_further_pushes_do_not_put_it_off(self) -> None:
         """Count from the first push: the original pushes all the time."""
@@ -55,8 +55,8 @@ class TieTests(SynchronousTestCase):
 
     def test_our_own_nodes_make_no_ties(self) -> None:
         """Do nothing: they take our state from the answer."""
-        said = Node("other", initial=state(3, 29)).spread.statement()
-        self.node.spread.receive_statement(said, self.node.now)
+        said = Node("other", initial=state(3, 29)).replicator.sync_message()
+        self.node.replicator.receive_sync_message(said, self.node.now)
         self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 
@@ -64,7 +64,9 @@ class TieTests(SynchronousTestCase):
         """Do nothing if a new generation has come, which the original takes."""
         self.push(state(3, 29))
         self.node.run(1.0)
-        self.node.spread.receive_statement(Node("other", initial=state(4, 1)).spread.statement(), self.node.now)
+        self.node.replicator.receive_sync_message(
+            Node("other", initial=state(4, 1)).replicator.sync_message(), self.node.now
+        )
         self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 
@@ -84,7 +86,7 @@ class TieTests(SynchronousTestCase):
         nodes = [Node("b", initial=state(3, 30)), Node("c", initial=state(3, 30))]
         for node in nodes:
             node.meet(member("old", None))
-            node.spread.receive_original(state(3, 29), node.now)
+            node.replicator.receive_original(state(3, 29), node.now)
             node.run(PATIENCE_S)
             [(_, raised)] = node.raised
             node.write(raised.value)

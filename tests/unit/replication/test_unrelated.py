@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.problems import Trouble
+from onevalue.common.problems import Problem
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.replication.unrelated import UnrelatedHistories
@@ -23,9 +23,9 @@ def written(base: State, host: str, value: Value) -> State:
 class UnrelatedTests(SynchronousTestCase):
     """`UnrelatedHistories`."""
 
-    def merge(self, *states: State, members: str = "a", initial: State = INITIAL) -> list[Trouble]:
+    def merge(self, *states: State, members: str = "a", initial: State = INITIAL) -> list[Problem]:
         """Merge states at host a, which knows these one-letter members, and return its problems."""
-        store, self.warnings = Store(initial, "a"), list[Trouble]()
+        store, self.warnings = Store(initial, "a"), list[Problem]()
         check = UnrelatedHistories(store, lambda: [member(name) for name in members], self.warnings.append)
         for state in states:
             store.merge(state, Source.NOTIFY)

@@ -15,7 +15,7 @@ from onevalue.cli import main as cli
 from onevalue.simulation import command
 from onevalue.simulation.command import NODES_MAX
 from onevalue.simulation.network import LATENCIES
-from onevalue.simulation.planning import Outcome, Plan, reached, simulate
+from onevalue.simulation.planning import Plan, SimulationResult, reached, simulate
 from tests.support.skips import takes_long
 
 KEYS = [
@@ -53,10 +53,10 @@ class JsonTests(SynchronousTestCase):
     def test_it_measures_a_write_and_a_crash(self) -> None:
         """Reach all nodes of a small cluster in a trip, and notice the crash within seconds."""
         found = figures("--nodes", "8", "--duration", "40")
-        spread, detect = found["spread_s"], found["detect_s"]
-        assert isinstance(spread, dict)
+        replicator, detect = found["spread_s"], found["detect_s"]
+        assert isinstance(replicator, dict)
         assert isinstance(detect, dict)
-        assert 0 < spread["p50"] <= spread["p99"] == spread["last"] < 5 * LATENCIES["lan"].slow_s
+        assert 0 < replicator["p50"] <= replicator["p99"] == replicator["last"] < 5 * LATENCIES["lan"].slow_s
         assert 3 < detect["first"] <= detect["last"] < 15
         assert (found["nodes"], found["loss"], found["seed"], found["virtual_s"]) == (8, 0.0, 1, 40.0)
         assert found["false_failures"] == 0
@@ -82,9 +82,9 @@ class JsonTests(SynchronousTestCase):
     def test_a_cold_cluster_finds_itself(self) -> None:
         """Let all nodes join the first three, on both networks."""
         for latency in ("lan", "wan"):
-            spread = figures("--nodes", "6", "--cold", "--latency", latency, "--duration", "60")["spread_s"]
-            assert isinstance(spread, dict)
-            assert spread["last"] is not None
+            replicator = figures("--nodes", "6", "--cold", "--latency", latency, "--duration", "60")["spread_s"]
+            assert isinstance(replicator, dict)
+            assert replicator["last"] is not None
 
 
 class PeopleTests(SynchronousTestCase):
@@ -223,8 +223,8 @@ class PlanTests(SynchronousTestCase):
 
     def test_writes_all_the_time_are_made(self) -> None:
         """Send more packets for them."""
-        idle = Outcome.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False)))
-        busy = Outcome.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False, writes_per_s=2.0)))
+        idle = SimulationResult.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False)))
+        busy = SimulationResult.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False, writes_per_s=2.0)))
         assert isinstance(idle["packets_per_node_s"], float)
         assert isinstance(busy["packets_per_node_s"], float)
         assert busy["packets_per_node_s"] > idle["packets_per_node_s"] + 1

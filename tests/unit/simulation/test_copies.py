@@ -11,12 +11,12 @@ from onevalue.simulation import cluster as cluster_module
 from onevalue.simulation.cluster import Cluster, Host
 from onevalue.simulation.network import LATENCIES, Link
 from onevalue.store.crdt.local_writes import apply_write
-from onevalue.store.journal.identity import Home
+from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY
 from onevalue.store.state import State
 from tests.unit.simulation.test_cluster import SETTINGS
 
-IMAGE = Home("image").text
+IMAGE = DirectoryIdentity("image").text
 
 
 class CopyTests(SynchronousTestCase):
@@ -64,7 +64,7 @@ class CopyTests(SynchronousTestCase):
         self.cluster.crash(third)
         self.start(third)
         assert self.held() == [(1, 7)] * 3
-        assert third.disk.contents.home == Home(third.name).text
+        assert third.disk.contents.home == DirectoryIdentity(third.name).text
 
     def test_nothing_of_a_copy_is_merged_into_the_value_of_the_cluster(self) -> None:
         """Also if it was written upon a state that the cluster has had."""
@@ -80,7 +80,7 @@ class CopyTests(SynchronousTestCase):
 
     def _machine_id(self, machine: str) -> None:
         """Give this id to the nodes that start from here on."""
-        self.patch(cluster_module, "Home", partial(Home, machine=machine))
+        self.patch(cluster_module, "DirectoryIdentity", partial(DirectoryIdentity, machine=machine))
 
     def test_a_new_machine_id_loses_no_acknowledged_write(self) -> None:
         """Only the node with the new id has the write. It is merged, and survives a power cut."""
@@ -113,7 +113,7 @@ class CopyTests(SynchronousTestCase):
         staging = apply_write(
             State(Generation(0), 42), State(Generation(5), 1, "n", first.node.current.time - 3600), "n"
         )
-        second.disk.contents = replace(EMPTY, state=staging, home=Home(second.name, "staging").text)
+        second.disk.contents = replace(EMPTY, state=staging, home=DirectoryIdentity(second.name, "staging").text)
         self.start(second)
         assert self.held() == [(1, 7)] * 2
 
@@ -121,7 +121,7 @@ class CopyTests(SynchronousTestCase):
         """Learn it from nodes that are learning themselves."""
         first, second, third = self.build(3)
         for host in (first, second):
-            self.copy(host, 1, 7, Home(host.name).text)
+            self.copy(host, 1, 7, DirectoryIdentity(host.name).text)
         self.copy(third, 5, 1)
         self.start(third, first, second)
         assert self.held() == [(1, 7)] * 3

@@ -104,7 +104,7 @@ class Life(RuleBasedStateMachine):
 
     def _is_done(self, pause: float) -> None:
         """End a rule that made a fault: from now on nodes may be called failed."""
-        self._now.referee.fault_free = False
+        self._now.checker.fault_free = False
         self._now.pass_time(pause)
 
     # What clients do
@@ -130,7 +130,7 @@ class Life(RuleBasedStateMachine):
     def leap(self, index: int, ahead: int, pause: float) -> None:
         """Push a state as the original program does, perhaps one that must not be admitted."""
         node = self._host(index).node
-        if node is not None and not node.parts.spread.learning:
+        if node is not None and not node.parts.replicator.learning:
             self._now.clients.push(node, ahead)
         self._now.pass_time(pause)
 
@@ -157,7 +157,7 @@ class Life(RuleBasedStateMachine):
         The disk has the write after `write_s` at most, and the larger state after three times as long.
         """
         host = self._host(index)
-        if host.node is not None and not host.node.parts.spread.learning:
+        if host.node is not None and not host.node.parts.replicator.learning:
             self._ask([host], "current")
             self._now.clients.push(host.node, 2)
             self._now.pass_time(moment * host.disk.write_s)
@@ -169,7 +169,7 @@ class Life(RuleBasedStateMachine):
     def lose_power_when_in_doubt(self, index: int, demand: str, pause: float) -> None:
         """Make two writes whose commit fails at its end, and cut the power of the host."""
         host = self._host(index)
-        if host.node is not None and not host.node.parts.spread.learning:
+        if host.node is not None and not host.node.parts.replicator.learning:
             host.disk.repair()
             host.disk.syncs = False
             self._ask([host, host], demand)
@@ -185,9 +185,9 @@ class Life(RuleBasedStateMachine):
         host = self._host(index)
         self._now.cluster.crash(host)
         host.disk.wipe()
-        self._now.referee.wiped(host)
+        self._now.checker.wiped(host)
         self._now.clients.wiped(host)
-        self._now.referee.fault_free = False
+        self._now.checker.fault_free = False
         self._begin_anew(host, pause)
 
     def _begin_anew(self, host: Host, pause: float) -> None:
@@ -249,7 +249,7 @@ class Life(RuleBasedStateMachine):
         self._is_done(pause)
 
     @rule(what=st.sampled_from(["nodes", "disks", "cuts"]), pause=pauses)
-    def mend(self, what: str, pause: float) -> None:
+    def remedy(self, what: str, pause: float) -> None:
         """Start all nodes, repair all disks, or remove all cuts."""
         if what == "cuts":
             self._now.cluster.network.cuts.clear()
@@ -274,7 +274,7 @@ class Life(RuleBasedStateMachine):
         if game is None:
             return
         try:
-            if game.complaint is None:
+            if game.violation is None:
                 game.stop_faults()
                 game.settle()
         finally:

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Generation
-from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
@@ -57,8 +57,8 @@ class CountdownTests(SynchronousTestCase):
         up, back = Host(), Host()
         up.now += 100
         for sender, receiver in ((back, up), (up, back)):
-            sent = Statement("h", learning=False, state=STATE, remainders=sender.countdown.remainders())
-            receiver.countdown.shorten(decode_statement(encode_statement(sent)).remainders)
+            sent = SyncMessage("h", learning=False, state=STATE, remainders=sender.countdown.remainders())
+            receiver.countdown.shorten(decode_sync_message(encode_sync_message(sent)).remainders)
         assert (up.remaining_s, back.remaining_s) == (500, 500)
 
     def test_an_ended_timer_is_still_counted(self):
@@ -82,4 +82,4 @@ class CountdownTests(SynchronousTestCase):
         start = b'{"name": "h", "learning": false, "tag": "1-0123456789abcdef", '
         for field in (b'"remainders": []', b'"remainders": {"a": -1}', b'"remainders": {"a": "1"}', b'"clock": null'):
             with pytest.raises(RemoteProtocolError):
-                decode_statement(start + field + b"}")
+                decode_sync_message(start + field + b"}")

@@ -490,7 +490,7 @@ class MemoryTests(SynchronousTestCase):
         entries = self.successResultOf(journal.history(1000))
         assert [entry.state for entry in entries[:2]] == [state(1000), state(MEMORY_HISTORY_MAX + 1)]
         assert len(entries) == journal.history_max == MEMORY_HISTORY_MAX
-        assert (journal.durable, journal.trouble, journal.status()["kind"]) == (None, None, "none")
+        assert (journal.durable, journal.problem, journal.status()["kind"]) == (None, None, "none")
         self.successResultOf(journal.close())
         assert clock.getDelayedCalls() == []
 

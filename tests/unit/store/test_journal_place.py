@@ -21,7 +21,7 @@ class PlaceTests(Opened):
         """Check that a write fails, and that the error names the file and says what to do."""
         with pytest.raises(JournalError, match=rf"journal\.sqlite\S* was {what} .*Restart the node"):
             yield self.journal.commit([state(9)])
-        assert what in str(self.journal.trouble)
+        assert what in str(self.journal.problem)
         assert self.journal.durable == state(1)
 
     @inlineCallbacks
@@ -60,7 +60,7 @@ class PlaceTests(Opened):
         yield self.refuses("removed")
         away.rename(self.folder)
         yield self.journal.commit([state(2)])
-        assert self.journal.trouble is None
+        assert self.journal.problem is None
         assert Path(self.journal.status()["path"]).exists()
         yield self.reopen()
         assert self.journal.contents.state == state(2)

@@ -66,13 +66,13 @@ async def run_full(journal: Journal, folder: Path, reactor: Any) -> None:
         await journal.commit([state(2)])
     except JournalError as error:
         say(str(error))
-    say(journal.trouble)
+    say(journal.problem)
     journal.learn(state(10), Source.EVENT)
     say([entry.state.generation for entry in await journal.history(10)])
     resource.setrlimit(resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
     while journal.durable != state(10):
         await deferLater(reactor, 0.01)
-    say(journal.trouble)
+    say(journal.problem)
     await journal.commit([state(11)])
     await journal.close()
 
@@ -161,9 +161,9 @@ class ProcessTests(SynchronousTestCase):
         """Fail the commit, read the history, and go on when the system gives way."""
         process = self.start("full")
         output, _ = process.communicate(timeout=PROCESS_TIMEOUT_S)
-        error, trouble, history, after = (json.loads(line) for line in output.splitlines())
+        error, problem, history, after = (json.loads(line) for line in output.splitlines())
         assert str(self.path) in error
-        assert trouble == error
+        assert problem == error
         assert history == [1]
         assert after is None
         assert open_file(self.path).state == state(11)

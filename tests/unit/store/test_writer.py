@@ -20,7 +20,7 @@ from onevalue.common.errors import (
 )
 from onevalue.document.values import VALUE_SIZE_MAX, Value
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import MemoryStorage, Storage
@@ -51,11 +51,11 @@ class WriterRig(SynchronousTestCase):
         self.clock: Any = Clock()
         self.journal = Journal(storage, self.clock)
         self.store = Store(state(5, 50))
-        self.spread = Spread(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
         self.writer = Writer(
             store=self.store,
             journal=self.journal,
-            spread=self.spread,
+            replicator=self.replicator,
             clock=self.clock.seconds,
             wall_clock=lambda: 1234.5,
             soon=soon,
@@ -188,7 +188,7 @@ class WriterTests(WriterRig):
         assert self.successResultOf(second) == state(7, 70)
 
     def test_a_failing_observer_of_the_journal_does_not_stop_it(self) -> None:
-        self.journal.observe_trouble(lambda: 1 / 0)
+        self.journal.observe_problem(lambda: 1 / 0)
         first = self.writer.write(60)
         self.disk.end(FULL)
         self.refused(first, NotDurableError)
@@ -215,14 +215,14 @@ class WriterTests(WriterRig):
 
     def test_while_learning_no_write_is_made(self) -> None:
         """Say how long to wait, and take writes afterwards."""
-        self.spread.start(self.clock.seconds(), somebody_to_ask=True)
+        self.replicator.start(self.clock.seconds(), has_peers=True)
         self.clock.advance(2.0)
         error = self.refused(self.writer.write(60), NotReadyError)
         assert isinstance(error, NotReadyError)
         assert error.retry_after_s == SpreadSettings().join_timeout_s - 2.0
         assert (self.disk.commits, self.store.current) == ([], state(5, 50))
         self.clock.advance(3.0)
-        self.spread.handle_timer(self.clock.seconds())
+        self.replicator.handle_timer(self.clock.seconds())
         self.writer.write(60)
         assert self.disk.commits == [[state(6, 60)]]
 

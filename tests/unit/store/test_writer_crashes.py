@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.node.snapshot import Snapshotter
-from onevalue.replication import Spread
+from onevalue.replication import Replicator
 from onevalue.simulation.clock import Clock, NodeClock
 from onevalue.simulation.disk import Disk
 from onevalue.store.journal.journal import DURABLE_TIME_MAX_S, Journal
@@ -40,11 +40,11 @@ class Host:
         reactor: Any = self.node  # as far as it is used
         self.journal = self.disk.open(self.node) if work is None else Journal(work(self.node, Random(seed)), reactor)
         self.store = Store(state(5, 50))
-        spread = Spread(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        replicator = Replicator(name="me", store=self.store, settings=SpreadSettings(), rng=Random(1))
         self.writer = Writer(
             store=self.store,
             journal=self.journal,
-            spread=spread,
+            replicator=replicator,
             clock=self.node.seconds,
             wall_clock=self.node.wall_clock,
             soon=at_once,

@@ -23,7 +23,7 @@ class StallTests(WriterRig):
         """Give the reason after STALL_S; the write in the commit waits for the disk."""
         first, second = self.writer.write(60), self.writer.write(70)
         self.clock.advance(STALL_S)
-        assert self.reason(second) == self.journal.trouble
+        assert self.reason(second) == self.journal.problem
         self.pending(first)
         self.disk.end()
         assert self.successResultOf(first) == state(6, 60)

@@ -6,7 +6,7 @@ from typing import cast
 from klein.resource import KleinResource
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.addresses import HttpPlace, http_at
+from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.secret_files import Tokens, parse_tokens
 from onevalue.web.security import REALM, Guard, Need, http_exposure, need_of
 from tests.support.web_node import Response, WebNode
@@ -302,7 +302,7 @@ class ExposureTests(SynchronousTestCase):
 
     def test_sentences(self) -> None:
         """Return a sentence for each thing that is open: reading, writing, listening, pushing."""
-        tls = HttpPlace("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
+        tls = HttpAddress("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
         for http, tokens, nodes_sign, words in [
             (OPEN_HTTP, None, False, ["can read and write"]),
             (OPEN_HTTP, None, True, ["can read and write the value. `onevalue init` makes"]),
@@ -316,7 +316,7 @@ class ExposureTests(SynchronousTestCase):
             (tls, BOTH, False, ["--key-file"]),
             (CLOSED_HTTP, BOTH, True, []),
             (CLOSED_HTTP, BOTH, False, ["/strict/tasks"]),
-            (HttpPlace("unix:/run/x", "", "localhost", 0), BOTH, True, []),
+            (HttpAddress("unix:/run/x", "", "localhost", 0), BOTH, True, []),
         ]:
             sentences = http_exposure(http, tokens, nodes_sign=nodes_sign)
             assert len(sentences) == len(words), (http, sentences)

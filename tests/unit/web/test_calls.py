@@ -13,7 +13,7 @@ from onevalue.replication.feature_calls import call_member
 from onevalue.replication.http_exchange import exchange_states
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import Signer
-from onevalue.replication.sync_messages import Exchange, Statement
+from onevalue.replication.sync_messages import Exchange, SyncMessage
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from onevalue.web.server.factory import CALLERS_MAX
@@ -45,7 +45,7 @@ class CallTests(SynchronousTestCase):
 
     def exchange(self, ours: Envelope, theirs: Envelope) -> Any:
         """Exchange states, and return what is to come of it."""
-        said = Statement("me", learning=False, state=OURS)
+        said = SyncMessage("me", learning=False, state=OURS)
         signer = Signer(ours, Random(3).randbytes)
         return exchange_states(self.build(theirs), signer, Exchange(IT, Source.ANTI_ENTROPY), said)
 
@@ -55,7 +55,7 @@ class CallTests(SynchronousTestCase):
             for keys in ((), (OLD,), (NEW, OLD)):
                 both = envelope(*keys, label=label), envelope(*reversed(keys), label=label)
                 heard = self.successResultOf(self.exchange(*both))
-                assert heard == Statement("n1", learning=False, state=THEIRS)
+                assert heard == SyncMessage("n1", learning=False, state=THEIRS)
                 [(_, asked, _)], [answer] = self.between.requests, self.between.answers
                 readable = [b"secret" in asked, b"hidden" in answer.body]
                 assert readable == [not keys, not keys]
@@ -72,7 +72,7 @@ class CallTests(SynchronousTestCase):
         ]:
             failure = self.failureResultOf(self.exchange(ours, theirs), RemoteProtocolError)
             assert "status 403: " in failure.getErrorMessage()
-            assert self.node.spread.counters["statements_unauthenticated"] == 1
+            assert self.node.replicator.counters["statements_unauthenticated"] == 1
             assert self.node.store.current == THEIRS
 
     def test_voters_are_called_there_too(self) -> None:

@@ -16,7 +16,7 @@ from onevalue.common.errors import BusyError
 from onevalue.common.members import KeyResult, QueryResult, Status
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from onevalue.replication.sync_messages import Statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Source
 from onevalue.web.openapi.components import REASONS
@@ -221,7 +221,7 @@ class AnswerTests(SynchronousTestCase):
             WebNode(state=State(Generation(GENERATION_MAX), 1)),
             WebNode(),
         )
-        learner.spread.start(learner.clock.seconds(), somebody_to_ask=True)
+        learner.replicator.start(learner.clock.seconds(), has_peers=True)
         for status, asked, url, body, headers in [
             (200, node, "", b'{"b": 1}', {}),
             (200, node, "?ack=1&timeout=2", b"1.5", {"If-Match": "*"}),
@@ -274,9 +274,9 @@ class AnswerTests(SynchronousTestCase):
     def test_answers_to_nodes(self) -> None:
         """Send statements with a state or a tag, and a push of an original program."""
         node, sealed = WebNode(), WebNode(envelope=Envelope(keyring=Keyring([bytes(16)], bytes)))
-        small = encode_statement(Statement("n2", learning=False, state=State(Generation(3), 30, "n2")))
-        named = encode_statement(Statement("n2", learning=False, state=None, named="3-0123456789abcdef"))
-        large = encode_statement(Statement("n2", learning=False, state=State(Generation(4), "x" * 2000, "n2")))
+        small = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30, "n2")))
+        named = encode_sync_message(SyncMessage("n2", learning=False, state=None, named="3-0123456789abcdef"))
+        large = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(4), "x" * 2000, "n2")))
         for status, asked, body in [(200, node, small), (200, node, named), (200, node, large), (200, node, large)]:
             self.described(status, "POST", "/notify", ask(asked, "POST", "/notify", body))
         for status, asked, body in [(400, node, b"{}"), (403, sealed, small)]:

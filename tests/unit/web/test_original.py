@@ -7,7 +7,12 @@ from zope.interface import provider
 
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
-from onevalue.replication.sync_messages import STATEMENT_SIZE_MAX, Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import (
+    SYNC_MESSAGE_SIZE_MAX,
+    SyncMessage,
+    decode_sync_message,
+    encode_sync_message,
+)
 from onevalue.store.state import State
 from onevalue.store.writer import Writer
 from tests.support.journals import SlowJournal
@@ -77,7 +82,7 @@ class ReadAndWriteTests(SynchronousTestCase):
     def test_a_learning_node_is_503_with_retry_after(self) -> None:
         """Refuse writes, and say when to try again. Go on answering reads."""
         node = WebNode()
-        node.spread.start(node.clock.seconds(), somebody_to_ask=True)
+        node.replicator.start(node.clock.seconds(), has_peers=True)
         response = node.get("/set/7")
         assert (response.status, response.headers["retry-after"]) == (503, "5")
         assert node.get("/get").body == b"42"
@@ -166,17 +171,17 @@ class NotifyTests(SynchronousTestCase):
     def test_our_nodes_exchange_statements(self) -> None:
         """Merge the pushed state, and answer with this node's statement."""
         node = WebNode()
-        statement = Statement("n2", False, State(Generation(4), 8, "n2", 12.0))
-        response = node.request("POST", "/notify?notifier=n2", encode_statement(statement))
+        sync_message = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
+        response = node.request("POST", "/notify?notifier=n2", encode_sync_message(sync_message))
         assert (response.status, response.headers["content-type"]) == (200, "application/json")
-        assert decode_statement(response.body) == Statement("n1", False, statement.state)
+        assert decode_sync_message(response.body) == SyncMessage("n1", False, sync_message.state)
         assert (response.json["changed"], response.json["refused"]) == (True, None)
         assert (node.store.current.value, node.store.current.origin) == (8, "n2")
 
     def test_a_malformed_statement_is_400(self) -> None:
         """Answer 400 with the reason, and change nothing. Do not read the body as a form."""
         node = WebNode()
-        for body in [b"", b"{", b"[]", b'{"name":"n2"}', b"\xff", b"[" * 60000, b" " * (STATEMENT_SIZE_MAX + 1)]:
+        for body in [b"", b"{", b"[]", b'{"name":"n2"}', b"\xff", b"[" * 60000, b" " * (SYNC_MESSAGE_SIZE_MAX + 1)]:
             headers = {"Content-Type": "application/x-www-form-urlencoded"}
             response = node.request("POST", "/notify", body, headers)
             assert (response.status, response.headers["content-type"]) == (400, "text/plain; charset=utf-8")
@@ -195,7 +200,7 @@ class CrossSiteTests(SynchronousTestCase):
     ROUTES = (
         ("GET", "/set/7", b""),
         ("PUT", "/v1/value", b"7"),
-        ("POST", "/notify", encode_statement(Statement("n2", False, State(Generation(1), 7)))),
+        ("POST", "/notify", encode_sync_message(SyncMessage("n2", False, State(Generation(1), 7)))),
         ("GET", "/notify/7/1", b""),
     )
     REFUSED = (

@@ -201,8 +201,8 @@ class StaleTests(ReadTestCase):
         clock, holder = self.node.clock, make_member("n2", http="http:8080")
         event = UserEvent(EVENT_NAME, encode_event(State(Generation(9), "x" * 5000, "n2")), b"", relay_wanted=False)
         for members, status in (([holder], 503), ([], 200)):
-            self.node.spread.members_changed([make_member("n1"), *members], clock.seconds())
-            self.node.spread.receive_events([event], clock.seconds())
+            self.node.replicator.members_changed([make_member("n1"), *members], clock.seconds())
+            self.node.replicator.receive_events([event], clock.seconds())
             assert self.read("max_stale=3").status == 200
             clock.advance(3.1)
             response = self.read("max_stale=3")

@@ -13,13 +13,13 @@ from onevalue.common.logs import LINES_MAX
 from onevalue.common.types import Generation
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from tests.support.web_node import Response, WebNode, Wire
 from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope
 
-STATEMENT = Statement("n2", False, State(Generation(4), 8, "n2", 12.0))
-BODY = encode_statement(STATEMENT)
+STATEMENT = SyncMessage("n2", False, State(Generation(4), 8, "n2", 12.0))
+BODY = encode_sync_message(STATEMENT)
 
 
 def tell(node: WebNode, sender: Envelope | None = None, **changed: str | None) -> Response:
@@ -31,8 +31,8 @@ def tell(node: WebNode, sender: Envelope | None = None, **changed: str | None) -
 
 def counted(node: WebNode) -> tuple[int, int]:
     """Return the numbers of refused statements and pushes in /v1/status."""
-    spread = node.get("/v1/status").json["spread"]
-    return spread["statements_unauthenticated"], spread["originals_refused"]
+    replicator = node.get("/v1/status").json["spread"]
+    return replicator["statements_unauthenticated"], replicator["originals_refused"]
 
 
 class StatementTests(SynchronousTestCase):
@@ -45,7 +45,7 @@ class StatementTests(SynchronousTestCase):
         headers = sender.request(BODY)
         response = node.request("POST", "/notify", BODY, headers)
         assert (response.status, response.json["changed"]) == (200, True)
-        assert decode_statement(response.body) == Statement("n1", False, STATEMENT.state)
+        assert decode_sync_message(response.body) == SyncMessage("n1", False, STATEMENT.state)
         assert node.store.current == STATEMENT.state
         signature = response.headers[SIGNATURE_HEADER.lower()]
         sender.check_answer(headers[NONCE_HEADER], signature, response.body)

@@ -255,7 +255,7 @@ class WriteTests(ProblemTestCase):
     def test_a_learning_node_is_503(self) -> None:
         """Answer 503 with Retry-After."""
         node = WebNode()
-        node.spread.start(node.clock.seconds(), somebody_to_ask=True)
+        node.replicator.start(node.clock.seconds(), has_peers=True)
         response = node.put(b"43")
         self.assert_problem(response, 503, "learning")
         assert response.headers["retry-after"] == "5"
@@ -331,19 +331,19 @@ class MembersAndStatusTests(SynchronousTestCase):
         assert (status["value_file"], status["rpc"]) == (None, None)
         assert status["exposure"] == ["gossip on 10.0.0.1:7946 is unencrypted"]
         assert status["http"]["connections"] == 1
-        assert status["spread"] == node.spread.counters
+        assert status["spread"] == node.replicator.counters
 
     def test_health_is_always_ok_and_readiness_is_whether_it_takes_writes(self) -> None:
         """Be unready while learning or stopping, but not while only the journal is in trouble."""
         node = WebNode()
         assert [node.get(path).status for path in ("/healthz", "/readyz")] == [200, 200]
-        node.journal.trouble = "the disk is full"
+        node.journal.problem = "the disk is full"
         assert b"the disk is full" in node.get("/readyz").body
-        node.spread.start(node.clock.seconds(), somebody_to_ask=True)
+        node.replicator.start(node.clock.seconds(), has_peers=True)
         assert [node.get(path).status for path in ("/healthz", "/readyz")] == [200, 503]
         assert not node.get("/v1/status").json["ready"]
         node.clock.advance(5)
-        node.spread.handle_timer(node.clock.seconds())
+        node.replicator.handle_timer(node.clock.seconds())
         assert node.get("/readyz").status == 200
         node.context.writer.close()
         assert [node.get(path).status for path in ("/healthz", "/readyz")] == [200, 503]

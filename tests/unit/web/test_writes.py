@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.replication.acknowledgements import CONFIRMATIONS_MAX
-from onevalue.replication.sync_messages import Statement, decode_statement, encode_statement
+from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.journals import MemoryJournal, SlowJournal
@@ -18,9 +18,9 @@ class Cluster:
     def __init__(self, *names: str, cluster_size: int | None = None, journal: MemoryJournal | None = None) -> None:
         self.node = WebNode(journal or MemoryJournal(on_disk=True), cluster_size=cluster_size)
         everybody = sorted(["n1", *names])
-        self.node.spread.members_changed([member(name) for name in everybody], self.node.context.now)
-        for exchange in self.node.spread.exchanges_to_start():
-            self.node.spread.failed(exchange, self.node.context.now)
+        self.node.replicator.members_changed([member(name) for name in everybody], self.node.context.now)
+        for exchange in self.node.replicator.exchanges_to_start():
+            self.node.replicator.failed(exchange, self.node.context.now)
 
     def put(self, query: str, body: bytes = b"7") -> Wire:
         """Send a write that waits for others."""
@@ -28,19 +28,19 @@ class Cluster:
 
     def say(self, held: State | None = None) -> int:
         """Answer for all members that are asked, and return how many there were."""
-        self.node.spread.handle_timer(self.node.context.now)
-        exchanges = [each for each in self.node.spread.exchanges_to_start() if each.confirm]
+        self.node.replicator.handle_timer(self.node.context.now)
+        exchanges = [each for each in self.node.replicator.exchanges_to_start() if each.confirm]
         for exchange in exchanges:
-            told = held or self.node.spread.statement_for(exchange).state
-            said = Statement(exchange.contact.name, learning=False, state=told, durable=True)
-            self.node.spread.answered(exchange, said, self.node.context.now)
+            told = held or self.node.replicator.statement_for(exchange).state
+            said = SyncMessage(exchange.contact.name, learning=False, state=told, durable=True)
+            self.node.replicator.answered(exchange, said, self.node.context.now)
         self.node.clock.advance(0)
         return len(exchanges)
 
     def wait(self, seconds: float) -> None:
         """Let time pass."""
         self.node.clock.advance(seconds)
-        self.node.spread.handle_timer(self.node.context.now)
+        self.node.replicator.handle_timer(self.node.context.now)
         self.node.clock.advance(0)
 
 
@@ -143,14 +143,14 @@ class AckTests(SynchronousTestCase):
         cluster.say()
         assert only(wire).json["acks"] == {"needed": 2, "held": 2}, "the two others"
         node = WebNode(MemoryJournal())
-        body = encode_statement(Statement("n2", learning=False, state=State(Generation(3), 30), confirm=True))
-        assert not decode_statement(node.request("POST", "/notify", body).body).durable
+        body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
+        assert not decode_sync_message(node.request("POST", "/notify", body).body).durable
 
     def test_when_the_node_stops_who_waits_hears_how_far_it_is(self) -> None:
         """Answer at once that the write stands, and how many nodes hold it."""
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
-        cluster.node.spread.give_up_confirming()
+        cluster.node.replicator.give_up_confirming()
         cluster.node.clock.advance(0)
         response = only(wire)
         assert (response.status, response.json["acks"]["held"], response.json["written"]["value"]) == (504, 1, 7)
@@ -159,7 +159,9 @@ class AckTests(SynchronousTestCase):
         """Answer 503 at once. Take a write without `ack`."""
         cluster = Cluster("n2")
         for _ in range(CONFIRMATIONS_MAX):
-            cluster.node.spread.confirm(cluster.node.store.current, 9, by_all=False, until=2000.0, done=lambda _: None)
+            cluster.node.replicator.confirm(
+                cluster.node.store.current, 9, by_all=False, until=2000.0, done=lambda _: None
+            )
         response = only(cluster.put("?ack=2"))
         assert (response.status, response.headers["retry-after"]) == (503, "1")
         assert cluster.node.store.current.generation == 0
@@ -174,37 +176,39 @@ class ConfirmingTests(SynchronousTestCase):
         journal = SlowJournal()
         node = WebNode(journal)
         pushed = State(Generation(3), 30, "n2")
-        body = encode_statement(Statement("n2", learning=False, state=pushed, confirm=True))
+        body = encode_sync_message(SyncMessage("n2", learning=False, state=pushed, confirm=True))
         wire = node.start_request("POST", "/notify", body)
         assert wire.take_responses() == []
         assert node.store.current == pushed
         node.store.merge(State(Generation(4), 40), Source.EVENT)
         journal.end_waits()
-        heard = decode_statement(only(wire).body)
+        heard = decode_sync_message(only(wire).body)
         assert (heard.durable, heard.state) == (True, pushed)
 
     def test_where_the_disk_does_not_take_it_the_answer_does_not_say_so(self) -> None:
         """Answer that the state is held, but not that it is on disk."""
         journal = SlowJournal()
         node = WebNode(journal)
-        body = encode_statement(Statement("n2", learning=False, state=State(Generation(3), 30), confirm=True))
+        body = encode_sync_message(SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True))
         wire = node.start_request("POST", "/notify", body)
         journal.end_waits("disk full")
-        heard = decode_statement(only(wire).body)
+        heard = decode_sync_message(only(wire).body)
         assert (heard.durable, heard.generation) == (False, 3)
 
     def test_where_the_disk_is_in_trouble_nobody_waits_for_it(self) -> None:
         """Answer at once if the disk has failed, or the state was refused."""
         journal = SlowJournal()
         node = WebNode(journal)
-        far = Statement("n2", learning=False, state=State(Generation(2**40), 30), confirm=True)
-        assert not decode_statement(node.request("POST", "/notify", encode_statement(far)).body).durable
-        journal.trouble = "disk full"
-        near = Statement("n2", learning=False, state=State(Generation(3), 30), confirm=True)
-        assert not decode_statement(node.request("POST", "/notify", encode_statement(near)).body).durable
+        far = SyncMessage("n2", learning=False, state=State(Generation(2**40), 30), confirm=True)
+        assert not decode_sync_message(node.request("POST", "/notify", encode_sync_message(far)).body).durable
+        journal.problem = "disk full"
+        near = SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True)
+        assert not decode_sync_message(node.request("POST", "/notify", encode_sync_message(near)).body).durable
 
     def test_who_does_not_want_to_know_is_answered_at_once(self) -> None:
         """Answer at once without `confirm`."""
         node = WebNode(SlowJournal())
-        response = node.request("POST", "/notify", encode_statement(Statement("n2", False, State(Generation(3), 30))))
-        assert not decode_statement(response.body).durable
+        response = node.request(
+            "POST", "/notify", encode_sync_message(SyncMessage("n2", False, State(Generation(3), 30)))
+        )
+        assert not decode_sync_message(response.body).durable

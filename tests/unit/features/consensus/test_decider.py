@@ -10,8 +10,8 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.consensus.forgetting import forget_voters
 from onevalue.features.consensus.messages import (
-    Asked,
-    Handed,
+    Forwarded,
+    IncomingCall,
     decode_asked,
     encode_call,
     encode_handed,
@@ -19,8 +19,8 @@ from onevalue.features.consensus.messages import (
     vote_text,
 )
 from onevalue.features.consensus.operations import OPERATION_TIME_MAX_S
-from onevalue.features.consensus.register import Accept, Enter, Era, Look, Prepare, Proposal, Vote, Voter
-from onevalue.features.consensus.rounds import Operation, Question
+from onevalue.features.consensus.register import Accept, EnterEpoch, Epoch, Prepare, Proposal, Read, Vote, Voter
+from onevalue.features.consensus.rounds import Operation, QuorumCall
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
@@ -180,7 +180,7 @@ class DeciderTests(StrictCluster):
         decider = self.cluster.nodes[0].parts.writer.voters
         assert decider is not None
         late = Accept(10**6, Proposal(State(Generation(ERA_SIZE + 1), "late")), VOTERS)
-        answered = decider.voting.ask_all(Question(late, 2, before))
+        answered = decider.voting.ask_all(QuorumCall(late, 2, before))
         self.run_for(2)
         assert [answer.yes for answer in self.successResultOf(answered).values()] == [False, False]
 
@@ -189,7 +189,7 @@ class DeciderTests(StrictCluster):
         node = self.cluster.hosts[0].node
         assert node is not None
         assert node.parts.writer.voters is not None
-        call = encode_handed(Handed("n00003", "", [Operation(7)]))
+        call = encode_handed(Forwarded("n00003", "", [Operation(7)]))
         answered = Deferred.fromCoroutine(node.parts.writer.voters.receive(call))
         self.run_for(1)
         assert b'"outcomes":null' in self.successResultOf(answered)
@@ -225,18 +225,18 @@ class MessageTests(SynchronousTestCase):
         state = State(Generation(ERA_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")
         voters = (Voter("n1", "ab"), Voter("n2", "cd"))
         proposal, names = Proposal(state, {"n1": "ef"}, voters), ("n1", "n2")
-        for call in (Look(), Prepare(7, names), Accept(7, proposal, names), Enter(Era(voters, state))):
-            asked = Asked("n1", 1, call)
+        for call in (Read(), Prepare(7, names), Accept(7, proposal, names), EnterEpoch(Epoch(voters, state))):
+            asked = IncomingCall("n1", 1, call)
             assert decode_asked(encode_call(asked)) == asked
-        vote = Vote(Era(voters, state), 7, 6, proposal)
+        vote = Vote(Epoch(voters, state), 7, 6, proposal)
         assert vote_in(vote_text("ab", vote)) == ("ab", vote)
 
     def test_handed_operations_keep_their_conditions(self) -> None:
         condition = Condition(("5-0",), ("6-0",))
         found = decode_asked(
-            encode_handed(Handed("n1", "turn", [Operation(7, condition=condition), Operation(reads=True)]))
+            encode_handed(Forwarded("n1", "turn", [Operation(7, condition=condition), Operation(reads=True)]))
         )
-        assert isinstance(found, Handed)
+        assert isinstance(found, Forwarded)
         write, read = found.operations
         assert (write.value, write.condition, read.reads, found.turn) == (7, condition, True, "turn")
 

@@ -7,11 +7,11 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.features.consensus.register import NEW_DISK, Answer, Call, Era, Prepare, Vote, Voter, answer
-from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, Question, Round
+from onevalue.features.consensus.register import NEW_DISK, Call, Epoch, Prepare, Vote, Voter, VoterReply, answer
+from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, QuorumCall, Round
 from onevalue.store.state import ERA_SIZE, State
 from tests.support.strict_bugs import BUGS, play
-from tests.support.strict_game import Complaint, Game
+from tests.support.strict_game import Game, Violation
 
 GAMES = 40
 
@@ -30,7 +30,7 @@ class GameTests(SynchronousTestCase):
 
     def test_the_game_finds_planted_bugs(self) -> None:
         for bug, seed in BUGS.items():
-            with pytest.raises(Complaint):
+            with pytest.raises(Violation):
                 play(bug, seed)
 
 
@@ -41,7 +41,7 @@ class Table:
         self.names = tuple(names)
         self.disks = dict.fromkeys(names, "old")
         voters = tuple(Voter(name, "old") for name in names)
-        self.era = Era(voters, State(Generation(ERA_SIZE + 5), 42))
+        self.era = Epoch(voters, State(Generation(ERA_SIZE + 5), 42))
         self.votes = dict.fromkeys(names, Vote(self.era))
 
     def proposer(self, name: str) -> Proposer:
@@ -49,7 +49,7 @@ class Table:
         ids = iter(f"{name}{number}" for number in range(100))
         return Proposer(Voter(name, "old"), self.names, self.era, lambda: next(ids))
 
-    def ask(self, heard: str, call: Call) -> Mapping[str, Answer]:
+    def ask(self, heard: str, call: Call) -> Mapping[str, VoterReply]:
         """Let these voters answer a call."""
         answers = {}
         for name in heard:
@@ -118,10 +118,10 @@ class ScheduleTests(SynchronousTestCase):
         table = Table()
         table.votes["B"] = table.votes["C"] = Vote()
         table.disks["C"] = "new"
-        proposer = Proposer(Voter("B", "old"), table.names, Era(), lambda: "id")
+        proposer = Proposer(Voter("B", "old"), table.names, Epoch(), lambda: "id")
         running = proposer.begin()
         question = next(running)
-        assert isinstance(question, Question)
+        assert isinstance(question, QuorumCall)
         with pytest.raises(StopIteration) as end:
             running.send(table.ask("BC", question.call))
         assert end.value.value is None
@@ -149,5 +149,5 @@ class ScheduleTests(SynchronousTestCase):
     def test_a_voter_of_other_names_says_so_as_in_earlier_releases(self) -> None:
         """Their nodes show the reason by the words that it begins with."""
         call = Prepare(1, ("A", "B", "X"))
-        _, told = answer(Vote(Era()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
+        _, told = answer(Vote(Epoch()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
         assert (told.yes, told.why) == (False, "it was started with --voters A,B,C")

@@ -9,8 +9,8 @@ from onevalue.common.errors import InDoubtError, NotReadyError
 from onevalue.common.types import Generation
 from onevalue.features.consensus.decider import SKIPPED_S
 from onevalue.features.consensus.forgetting import forget_voters
-from onevalue.features.consensus.messages import Asked, encode_call, vote_in, vote_text
-from onevalue.features.consensus.register import Era, Look, Prepare, Proposal, Vote
+from onevalue.features.consensus.messages import IncomingCall, encode_call, vote_in, vote_text
+from onevalue.features.consensus.register import Epoch, Prepare, Proposal, Read, Vote
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.simulation.clock import NodeClock
 from onevalue.simulation.cluster import Cluster, Settings
@@ -107,7 +107,7 @@ class UselessVoterTests(StrictCluster):
         """Each of them gets its answer when the disk goes on."""
         self.cluster.hosts[1].disk.hangs = True
         voting = self.decider(1).voting
-        answers = [voting.answer(1, Prepare(1000, VOTERS)), *(voting.answer(1, Look()) for _ in range(1000))]
+        answers = [voting.answer(1, Prepare(1000, VOTERS)), *(voting.answer(1, Read()) for _ in range(1000))]
         self.run_for(1)
         self.cluster.hosts[1].disk.repair()
         self.run_for(1)
@@ -143,7 +143,7 @@ class UselessVoterTests(StrictCluster):
         decider, node = self.decider(1), self.cluster.nodes[1]
         self.cluster.hosts[1].disk.hangs = True
         node.parts.journal.learn(State(Generation(ERA_SIZE + 7), 7), Source.EVENT)  # the vote waits for the next one
-        calls = [encode_call(Asked("n00000", 1, Prepare(ballot, VOTERS))) for ballot in (1000, 1001)]
+        calls = [encode_call(IncomingCall("n00000", 1, Prepare(ballot, VOTERS))) for ballot in (1000, 1001)]
         first = Deferred.fromCoroutine(decider.receive(calls[0]))
         self.run_for(CALL_TIME_MAX_S)
         first.addErrback(lambda _: None).cancel()
@@ -253,5 +253,5 @@ class ForgettingTests(StrictCluster):
         before, after = State(Generation(ERA_SIZE + 7), 7), State(Generation(2 * ERA_SIZE + 7), 7)
         assert state_at_start(EMPTY) is None
         assert state_at_start(replace(EMPTY, state=before)) is before
-        contents = replace(EMPTY, state=before, vote=vote_text("ab", Vote(Era(base=after))))
+        contents = replace(EMPTY, state=before, vote=vote_text("ab", Vote(Epoch(base=after))))
         assert state_at_start(contents) == after

@@ -207,7 +207,7 @@ class MetricsTests(SynchronousTestCase):
         """Show trouble of the journal, and the duration of its transactions."""
         assert of(scrape(WebNode()), "onevalue_journal_healthy") is None
         journal = SqliteLike()
-        journal.trouble = "the disk is full"
+        journal.problem = "the disk is full"
         samples = scrape(WebNode(journal))
         assert of(samples, "onevalue_journal_healthy") == 0
         assert of(samples, "onevalue_journal_failures_total") == 2
@@ -230,9 +230,9 @@ class MetricsTests(SynchronousTestCase):
         assert of(scrape(WebNode()), "onevalue_value_file_healthy") is None
         node = WebNode(options=["--value-file=/tmp/value"])
         [file] = [each for feature in node.features for each in feature.copies]
-        for trouble in (None, "the disk is full"):
-            file.trouble = trouble
-            assert of(scrape(node), "onevalue_value_file_healthy") == (trouble is None)
+        for problem in (None, "the disk is full"):
+            file.problem = problem
+            assert of(scrape(node), "onevalue_value_file_healthy") == (problem is None)
 
     def test_answers_count_by_route_and_status(self) -> None:
         """Count by the rule of the route: paths and methods that clients invent must not create series."""

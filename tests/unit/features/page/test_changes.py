@@ -3,17 +3,17 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.features.page.changes import DIFFERENCES_TOLD_MAX, PART_TOLD_MAX
-from onevalue.features.page.facts import (
+from onevalue.features.page.changes import DIFFERENCE_SIZE_MAX, DIFFERENCES_LISTED_MAX
+from onevalue.features.page.poll_schedule import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, Survey
+from onevalue.features.page.topics import (
     ANSWER_TIME_MAX_S,
     EVENTS_MAX,
-    HISTORY_TOLD_MAX,
+    HISTORY_SENT_MAX,
     TEXT_SHOWN_MAX,
-    Happenings,
+    RecentEvents,
     RecentStates,
 )
-from onevalue.features.page.survey import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, Survey
-from onevalue.health.node_status import Holding
+from onevalue.health.node_status import HostStatus
 from onevalue.store.state import State
 from tests.support.web_node import WebNode
 
@@ -46,7 +46,7 @@ class SpreadingTests(SynchronousTestCase):
 
     def hear(self, name: str, tag: str, at: float, held_s: float | None = None) -> None:
         """Let a host say at `at` for how long it has held a state."""
-        self.fleet.hear(name, Holding(tag, held_s=held_s), at)
+        self.fleet.hear(name, HostStatus(tag, held_s=held_s), at)
 
     def add(self, new: State, now: float, *, measured: bool = True) -> None:
         """Add a change that comes now."""
@@ -56,7 +56,7 @@ class SpreadingTests(SynchronousTestCase):
         """Return whether the newest change is not pending any more, with these hosts present."""
         return self.changes.settle([name for name in present if name != "n1"], now)
 
-    def spread(self) -> list[object]:
+    def replicator(self) -> list[object]:
         """Return the time that each change took, the newest first."""
         return [each["spread_s"] for each in self.changes.told()]
 
@@ -69,7 +69,7 @@ class SpreadingTests(SynchronousTestCase):
         assert self.changes.pending
         self.hear("n3", first.tag, 10.6, 0.35)
         assert self.settle(ALL)
-        assert self.spread() == [0.25]
+        assert self.replicator() == [0.25]
         assert not self.changes.pending
         assert not self.settle(ALL)
 
@@ -80,7 +80,7 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.settle(("n1", "n2"))
         self.hear("n2", state(1).tag, 12.5, 2.25)
         assert self.settle(("n1", "n2"))
-        assert self.spread() == [0.25]
+        assert self.replicator() == [0.25]
 
     def test_a_change_that_is_followed_by_another_before_that_is_not_measured(self) -> None:
         """Give up a pending change when the next one comes: members answer only for their newest state."""
@@ -89,7 +89,7 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.settle(("n1", "n2"))
         self.hear("n2", state(2).tag, 12.5, 0.25)
         assert self.settle(("n1", "n2"))
-        assert self.spread() == [0.25, None, None]
+        assert self.replicator() == [0.25, None, None]
 
     def test_the_origin_holds_what_it_wrote_and_is_asked_since_when(self) -> None:
         """Ask the origin too: the arrival here does not tell when the change began."""
@@ -99,7 +99,7 @@ class SpreadingTests(SynchronousTestCase):
         assert self.changes.pending
         self.hear("n2", written.tag, 10.5, 0.75)
         assert self.settle(("n1", "n2"))
-        assert self.spread() == [0.25]
+        assert self.replicator() == [0.25]
 
     def test_a_member_that_does_not_answer_is_not_awaited_for_ever(self) -> None:
         """Give up measuring after a time if a member does not answer. Keep waiting if one lacks the change."""
@@ -111,7 +111,7 @@ class SpreadingTests(SynchronousTestCase):
         assert not self.settle((*ALL, "n4"), end)
         assert self.settle(ALL, end)
         assert not self.changes.pending
-        assert self.spread() == [None]
+        assert self.replicator() == [None]
 
     def test_it_begins_where_the_change_was_first(self) -> None:
         """Measure from the first member that had the change, even if that is not this node."""
@@ -119,7 +119,7 @@ class SpreadingTests(SynchronousTestCase):
         self.hear("n2", state(1).tag, 10.5, 0.75)
         self.hear("n3", state(1).tag, 10.5, 0.6)
         self.settle(ALL)
-        assert self.spread() == [0.25]
+        assert self.replicator() == [0.25]
 
     def test_who_has_failed_is_not_waited_for(self) -> None:
         """Wait only for members that are present."""
@@ -137,7 +137,7 @@ class SpreadingTests(SynchronousTestCase):
         self.changes.clear()
         self.changes.remember([state(3), state(1), state(2)])
         assert not self.settle(("n1", "n2"))
-        assert self.spread() == [None, None, 0.25]
+        assert self.replicator() == [None, None, 0.25]
 
     def test_a_node_that_is_alone_measures_nothing(self) -> None:
         """Measure nothing on a node without other members."""
@@ -146,15 +146,15 @@ class SpreadingTests(SynchronousTestCase):
 
     def test_everything_is_bounded(self) -> None:
         """Bound the states and their differences."""
-        last = HISTORY_TOLD_MAX + 9
+        last = HISTORY_SENT_MAX + 9
         for generation in range(1, last + 1):
             self.add(state(generation, {f"m{n}": f"{generation}" + "é" * 500 for n in range(99)}), float(generation))
         told = listed(self.changes)
-        assert (len(told), told[0]["generation"]) == (HISTORY_TOLD_MAX, last)
+        assert (len(told), told[0]["generation"]) == (HISTORY_SENT_MAX, last)
         found = told[0]["differences"]
         assert isinstance(found, list)
-        assert (len(found), told[0]["differences_count"]) == (DIFFERENCES_TOLD_MAX, 99)
-        assert all(len(each["new"].encode()) <= PART_TOLD_MAX + len("…".encode()) for each in found)
+        assert (len(found), told[0]["differences_count"]) == (DIFFERENCES_LISTED_MAX, 99)
+        assert all(len(each["new"].encode()) <= DIFFERENCE_SIZE_MAX + len("…".encode()) for each in found)
 
 
 class HistoryTests(SynchronousTestCase):
@@ -182,7 +182,7 @@ class HistoryTests(SynchronousTestCase):
         [found] = told
         for side, letter in (("old", "a"), ("new", "b")):
             assert f"xx{letter}yy" in found[side]
-            assert len(found[side]) == PART_TOLD_MAX + 2
+            assert len(found[side]) == DIFFERENCE_SIZE_MAX + 2
 
 
 class SurveyTests(SynchronousTestCase):
@@ -226,7 +226,7 @@ class HappeningTests(SynchronousTestCase):
 
     def test_what_repeats_is_one_entry(self) -> None:
         """Count an event that repeats, and keep the time of the last one."""
-        ring = Happenings()
+        ring = RecentEvents()
         for wall_time in (1.0, 2.0, 3.0):
             ring.add("refuted", "n2 was told otherwise", wall_time)
         ring.add("failed", "member failed: n2", 4.0)
@@ -235,7 +235,7 @@ class HappeningTests(SynchronousTestCase):
 
     def test_it_is_bounded(self) -> None:
         """Bound the events and their texts."""
-        ring = Happenings()
+        ring = RecentEvents()
         for number in range(EVENTS_MAX + 5):
             ring.add("event", f"{number} " + "x" * 1000, 1.0)
         told = ring.told()

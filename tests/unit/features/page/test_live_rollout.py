@@ -7,13 +7,13 @@ from twisted.internet.defer import succeed
 
 from onevalue.common.members import QueryResult
 from onevalue.document.values import Value
-from onevalue.features.page.facts import VALUE_TOLD_SIZE_MAX
-from onevalue.features.page.lookout import BEAT_INTERVAL_S, PAUSE_S
-from onevalue.features.page.survey import ASK_PAUSE_S
+from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S
+from onevalue.features.page.poll_schedule import ASK_PAUSE_S
+from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
 from onevalue.store.reports import Report
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
-from tests.unit.features.page.test_lookout import LiveTestCase
+from tests.unit.features.page.test_live_feed import LiveTestCase
 
 OLD: Value = {"release": "v1.2"}
 NEXT: dict[str, Value] = {"release": "v1.3"}
@@ -40,7 +40,7 @@ class RolloutTests(LiveTestCase):
         assert state["rollout"] == rollout
 
     def test_of_large_values_only_the_differences_are_told(self) -> None:
-        large: dict[str, Value] = {"a": "x" * VALUE_TOLD_SIZE_MAX}
+        large: dict[str, Value] = {"a": "x" * VALUE_SENT_SIZE_MAX}
         state = self.told({**NEXT, **large}, staged(OLD, Stage(("n1",), {**NEXT, **large})))["state"]
         assert "text" not in state
         assert state["rollout"].keys() == {"on", "differences", "differences_count"}

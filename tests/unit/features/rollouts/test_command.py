@@ -4,12 +4,12 @@ import shlex
 from collections.abc import Mapping
 from typing import cast
 
-from onevalue.cli.verb import Exit
-from onevalue.client.answers import Place, reading_of
+from onevalue.cli.subcommand import Exit
 from onevalue.client.failover import Lost
+from onevalue.client.responses import HostIdentity, reading_of
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.rollouts.rolling import Rolling
+from onevalue.features.rollouts.rolling import RunningRollout
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source
@@ -22,16 +22,16 @@ NEXT = {"release": "v1.3"}
 
 
 class PlaceTests(CommandTestCase):
-    """`Place`, which all clients share."""
+    """`HostIdentity`, which all clients share."""
 
     def test_a_program_reads_for_the_host_of_the_first_node(self) -> None:
         """A node on another host must not change what the program reads."""
-        place, state = Place(), state_json(6, staged(dict(OLD), Stage(("n1",), NEXT)))
+        place, state = HostIdentity(), state_json(6, staged(dict(OLD), Stage(("n1",), NEXT)))
         assert place.read(reading_of({**state, "node": "n1"})).value == NEXT
         assert place.read(reading_of({**state, "node": "n2"})).value == NEXT
 
     def test_at_a_node_of_an_older_version_a_program_reads_the_old_value(self) -> None:
-        place = Place()
+        place = HostIdentity()
         found = place.read(reading_of(state_json(6, staged(dict(OLD), Stage(("n1",), NEXT)))))
         assert (place.host, found.value, found.document["value"]) == ("", OLD, OLD)
 
@@ -125,7 +125,7 @@ class RolloutTests(CommandTestCase):
         """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
         stages: list[tuple[str, ...]] = []
         self.members_answer(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
-        self.patch(Rolling, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
+        self.patch(RunningRollout, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
         return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
 
     def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
@@ -189,7 +189,7 @@ class RolloutTests(CommandTestCase):
         ]:
             assert right in self.run_("rollout", *words)[2]
         self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
-        self.patch(Rolling, "carry_out", lambda _: Exit.DONE)
+        self.patch(RunningRollout, "carry_out", lambda _: Exit.DONE)
         told = 'was the text "v1.2" and is a number now. For a text: onevalue rollout \'.release="2.0"\''
         err = self.run_("rollout", ".release=2.0", "--stages", "n1,100%", "--check", "true")[2]
         assert err == f"onevalue: this is rolled out, and .release {told}\n"

@@ -8,10 +8,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.heartbeat import Heartbeat
 from onevalue.client import http as wire
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Request
 from onevalue.client.nodes import Nodes
-from onevalue.store.heartbeats import FORGOTTEN_AFTER_S, SILENT_AFTER_S, STUCK_AFTER_S, Monitor, Progress
+from onevalue.client.responses import Response
+from onevalue.store.heartbeats import FORGOTTEN_AFTER_S, SILENT_AFTER_S, STUCK_AFTER_S, Progress, WatcherMonitor
 from tests.support.web_node import WebNode
 
 
@@ -21,7 +21,7 @@ class HeartbeatTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.now, self.tag = 0.0, "old"
         self.progress = Progress(lambda: self.now)
-        self.monitor = Monitor(lambda: self.now, lambda: self.tag)
+        self.monitor = WatcherMonitor(lambda: self.now, lambda: self.tag)
 
     def test_a_run_hangs_after_the_limit_unless_one_as_slow_has_succeeded(self) -> None:
         """The default limit adapts."""
@@ -64,9 +64,9 @@ class HeartbeatTests(SynchronousTestCase):
         """From its own thread."""
         sent = SimpleQueue[str]()
 
-        def exchange(_url: str, request: Request, *_: object) -> Answer:
+        def exchange(_url: str, request: Request, *_: object) -> Response:
             sent.put(json.loads(request.body or b"")["state"])
-            return Answer(200, None, b"{}")
+            return Response(200, None, b"{}")
 
         with patch.object(wire, "exchange", exchange):
             heartbeat = Heartbeat(Nodes(), "./apply.sh", self.progress)

@@ -10,19 +10,19 @@ from onevalue.document.values import canonical, tag_of
 from onevalue.features.rollouts.plan import (
     ANSWER_AGE_MAX_S,
     ANSWER_TIME_MAX_S,
-    Ask,
+    Abort,
     Begin,
-    Cluster,
     EmptyStageError,
     Finish,
+    MemberResponses,
     Observe,
+    QueryMembers,
+    RollBack,
     Step,
-    Stop,
-    TakeBack,
     plan,
     stages_of,
 )
-from onevalue.health.node_status import Holding
+from onevalue.health.node_status import HostStatus
 from onevalue.store.reports import Report
 from onevalue.store.state import ERA_SIZE
 
@@ -65,79 +65,79 @@ class PlanTests(SynchronousTestCase):
         self.steps: Generator[Step, Any, None] = plan([["a"], ["a", "b", "c"]], ["a", "b", "c"], dict(NEXT), ["a"])
         assert next(self.steps) == Begin(("a",))
 
-    def observe(self, tag: str = f"6-{HASH}", trouble: str | None = None) -> None:
+    def observe(self, tag: str = f"6-{HASH}", problem: str | None = None) -> None:
         """Begin a stage, whose state has this tag, and observe it."""
         assert self.steps.send(tag) == Observe()
-        assert self.steps.send(trouble) == Ask()
+        assert self.steps.send(problem) == QueryMembers()
 
-    def answer(self, answers: Mapping[str, Holding], left: tuple[str, ...] = ()) -> Step:
+    def answer(self, answers: Mapping[str, HostStatus], left: tuple[str, ...] = ()) -> Step:
         """Give the answers of the members, and return the next step."""
-        return self.steps.send(Cluster(self.now, answers, left))
+        return self.steps.send(MemberResponses(self.now, answers, left))
 
     def test_a_rollout_that_works_ends_on_all_hosts(self) -> None:
         works = Report(NEXT_TAG, ok=True)
         self.observe()
-        held = Holding(f"6-{HASH}", None)
-        assert self.answer({"a": Holding(held.tag, works), "b": held, "c": held}) == Begin(("a", "b", "c"))
+        held = HostStatus(f"6-{HASH}", None)
+        assert self.answer({"a": HostStatus(held.tag, works), "b": held, "c": held}) == Begin(("a", "b", "c"))
         self.observe(f"7-{HASH}")
-        held = Holding(f"7-{HASH}", None)
-        assert self.answer({"a": Holding(held.tag, works), "b": held, "c": held}) == Finish()
+        held = HostStatus(f"7-{HASH}", None)
+        assert self.answer({"a": HostStatus(held.tag, works), "b": held, "c": held}) == Finish()
 
     def test_silence_is_no_yes(self) -> None:
         """Take the change back if a new host of the stage does not say in time that it works with the value."""
-        held, old = Holding(f"6-{HASH}", None), Holding(f"5-{HASH}", None)
+        held, old = HostStatus(f"6-{HASH}", None), HostStatus(f"5-{HASH}", None)
         for first, why in (
             (None, "a does not answer"),
             (old, "a does not have the new value"),
             (held, "a has not reported that it works with the new value"),
-            (Holding(held.tag, Report(HASH, ok=True)), "a has not reported that it works with the new value"),
-            (Holding(held.tag, Report(NEXT_TAG, False, "no")), "a does not work with the new value"),
+            (HostStatus(held.tag, Report(HASH, ok=True)), "a has not reported that it works with the new value"),
+            (HostStatus(held.tag, Report(NEXT_TAG, False, "no")), "a does not work with the new value"),
         ):
             self.setUp()
             self.observe()
             others = {"b": held, "c": held, **({} if first is None else {"a": first})}
-            assert self.answer(others) == Ask()
+            assert self.answer(others) == QueryMembers()
             self.now += ANSWER_TIME_MAX_S
-            assert self.answer(others) == TakeBack(why)
+            assert self.answer(others) == RollBack(why)
 
     def test_while_other_hosts_are_silent_nothing_is_written(self) -> None:
         """A network is down. On its other side somebody may use a kill switch. Go on when the hosts are back."""
-        held = Holding(f"6-{HASH}", Report(NEXT_TAG, ok=True))
-        self.observe(trouble="./healthy.sh failed with status 1")
+        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        self.observe(problem="./healthy.sh failed with status 1")
         for _ in range(5):
             self.now += ANSWER_TIME_MAX_S
-            assert self.answer({"b": held}) == Ask(("c",))
-        assert self.answer({"a": held, "b": held, "c": held}) == TakeBack("./healthy.sh failed with status 1")
+            assert self.answer({"b": held}) == QueryMembers(("c",))
+        assert self.answer({"a": held, "b": held, "c": held}) == RollBack("./healthy.sh failed with status 1")
 
     def test_hosts_may_answer_one_after_the_other(self) -> None:
         """Any packet may get lost."""
-        held = Holding(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
         self.observe()
-        assert self.answer({"a": held, "c": held}) == Ask(("b",))
+        assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += ANSWER_AGE_MAX_S
         assert self.answer({"b": held}) == Begin(("a", "b", "c"))
 
     def test_an_old_answer_does_not_count(self) -> None:
         """Since then the host may have been cut off, with a kill switch."""
-        held = Holding(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
         self.observe()
-        assert self.answer({"a": held, "c": held}) == Ask(("b",))
+        assert self.answer({"a": held, "c": held}) == QueryMembers(("b",))
         self.now += ANSWER_AGE_MAX_S + 0.1
-        assert self.answer({"a": held, "b": held}) == Ask(("c",))
+        assert self.answer({"a": held, "b": held}) == QueryMembers(("c",))
 
     def test_hosts_that_have_left_are_not_waited_for(self) -> None:
-        held = Holding(f"6-{HASH}", Report(NEXT_TAG, ok=True))
+        held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
         self.observe()
         assert self.answer({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))
 
     def test_a_new_era_is_no_write(self) -> None:
         """Hosts hear of it one after the other, and all have the new value."""
-        before, after = (Holding(f"{era * ERA_SIZE + 6}-{HASH}", Report(NEXT_TAG, ok=True)) for era in (1, 3))
+        before, after = (HostStatus(f"{era * ERA_SIZE + 6}-{HASH}", Report(NEXT_TAG, ok=True)) for era in (1, 3))
         self.observe(before.tag)
         assert self.answer({"a": after, "b": before, "c": after}) == Begin(("a", "b", "c"))
         self.observe(f"{3 * ERA_SIZE + 7}-{HASH}")
-        assert self.answer({"a": Holding(f"{5 * ERA_SIZE + 8}-{HASH}", None)}) == Stop()
+        assert self.answer({"a": HostStatus(f"{5 * ERA_SIZE + 8}-{HASH}", None)}) == Abort()
 
     def test_after_the_write_of_somebody_else_nothing_more_is_written(self) -> None:
         self.observe()
-        assert self.answer({"b": Holding(f"7-{HASH}", None)}) == Stop()
+        assert self.answer({"b": HostStatus(f"7-{HASH}", None)}) == Abort()

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from unittest.mock import patch
 from urllib.parse import parse_qs
 
-from onevalue.client.answers import Answer
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
+from onevalue.client.responses import Response
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, canonical
 from onevalue.features.rollouts import writes
@@ -65,7 +65,7 @@ class DisturbedCase(CommandTestCase):
             self.end_commits()
         self.node.clock.advance(float(parse_qs(query).get("wait", ["0"])[0]))
         responses = wire.take_responses()
-        return Answer(responses[0].status, None, responses[0].body) if responses else Lost("no answer in time")
+        return Response(responses[0].status, None, responses[0].body) if responses else Lost("no answer in time")
 
     def end_commits(self) -> None:
         """Let the disk end all commits."""

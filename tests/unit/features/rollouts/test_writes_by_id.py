@@ -12,7 +12,7 @@ from onevalue.common.members import KEYS_TAG
 from onevalue.document.values import Value
 from onevalue.features.rollouts import writes_by_id
 from onevalue.features.rollouts.stages import end_rollout
-from onevalue.health.node_status import encode_holding
+from onevalue.health.node_status import encode_host_status
 from onevalue.store.reports import Report
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -37,7 +37,7 @@ class ByIdTests(DisturbedCase):
         if request.path == "/v1/query":
             applied = self.node.applied
             works = None if applied.verdict is None else applied.verdict.ok
-            holding = encode_holding(
+            holding = encode_host_status(
                 self.node.store.current, learning=False, held_s=0.0, rollout=applied.rollout_id, works=works
             )
             return answer(200, {"answers": [{"from": "n1", "payload": holding.decode()}]})

@@ -11,7 +11,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import LocalProtocolError
-from onevalue.features.serf_rpc.log_monitor import LINE_LENGTH_MAX, LINES_MAX, Monitor
+from onevalue.features.serf_rpc.log_monitor import LINE_LENGTH_MAX, LINES_MAX, LogMonitor
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.rpc import ErrorText
 from tests.support.rpc_node import RpcTestCase
@@ -34,7 +34,7 @@ class MonitorTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.reactor = ThreadReactor()
-        self.monitor = Monitor(self.reactor)
+        self.monitor = LogMonitor(self.reactor)
         self.log = Logger("onevalue.test", observer=self.monitor)
         self.told: list[str] = []
 

@@ -4,7 +4,7 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.health.checks import Observed
+from onevalue.health.checks import ObservedProblem
 from tests.support.task_voters import TaskCluster
 
 
@@ -33,7 +33,7 @@ class TaskHealthTests(SynchronousTestCase):
         self.cluster.start("n3", ["n1"])
         self.cluster.wait(15)
         [problem] = self.cluster.nodes["n1"].problems()
-        assert (type(problem), problem.here) == (Observed, False)
+        assert (type(problem), problem.here) == (ObservedProblem, False)
 
     def test_a_nearly_full_list_is_reported_until_tasks_expire(self) -> None:
         """Before any task is refused."""

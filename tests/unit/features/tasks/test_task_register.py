@@ -13,16 +13,16 @@ from onevalue.features.tasks.register import (
     UNENDED_KEEP_MIN_S,
     Document,
     RefusedTaskError,
-    Request,
     Run,
+    TaskRequest,
     decide,
 )
 
 ONE, OTHER = "0" * 12, "1" * 12
-BEGIN = Request("begin", "migrate", ONE)
+BEGIN = TaskRequest("begin", "migrate", ONE)
 
 
-def played(*requests: Request, host: str = "web-1") -> Document:
+def played(*requests: TaskRequest, host: str = "web-1") -> Document:
     """Return the document after some requests, one each second."""
     document: Document = {}
     for now, request in enumerate(requests, 100):
@@ -44,27 +44,27 @@ class RegisterTests(SynchronousTestCase):
         """A later request changes nothing, and neither does the same one again."""
         document = played(BEGIN)
         assert last(document) == Run("web-1", ONE, 100, 100)
-        for request in (BEGIN, replace(BEGIN, run=OTHER), Request("look", "migrate")):
+        for request in (BEGIN, replace(BEGIN, run=OTHER), TaskRequest("look", "migrate")):
             assert decide(document, request, "web-2", 101) is document
 
     def test_only_the_host_that_runs_a_task_reports_on_it(self) -> None:
         """A report that comes too late changes nothing."""
-        document = played(BEGIN, Request("live", "migrate", ONE), Request("end", "migrate", ONE, status=3))
+        document = played(BEGIN, TaskRequest("live", "migrate", ONE), TaskRequest("end", "migrate", ONE, status=3))
         assert last(document) == Run("web-1", ONE, 100, 102, 3)
         for do in ("live", "end"):
-            assert decide(played(BEGIN), Request(do, "migrate", OTHER), "web-2", 103) == played(BEGIN)
-            assert decide(document, Request(do, "migrate", ONE), "web-1", 103) is document
+            assert decide(played(BEGIN), TaskRequest(do, "migrate", OTHER), "web-2", 103) == played(BEGIN)
+            assert decide(document, TaskRequest(do, "migrate", ONE), "web-1", 103) is document
 
     def test_others_see_that_a_host_lives_whose_clock_was_set_back(self) -> None:
         """Each report changes the document."""
-        assert last(decide(played(BEGIN), Request("live", "migrate", ONE), "web-1", 7)).heard == 101
+        assert last(decide(played(BEGIN), TaskRequest("live", "migrate", ONE), "web-1", 7)).heard == 101
 
     def test_a_run_is_replaced_only_by_who_has_seen_it(self) -> None:
         """And never one that did its work."""
         for status, may in ((None, True), (3, True), (0, False)):
             document = played(BEGIN)
             if status is not None:
-                document = decide(document, Request("end", "migrate", ONE, status=status), "web-1", 101)
+                document = decide(document, TaskRequest("end", "migrate", ONE, status=status), "web-1", 101)
             again = replace(BEGIN, run=OTHER, over=ONE)
             assert (last(decide(document, again, "web-2", 102)).run == OTHER) is may
             assert last(decide(document, replace(again, over="2" * 12), "web-2", 102)).run == ONE
@@ -77,8 +77,8 @@ class RegisterTests(SynchronousTestCase):
     def test_a_task_is_forgotten_by_who_has_seen_its_last_run(self) -> None:
         """Then it may run once more."""
         document = played(BEGIN)
-        assert decide(document, Request("forget", "migrate", over=OTHER), "web-2", 101) is document
-        assert decide(document, Request("forget", "migrate", over=ONE), "web-2", 101) == {}
+        assert decide(document, TaskRequest("forget", "migrate", over=OTHER), "web-2", 101) is document
+        assert decide(document, TaskRequest("forget", "migrate", over=ONE), "web-2", 101) == {}
 
     def test_a_new_task_is_refused_if_there_are_too_many(self) -> None:
         """Those that are there go on. A thousand fit, if each is named by a commit."""
@@ -86,15 +86,15 @@ class RegisterTests(SynchronousTestCase):
         for number in range(TASKS_MAX):
             host = f"web-{number:04}.eu.example.com"
             document = decide(
-                document, Request("begin", f"migrate-{number:040x}", f"{number:012x}"), host, 1_700_000_000
+                document, TaskRequest("begin", f"migrate-{number:040x}", f"{number:012x}"), host, 1_700_000_000
             )
         assert len(canonical(dict(document))) <= VALUE_SIZE_MAX
         with pytest.raises(RefusedTaskError, match="--forget"):
             decide(document, BEGIN, "web-1", 1_700_000_000)
         name = f"migrate-{7:040x}"
-        ended = decide(document, Request("end", name, f"{7:012x}", status=1), "web-1", 1_700_000_009)
+        ended = decide(document, TaskRequest("end", name, f"{7:012x}", status=1), "web-1", 1_700_000_009)
         assert len(canonical(dict(ended))) <= VALUE_SIZE_MAX
-        smaller = decide(ended, Request("forget", name, over=f"{7:012x}"), "web-1", 1_700_000_010)
+        smaller = decide(ended, TaskRequest("forget", name, over=f"{7:012x}"), "web-1", 1_700_000_010)
         assert Run.of(decide(smaller, BEGIN, "web-1", 1_700_000_011), "migrate") is not None
 
     def test_long_names_are_refused_when_the_document_is_full(self) -> None:
@@ -103,7 +103,9 @@ class RegisterTests(SynchronousTestCase):
         size = 0
         with contextlib.suppress(RefusedTaskError):
             for size in range(TASKS_MAX):
-                document = decide(document, Request("begin", f"{size:064}", f"{size:012x}"), "h" * 100, 1_700_000_000)
+                document = decide(
+                    document, TaskRequest("begin", f"{size:064}", f"{size:012x}"), "h" * 100, 1_700_000_000
+                )
         assert 0 < size < TASKS_MAX - 1
         assert len(canonical(dict(document))) <= VALUE_SIZE_MAX
 
@@ -113,7 +115,7 @@ class RetentionTests(SynchronousTestCase):
 
     def test_a_task_runs_again_after_its_retention(self) -> None:
         """It counts from the end of the run."""
-        document = played(replace(BEGIN, keep=60), Request("end", "migrate", ONE))
+        document = played(replace(BEGIN, keep=60), TaskRequest("end", "migrate", ONE))
         assert decide(document, replace(BEGIN, run=OTHER), "web-2", 161) is document
         assert last(decide(document, replace(BEGIN, run=OTHER), "web-2", 162)).run == OTHER
 

@@ -6,7 +6,7 @@ from typing import Any, cast
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.tasks.register import TASKS_MAX, Document, Request, Run, decide
+from onevalue.features.tasks.register import TASKS_MAX, Document, Run, TaskRequest, decide
 from onevalue.features.tasks.routes import ROUTE, TaskRoutes
 from onevalue.features.tasks.service import Tasks
 from onevalue.node.feature import Feature
@@ -21,7 +21,7 @@ class OneVoter:
     def __init__(self) -> None:
         self.document: Document = {}
 
-    async def ask(self, request: Request) -> Run | None:
+    async def ask(self, request: TaskRequest) -> Run | None:
         """See Tasks."""
         self.document = decide(self.document, request, "web-1", 100 + len(self.document))
         return Run.of(self.document, request.name)

@@ -55,7 +55,7 @@ class AskingTests(EngineTestCase):
         for _ in range(REQUESTS_MAX + 10):
             self.engine.send_value_event(b"{}", [])
         assert len(lines) == 1 + 10
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_a_user_event_is_sent_or_refused(self) -> None:
         """Fail with the agent's own words."""
@@ -134,7 +134,7 @@ class AskingTests(EngineTestCase):
         asked.cancel()
         self.failureResultOf(asked, CancelledError)
         self.say(("n2", b"", rpc.RESPONSE), ("", b"", rpc.DONE))
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_queries_have_a_bound(self) -> None:
         """Allow QUERIES_MAX queries at once."""

@@ -52,7 +52,7 @@ class MeetingTests(EngineTestCase):
         self.agent.tags_max = 2
         self.start()
         assert self.engine.members()[0].tags == {"role": "web", "http": "http:8080"}
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
         self.wait(TAG_PATIENCE_S + 2 * POLL_S)
         assert len(self.agent.bodies("tags")) == 2, "it is not asked again and again"
 
@@ -76,27 +76,27 @@ class MeetingTests(EngineTestCase):
         self.agent.errors["tags"] = "Encoded length of tags exceeds limit of 512 bytes"
         self.engine.startService()
         self.turn()
-        assert "does not take the tag http (Encoded length" in str(self.engine.trouble())
+        assert "does not take the tag http (Encoded length" in str(self.engine.problem())
         assert self.engine.figures().agent_connected
         assert len(self.engine.members()) == 3
         assert len(self.lines("agent-away")) == 1
         self.wait(TAG_PATIENCE_S)
         del self.agent.errors["tags"]
         self.wait(TAG_PATIENCE_S + POLL_S)
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
         assert self.engine.members()[0].tags["http"] == "http:8080"
 
     def test_another_node_with_the_same_agent_is_told(self) -> None:
         """Report that another node changes the tag, after CONTESTED_MAX changes."""
         self.start()
         for _ in range(CONTESTED_MAX):
-            assert self.engine.trouble() is None
+            assert self.engine.problem() is None
             self.agent.members[0] = agent_member("n1", 1, http="http:9999")
             self.agent.wire.record("stream", rpc.StreamRecord("member-update", (self.agent.members[0],)))
             self.wait(TAG_PATIENCE_S + 2 * POLL_S)
-        assert "has another node the same agent?" in str(self.engine.trouble())
+        assert "has another node the same agent?" in str(self.engine.problem())
         self.wait(90)
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_what_the_agent_leaves_open_is_told(self) -> None:
         """Report gossip without encryption, but nothing before that is known."""
@@ -132,27 +132,27 @@ class MeetingTests(EngineTestCase):
         self.engine = self.make(auth_file=self.file("wrong"))
         self.engine.startService()
         self.turn()
-        assert f"{rpc.ErrorText.INVALID_TOKEN}: put the agent's rpc_auth into" in str(self.engine.trouble())
+        assert f"{rpc.ErrorText.INVALID_TOKEN}: put the agent's rpc_auth into" in str(self.engine.problem())
         self.file("\n")
         self.wait(PAUSE_MAX_S)
-        assert "has no key in its first line" in str(self.engine.trouble())
+        assert "has no key in its first line" in str(self.engine.problem())
         self.file("secret")
         self.wait(PAUSE_MAX_S)
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_a_key_that_is_missing_is_told(self) -> None:
         """Report the agent's own words, and the option to use."""
         self.agent.auth_key = "secret"
         self.engine.startService()
         self.turn()
-        assert f"{rpc.ErrorText.AUTHENTICATION_REQUIRED}: put the agent's rpc_auth into" in str(self.engine.trouble())
+        assert f"{rpc.ErrorText.AUTHENTICATION_REQUIRED}: put the agent's rpc_auth into" in str(self.engine.problem())
 
     def test_the_agent_of_another_host_is_refused(self) -> None:
         """Take nothing from an agent of another name, and say which --name would fit."""
         self.agent.name = "n2"
         self.engine.startService()
         self.turn()
-        assert "start this node with --name n2" in str(self.engine.trouble())
+        assert "start this node with --name n2" in str(self.engine.problem())
         assert self.statuses() == {"n1": Status.ALIVE}
         assert self.agent.bodies("tags") == []
         assert self.engine.clocks() == (0, 0, 0)
@@ -244,7 +244,7 @@ class ChangeTests(EngineTestCase):
         self.agent.errors["respond"] = rpc.ErrorText.NO_SUCH_QUERY
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.QUERY, query_id=1, name="onevalue"))
         self.turn()
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_what_an_event_missed_is_found_out(self) -> None:
         """List the members again when the agent's counts differ."""
@@ -295,5 +295,5 @@ class ChangeTests(EngineTestCase):
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.USER, name="deploy"))
         self.turn()
         assert len(self.events) == 1
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1

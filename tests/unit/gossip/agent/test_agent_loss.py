@@ -2,7 +2,7 @@
 
 from onevalue.common.errors import AwayError
 from onevalue.common.members import QueryRequest, Status
-from onevalue.common.observers import HAPPENINGS_PER_TURN
+from onevalue.common.observers import MEMBER_EVENTS_PER_TURN
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import CONNECT_TIME_MAX_S, LARGE, PAUSE_MAX_S, PAUSE_MIN_S, REQUEST_TIME_MAX_S
 from onevalue.gossip.agent.engine import POLL_S, STOP_TIME_MAX_S
@@ -19,10 +19,10 @@ class LossTests(EngineTestCase):
         self.agent.up = False
         self.engine.startService()
         self.wait(60)
-        assert "refused" in str(self.engine.trouble())
+        assert "refused" in str(self.engine.problem())
         self.agent.up = True
         self.wait(PAUSE_MAX_S + PAUSE_MIN_S)
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_the_members_last_known_stay(self) -> None:
         """Keep the members, so that anti-entropy goes on, and report the trouble."""
@@ -31,7 +31,7 @@ class LossTests(EngineTestCase):
         self.agent.wire.end()
         self.wait(5)
         assert self.statuses() == {"n1": Status.ALIVE, "n2": Status.ALIVE, "n3": Status.FAILED}
-        assert "is away" in str(self.engine.trouble())
+        assert "is away" in str(self.engine.problem())
         assert "is away" in self.lines("agent-away")[-1]
         assert self.engine.status()["connected"] is False
         assert self.engine.figures().agent_connected is False
@@ -42,7 +42,7 @@ class LossTests(EngineTestCase):
         self.agent.up = False
         self.agent.wire.end()
         self.turn()
-        assert self.engine.trouble() is not None
+        assert self.engine.problem() is not None
 
     def test_an_agent_that_comes_back_is_met_anew(self) -> None:
         """List its members, set the tag and follow its events again."""
@@ -62,21 +62,21 @@ class LossTests(EngineTestCase):
         self.agent.silent = ["stats"]
         wire = self.agent.wire
         self.wait(POLL_S + REQUEST_TIME_MAX_S + 1)
-        assert "has not answered stats" in str(self.engine.trouble())
+        assert "has not answered stats" in str(self.engine.problem())
         assert not wire.open
         self.agent.silent = []
         self.wait(REQUEST_TIME_MAX_S + PAUSE_MAX_S)  # the attempt under way hangs too
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_a_connection_that_is_never_made_is_given_up(self) -> None:
         """Give up after CONNECT_TIME_MAX_S, and try again."""
         self.agent.hangs = True
         self.engine.startService()
         self.wait(CONNECT_TIME_MAX_S + 1)
-        assert "cannot connect" in str(self.engine.trouble())
+        assert "cannot connect" in str(self.engine.problem())
         self.agent.hangs = False
         self.wait(PAUSE_MAX_S + 1)
-        assert self.engine.trouble() is None
+        assert self.engine.problem() is None
 
     def test_it_stops_while_a_connection_is_being_made(self) -> None:
         """Stop cleanly, whatever error the endpoint raises."""
@@ -94,7 +94,7 @@ class LossTests(EngineTestCase):
             self.agent.up = False
             self.agent.wire.send(nonsense)
             self.turn()
-            assert "does not speak as an agent does" in str(self.engine.trouble())
+            assert "does not speak as an agent does" in str(self.engine.problem())
             self.agent.up = True
             self.wait(PAUSE_MAX_S + 1)
 
@@ -105,7 +105,7 @@ class LossTests(EngineTestCase):
         bad = rpc.RpcMember("n9", b"xyz", 1, {}, "alive", 1, 5, 2, 2, 5, 5)
         self.agent.wire.record("stream", rpc.StreamRecord("member-join", (bad,)))
         self.turn()
-        assert "'n9' without an address" in str(self.engine.trouble())
+        assert "'n9' without an address" in str(self.engine.problem())
         assert len(self.engine.members()) == 3
 
     def test_a_large_record_that_means_nothing_ends_the_connection_too(self) -> None:
@@ -117,7 +117,7 @@ class LossTests(EngineTestCase):
         self.turn()
         assert self.reactor.pool.run() == 1
         self.turn()
-        assert "'n9' without an address" in str(self.engine.trouble())
+        assert "'n9' without an address" in str(self.engine.problem())
         assert len(self.engine.members()) == 3
 
     def test_a_query_ends_with_its_connection_whatever_the_reason_was_before(self) -> None:
@@ -126,15 +126,15 @@ class LossTests(EngineTestCase):
         self.agent.silent = ["members"]
         self.agent.wire.end()
         self.wait(REQUEST_TIME_MAX_S + 3)
-        before = str(self.engine.trouble())
+        before = str(self.engine.problem())
         self.wait(REQUEST_TIME_MAX_S / 2)
         asked = self.engine.query(QueryRequest("uptime"))
         self.wait(REQUEST_TIME_MAX_S)
-        assert str(self.engine.trouble()) == before
+        assert str(self.engine.problem()) == before
         self.failureResultOf(asked, AwayError)
 
     def test_of_hundreds_of_members_at_once_not_all_are_told_in_words(self) -> None:
-        """Know all members, but describe only HAPPENINGS_PER_TURN."""
+        """Know all members, but describe only MEMBER_EVENTS_PER_TURN."""
         self.start()
         many = tuple(agent_member(f"m{n:04}", 9) for n in range(300))
         self.agent.wire.record("stream", rpc.StreamRecord("member-join", many))
@@ -142,7 +142,7 @@ class LossTests(EngineTestCase):
         self.reactor.pool.run()
         self.turn()
         assert len(self.engine.members()) == 303
-        assert len(self.lines("joined")) == HAPPENINGS_PER_TURN
+        assert len(self.lines("joined")) == MEMBER_EVENTS_PER_TURN
 
     def test_many_members_are_read_in_a_thread(self) -> None:
         """Handle what comes after a large list only after the list."""

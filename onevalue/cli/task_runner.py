@@ -1,0 +1,173 @@
+"""Carry out the steps of `client/task_attempt.py` with real nodes, processes and signals."""
+
+import errno
+import os
+import signal
+import time
+from collections.abc import Generator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, TextIO
+
+from onevalue.cli.exec_errors import NOT_FOUND, missing_env_interpreter, why_not_begun
+from onevalue.cli.process_tree import TERMINATING, USER_DEFINED, ProcessTree, signals
+from onevalue.cli.program_runner import EndedError, handling, not_ignored
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import document_of
+from onevalue.client.task_attempt import (
+    LIVE_INTERVAL_S,
+    Fault,
+    Pause,
+    Print,
+    SendRequest,
+    Start,
+    Step,
+    TaskAttempt,
+    Wait,
+)
+from onevalue.common.errors import ClientError, RemoteProtocolError, UnreachableError
+
+ROUTE = "/v1/tasks"
+
+CANNOT_RUN = 126
+"""Exit status of shells if the system refuses to run a program."""
+
+SIGNAL_BASE = 128
+"""Shells report death by a signal as this plus the signal's number."""
+
+
+class TaskRunner:
+    """Carries out the steps of a turn.
+
+    Args:
+        nodes: the nodes to ask.
+        command: to run.
+        err: for people.
+    """
+
+    def __init__(self, nodes: Nodes, command: Sequence[str], err: TextIO) -> None:
+        self._nodes = nodes
+        self._command = command
+        self._err = err
+        self._tree: ProcessTree | None = None
+        self._received: list[int] = []
+        self._interruptible = False  # a signal raises EndedError
+        self._withdrawing = self._named_lingering = False
+
+    def run(self, turn: TaskAttempt) -> int:
+        """Run the task or wait for it, and return the exit status. After Ctrl-C, die of SIGINT as the command did."""
+        handlers: dict[signal.Signals, Any] = {
+            **dict.fromkeys(not_ignored(*TERMINATING, *USER_DEFINED), self._on_signal),
+            **dict.fromkeys(signals("SIGCHLD"), signal.SIG_DFL),  # if it is ignored, exit statuses are lost
+        }
+        with handling(handlers):
+            try:
+                status = self.play(turn.play())
+            except EndedError:
+                status = SIGNAL_BASE + self._received[0]
+                self._withdrawing = True
+                with suppress(EndedError):  # a second Ctrl-C
+                    self.play(turn.withdraw())
+            finally:
+                if self._tree is not None:
+                    self._tree.close()
+        if status == SIGNAL_BASE + signal.SIGINT and signal.SIGINT in self._received:
+            die_of_sigint()
+        return status
+
+    def play(self, steps: Generator[Step, Any, int]) -> int:
+        """Carry out all steps, and return the exit status."""
+        result: Any = None
+        while True:
+            try:
+                step = steps.send(result)
+            except StopIteration as end:
+                status: int = end.value
+                return status
+            self._interruptible = self._tree is None and not isinstance(step, Start)
+            try:
+                if self._received and self._tree is None and not self._withdrawing:
+                    raise EndedError
+                result = self._carry_out(step)
+            finally:
+                self._interruptible = False
+
+    def _on_signal(self, number: int, _frame: object) -> None:
+        self._received.append(number)
+        if self._tree is not None:
+            self._tree.receive(number)
+        elif self._interruptible and (not self._withdrawing or number == signal.SIGINT):
+            self._interruptible = False
+            raise EndedError
+
+    def _carry_out(self, step: Step) -> Any:
+        match step:
+            case SendRequest(request):
+                return self._ask(request)
+            case Pause(seconds):
+                time.sleep(seconds)
+            case Print(sentence):
+                self._say(sentence)
+            case Start():
+                return self._start()
+            case Wait(seconds):
+                return self._status_within(seconds)
+        return None
+
+    def _say(self, sentence: str) -> None:
+        with suppress(OSError):  # the terminal is gone, but the end of the task must still be recorded
+            self._err.write(f"onevalue: {sentence}\n")
+            self._err.flush()
+
+    def _ask(self, request: Mapping[str, Any]) -> Any:
+        """Return the task in the answer of a node, or why there is none."""
+        # A report must not keep this command from hearing of the end of its own child.
+        quick = self._withdrawing or request["do"] == "live"
+        nodes = replace(self._nodes, timeout_s=min(self._nodes.timeout_s, LIVE_INTERVAL_S)) if quick else self._nodes
+        try:
+            return document_of(nodes.ask(ROUTE, request)).get("task")
+        except UnreachableError as error:
+            refusals = str(error).count(os.strerror(errno.ECONNREFUSED))
+            return Fault(str(error), unsent=refusals == len(nodes.urls))
+        except (ClientError, RemoteProtocolError) as error:
+            return Fault(why_refused(error), final=True)
+
+    def _start(self) -> int | None:
+        """Start the command. Return an exit status if it cannot be started."""
+        if (missing := missing_env_interpreter(self._command[0])) is not None:
+            self._say(missing)
+            return NOT_FOUND
+        try:
+            tree = ProcessTree(self._command)
+        except OSError as error:
+            self._say(why_not_begun(self._command[0], error))
+            return NOT_FOUND if isinstance(error, FileNotFoundError) else CANNOT_RUN
+        self._tree = tree
+        for number in self._received:  # they came while the command started
+            tree.receive(number, before_start=True)
+        return None
+
+    def _status_within(self, seconds: float) -> int | None:
+        """Return the exit status of the command as shells give it; None if it still runs after this time."""
+        assert self._tree is not None, "it has started"
+        status = self._tree.wait(seconds)
+        if self._tree.lingering and not self._named_lingering:
+            self._named_lingering = True
+            pids = ", ".join(map(str, self._tree.lingering))
+            self._say(f"{self._command[0]} has ended; waiting for the processes that it started: {pids}")
+        return status if status is None or status >= 0 else SIGNAL_BASE - status
+
+
+def die_of_sigint() -> None:
+    """End this process by SIGINT. A shell leaves its loop only then; after exit status 130 it would go on."""
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
+    signal.raise_signal(signal.SIGINT)
+
+
+def why_refused(error: Exception) -> str:
+    """Return why a node does not answer, and what to do."""
+    if isinstance(error, ClientError) and error.status == 404:
+        return "the node has no task voters: start all nodes with --task-voters (a single node may name itself)"
+    if isinstance(error, ClientError) and "unknown field 'keep'" in str(error):
+        return "the node is too old for --keep: upgrade it"
+    return str(error)

@@ -1,0 +1,57 @@
+"""Temporary overrides: the option `--for`, and the messages about TTLs."""
+
+import argparse
+from collections.abc import Sequence
+
+from onevalue.cli.subcommand import cell, json_text, seconds, utc, within
+from onevalue.cli.terminal import span
+from onevalue.client.responses import Document
+from onevalue.common.limits import FOR_MAX_S, FOR_MIN_S
+
+KEYS_NAMED_MAX = 3
+"""Keys that one message names."""
+
+_CHANGES = {
+    "started": "TTL set for {}",
+    "extended": "TTL extended for {}",
+    "shortened": "TTL shortened for {}",
+    "made_permanent": "override of {} made permanent",
+    "ended": "override of {} ended",
+}
+
+
+def add_for_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option `--for`."""
+    parser.add_argument(
+        "--for",
+        dest="for_s",
+        type=within(seconds, FOR_MIN_S, FOR_MAX_S),
+        metavar="TIME",
+        help="revert the change after this time (90s, 10m, 1h, 3d); repeat the command to set a new deadline",
+    )
+
+
+def lines_of(temporary: Sequence[Document], now: float) -> list[str]:
+    """Return a line for each part that goes back by itself."""
+    lines = []
+    for each in temporary:
+        until, author, origin = (each.get(name) for name in ("until", "author", "origin"))
+        if isinstance(until, int | float):
+            back = f"goes back to {cell(json_text(each['back']))}" if "back" in each else "goes away"
+            when = f"at {utc(until)} (in {span(until - now)})" if until > now else "now"
+            lines.append(f"{cell(each.get('path'))} {back} {when}, as {cell(author or origin)} wanted")
+    return lines
+
+
+def timer_lines(timers: Sequence[Document]) -> list[str]:
+    """Describe the field `timers` of a write or an undo, with one line for all keys that share an outcome."""
+    outcomes: dict[tuple[str, str], list[str]] = {}
+    for each in timers:
+        deadline = f": expires at {utc(each['until'])} (in {span(each.get('for_s'))})" if "until" in each else ""
+        template = _CHANGES.get(str(each.get("change")), "TTL changed for {}")
+        outcomes.setdefault((template, deadline), []).append(cell(each.get("path")))
+    lines = []
+    for (template, deadline), paths in outcomes.items():
+        more = " and other keys" if len(paths) > KEYS_NAMED_MAX else ""
+        lines.append(template.format(", ".join(paths[:KEYS_NAMED_MAX]) + more) + deadline)
+    return lines

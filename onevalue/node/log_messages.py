@@ -1,0 +1,258 @@
+"""What a node tells people about itself: in the log, on the live page, in `/v1/status` and to systemd."""
+
+import re
+from collections.abc import Callable, Sequence
+from functools import partial
+from socket import gethostname
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from onevalue import __version__
+from onevalue.common.addresses import is_loopback
+from onevalue.common.data_directory import left_beside
+from onevalue.common.logs import LimitedLog, shown
+from onevalue.common.membership import IMembership
+from onevalue.common.services import RepeatingService
+from onevalue.common.types import host_port
+from onevalue.document.paths import (
+    Path,
+    changed_paths,
+    command_for,
+    path_text,
+    text_at,
+)
+from onevalue.document.values import Value
+from onevalue.gossip.wire.encryption import Envelope
+from onevalue.node.config import NodeConfig
+from onevalue.node.options import default_name
+from onevalue.store.crdt.attribution import ResolvedConflict, credits_between, is_credited_to, overruled
+from onevalue.store.crdt.merging import is_doubtful
+from onevalue.store.crdt.stamps import Stamp
+from onevalue.store.journal.sqlite_file import FILE_NAME
+from onevalue.store.reports import EVERYWHERE, step_between
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Change, Source, Store
+from onevalue.store.timer_changes import timer_changes
+
+TARGETS_SHOWN_MAX = 20
+"""Join addresses that the first line of the log names."""
+
+MEMBERS_SHOWN_MAX = 20
+"""Members that a debug line names. Of a larger cluster it gives the number of the others."""
+
+CHANGES_LOGGED_MAX = 20
+"""Changes of the value that the log tells in one period; the history has them all."""
+
+CHANGES_PERIOD_S = 60.0
+"""Length of that period."""
+
+CONTAINER_ID = re.compile("[0-9a-f]{12}")
+
+_LOG = Logger(namespace="onevalue")
+
+
+def exposure(config: NodeConfig, envelope: Envelope) -> list[str]:
+    """Return a sentence for each thing that other hosts can use or read without a key, except HTTP.
+
+    Args:
+        config: the options of the node.
+        envelope: the present keys of the cluster.
+    """
+    is_open = not is_loopback(config.bind[0])
+    where = f"gossip on {host_port(*config.bind)}"
+    sentences = []
+    if is_open and envelope.keyring is None:
+        alike = "is neither encrypted nor authenticated: whoever reaches it can join"
+        sentences.append(f"{where} (UDP and TCP) {alike}. `onevalue init` makes the key that closes it")
+    elif is_open and not envelope.requires_encryption:
+        sentences.append(f"{where} takes what is not encrypted too, until --verify-incoming is yes")
+    elif is_open and not envelope.encrypts:
+        sentences.append(f"{where} is sent unencrypted, until --verify-outgoing is yes")
+    return sentences
+
+
+def renamed(config: NodeConfig) -> list[str]:
+    """Return a sentence if this host seems to have got another name, so that its node begins with an empty folder.
+
+    Call this before the journal is opened.
+    """
+    folder = config.data_dir
+    if folder is None or not folder.name == config.name == default_name(config.advertise[1]):
+        return []  # somebody has chosen the name or the folder
+    other = None if (folder / FILE_NAME).exists() else left_beside(folder, FILE_NAME)
+    if other is None or other.name.startswith(gethostname()):  # a node of this host that has another port
+        return []
+    remedy = f"If this host was called {other.name} before, `--data-dir {other}` goes on with its value and history"
+    return [f"{folder} is new, and this node begins without a value. {remedy}"]
+
+
+def named_by_container(config: NodeConfig) -> list[str]:
+    """Return a sentence if this node of a cluster has the name that Docker gives to a container: its id."""
+    if not config.join or config.name != default_name(config.advertise[1]) or not CONTAINER_ID.fullmatch(gethostname()):
+        return []
+    why = "the next container will have another one, and the other hosts miss this one"
+    return [f"the name {config.name} looks like the id of a container: {why}. Give the node a --name (ONEVALUE_NAME)"]
+
+
+def warn(sentences: Sequence[str]) -> None:
+    """Write a warning for each sentence to the log."""
+    for sentence in sentences:
+        _LOG.warn("{sentence}", sentence=sentence)
+
+
+def _reached(config: NodeConfig) -> str:
+    if config.finds_address and is_loopback(config.advertise[0]):
+        return "without a way to other hosts yet"
+    return f"reached at {host_port(*config.advertise)}"
+
+
+def log_start(config: NodeConfig, targets: Sequence[str], state: State) -> None:
+    """Log who this node is, what it holds, and whom it joins."""
+    agent = None if config.agent is None else host_port(*config.agent)
+    _LOG.info(
+        "OneValue {version}: {name}, {member}, holds {value} at generation {generation}, keeps it {where}{joins}",
+        version=__version__,
+        name=config.name,
+        member=_reached(config) if agent is None else f"a member by the Serf agent at {agent}",
+        value=shown(state.text.decode()),
+        generation=state.generation,
+        where="nowhere (--no-journal)" if config.data_dir is None else f"in {config.data_dir.absolute()}",
+        joins="" if agent else f", and joins {', '.join(targets[:TARGETS_SHOWN_MAX]) or 'nobody'}",
+    )
+
+
+_MEETINGS = {Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY, Source.JOIN}
+"""Sources of states that may not follow from that of this node."""
+
+
+class ChangeLogger:
+    """Write a line to the log for each change of the value: who changed what, and why.
+
+    Args:
+        store: observed.
+        seconds: returns the seconds of the reactor.
+    """
+
+    def __init__(self, store: Store, seconds: Callable[[], float]) -> None:
+        self._lines = LimitedLog(_LOG, seconds, CHANGES_LOGGED_MAX, CHANGES_PERIOD_S)
+        self._losses = LimitedLog(_LOG, seconds)  # many changes must not hide that one was lost
+        self._logged = store.current
+        store.observe(self._changed)
+        store.observe_explanations(self._explained)
+
+    def _changed(self, change: Change) -> None:
+        if change.old.text != change.new.text:
+            self._lines.info_of(lambda: _line_of(change))
+        elif not change.new.is_merged and (timers := timer_changes(change.old, change.new)):
+            line = "{who} changed the TTL of {key}, generation {generation}: {why}"
+            fields = {"who": _writer_of(change.new), "generation": change.new.generation, "why": change.new.message}
+            self._lines.info(line, key=path_text(timers[0].path), **fields)
+        is_reported = context_of(change.new).possibly_lost
+        if not is_reported and change.source in _MEETINGS and is_doubtful(change.old, change.got, change.new):
+            line = "{tag} met a write of an earlier release, which cannot merge; a concurrent change would be lost"
+            self._lines.info(line, tag=min(change.old, change.got).tag)
+        self._log_losses(change.new)
+
+    def _explained(self, state: State) -> None:
+        """Log the author and message that a large event omitted, and conflicts that did not change the value."""
+        if (state.author, state.message) != (self._logged.author, self._logged.message):
+            self._lines.info(
+                "generation {generation} was written by {who}{colon}{why}",
+                generation=state.generation,
+                who=_writer_of(state),
+                colon=": " if state.message else "",
+                why=state.message,
+            )
+        self._log_losses(state)
+
+    def _log_losses(self, state: State) -> None:
+        known, self._logged = context_of(self._logged), state
+        for tag in context_of(state).possibly_lost:  # first, since many conflicts exhaust the rate limit
+            if tag not in known.possible_losses:
+                line = "the merge with {tag} may have overwritten changes that are not listed as conflicts"
+                self._losses.error(f"{line}; compare `onevalue history` on the hosts", tag=tag)
+        for each in overruled(state):
+            if each.lost not in known.conflicts:
+                self._losses.info_of(partial(_loss_line, each))
+
+
+def _line_of(change: Change) -> tuple[str, dict[str, object]]:
+    """Return what says who did what, and its fields: "ann on n1 set .a to 2 (was 1) and 3 more, generation 5"."""
+    old, new = change.old.value, change.new.value
+    step = step_between(change.old, change.new)
+    paths = [] if step == EVERYWHERE else [*changed_paths(old, new)]
+    stamps = credits_between(change.old, change.new)
+    first = next((stamp for path, stamp in stamps.items() if paths and paths[0][: len(path)] == path), None)
+    why = change.new.message if first is None or not first.host or is_credited_to(change.new, first) else ""
+    fields: dict[str, object] = {
+        "who": _named(first) if first is not None and first.host else _writer_of(change.new),
+        "step": step,
+        "learnt": " before this node joined" if change.source is Source.JOIN else "",
+        "generation": change.new.generation,
+        "colon": ": " if why else "",
+        "why": why,
+    }
+    if step and not paths:
+        return "{who}: rollout {step}, generation {generation}{colon}{why}", fields
+    path, *more = paths or [()]
+    fields |= {
+        "part": path_text(path) if path else "the value",
+        "new": _part_text(new, path),
+        "old": _part_text(old, path),
+        "more": f" and {len(more)} more" if more else "",
+    }
+    also = "; rollout {step}" if step else ""
+    line = "{who} set {part} to {new} (was {old}){more}{learnt}"
+    return f"{line}{also}, generation {{generation}}{{colon}}{{why}}", fields
+
+
+def _loss_line(each: ResolvedConflict) -> tuple[str, dict[str, object]]:
+    """Return what says that a change was lost, and how to bring it back, with its fields."""
+    path, text, stamp, for_s = each.lost
+    line = "two people changed {part} at the same time: {lost} by {who} is lost, {stands} by {winner} stands."
+    fields: dict[str, object] = {
+        "part": path_text(path) if path else "the value",
+        "lost": "a long value" if text is None else text.decode() or "its removal",
+        "who": _named(stamp),
+        "stands": each.stands.decode() or "its removal",
+        "winner": _named(each.by),
+    }
+    if not each.repair:
+        return f"{line} The history of {{host}} has it", fields | {"host": stamp.host}
+    command = command_for({key: value.decode() for key, value in each.repair.items()}, for_s)
+    return f"{line} To bring it back: {{command}}", fields | {"command": command}
+
+
+def _named(stamp: Stamp) -> str:
+    return f"{stamp.author or 'somebody'}{' on ' if stamp.host else ''}{stamp.host}"
+
+
+def _writer_of(state: State) -> str:
+    """Return who wrote a state and where, as "ann on n1"."""
+    return f"{state.author or 'somebody'}{' on ' if state.origin else ''}{state.origin}"
+
+
+def _part_text(value: Value, path: Path) -> str:
+    return (text_at(path, value) or b"nothing").decode()
+
+
+class DebugLogger(RepeatingService):
+    """Write the members and the state to the log every `interval_s` seconds, as the original program does."""
+
+    name = "debug line"
+
+    def __init__(self, *, reactor: IReactorTime, store: Store, membership: IMembership, interval_s: float) -> None:
+        super().__init__(reactor, interval_s)
+        self._store = store
+        self._membership = membership
+
+    def _tick(self) -> None:
+        members = self._membership.members()
+        first = members[:MEMBERS_SHOWN_MAX]
+        words = [f"{shown(m.name)}@{host_port(m.address, m.port)}={m.status.value}" for m in first]
+        if len(members) > len(first):
+            words.append(f"and {len(members) - len(first)} more")
+        self._log.info("Members: {members}", members=" ".join(words))
+        current = self._store.current
+        self._log.info("State: Val: {value} Gen: {gen}", value=shown(current.text.decode()), gen=current.generation)

@@ -1,0 +1,263 @@
+"""Plants bugs into the node, to see that the referee finds them.
+
+`python -m tests.simulation.injected_bugs` plants one after the other, and tries fresh seeds until one finds it.
+"""
+
+import argparse
+import secrets
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import replace
+from multiprocessing import get_context
+from os import cpu_count
+from typing import Any
+from unittest.mock import patch
+
+from twisted.internet.defer import succeed
+
+from onevalue.common.types import Incarnation, LamportTime
+from onevalue.features.rollouts import plan, service
+from onevalue.features.rollouts.service import AutoRollback
+from onevalue.features.rollouts.stages import end_rollout
+from onevalue.gossip.serf import members as serf_members
+from onevalue.gossip.serf.join_addresses import Dialler
+from onevalue.gossip.serf.reconnect import Healing
+from onevalue.gossip.swim import states as swim_states
+from onevalue.gossip.swim.states import MemberStates
+from onevalue.gossip.wire.encryption import Envelope
+from onevalue.health.node_status import HostStatus
+from onevalue.node.snapshot import Snapshotter
+from onevalue.replication.admission import GENERATION_LEAP_MAX
+from onevalue.replication.bootstrap import Learning
+from onevalue.replication.core import Replicator
+from onevalue.replication.peers import Contacts
+from onevalue.replication.sync_messages import SyncMessage
+from onevalue.simulation.clock import NodeClock
+from onevalue.store import store
+from onevalue.store.crdt import merging, rebasing
+from onevalue.store.journal.journal import Journal
+from onevalue.store.state import State, with_context
+from onevalue.store.store import Source, Store
+from onevalue.store.writer import Writer
+from tests.simulation import rollouts
+from tests.simulation.campaign import FRESH_SEEDS, prepare
+from tests.simulation.run import Run, Verdict
+from tests.simulation.scenario import Scenario, draw
+
+SEEDS = 600
+"""Each bug must be found within so many fresh seeds. Of the rarest ones, one seed in fifty finds each."""
+
+_Patch = tuple[Any, str, Any]
+
+_merge, _commit, _rule, _over = Store.merge, Journal.commit, serf_members.leave_rule, Dialler.over
+_answer_to = Replicator.answer_to
+_look_soon, _problem, _stages_of = AutoRollback._look_soon, plan._problem, plan.stages_of
+_set_current = Store._set_current
+
+
+def _nothing(*_: object, **__: object) -> None:
+    """Do nothing, in place of what should be done."""
+
+
+def _merge_by_generation(self: Store, state: State, source: Source) -> bool:
+    return state.generation > self.current.generation and _merge(self, state, source)
+
+
+def _merge_within_bounds(self: Store, state: State, source: Source) -> bool:
+    return state.generation <= self.current.generation + GENERATION_LEAP_MAX and _merge(self, state, source)
+
+
+def _commit_and_say_so(self: Journal, states: Sequence[State]) -> Any:
+    if self._next_commit is None:  # else the states of this commit are lost, as the bug would have it
+        _commit(self, states)
+    return succeed(None)
+
+
+def _durable_if_asked(
+    self: Replicator, sync_message: SyncMessage, held: State, *, durable: bool = False
+) -> SyncMessage:
+    return _answer_to(self, sync_message, held, durable=durable or sync_message.confirm)
+
+
+def _stale_at_equal_times(member: Any, ltime: LamportTime, *, disputed: bool) -> Any:
+    return _rule(member, ltime, disputed=disputed and ltime != member.status_ltime)
+
+
+def _same_incarnation(own: Incarnation, _accused: Incarnation) -> Incarnation:
+    return Incarnation(max(own, 1))
+
+
+def _dialled_once(self: Dialler, text: str, now: float, **more: bool) -> None:
+    _over(self, text, now, **more)
+    self._targets[text].is_over = True
+    self._set_deadline()
+
+
+def _look_once(self: Any, pause_s: float = 0.0) -> None:
+    if getattr(self, "looked", None) is not self._applied.report:
+        self.looked = self._applied.report
+        _look_soon(self, pause_s)
+
+
+def _only_a_no_counts(answer: HostStatus | None, reports: bool, goal: Any) -> str:
+    return "" if answer is None or goal.works(answer) is None else _problem(answer, reports, goal)
+
+
+def _only_new_hosts(*arguments: Any) -> list[tuple[str, ...]]:
+    stages = _stages_of(*arguments)
+    return [
+        tuple(name for name in stage if name not in before)
+        for before, stage in zip([(), *stages], stages, strict=False)
+    ]
+
+
+def _end_any_rollout(writer: Writer, _next_tag: str | None = None, **options: Any) -> Any:
+    return end_rollout(writer, None, **options)
+
+
+def _keep_here(self: Store, state: State) -> None:
+    here, rolls = self.here, self.here is not self.current
+    _set_current(self, state)
+    if rolls and self.here is state:
+        self._here = here
+
+
+OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
+    "a return is tried once": [(AutoRollback, "_look_soon", _look_once)],
+    "silence means yes": [(plan, "_problem", _only_a_no_counts)],
+    "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
+    "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],
+    "canaries miss other writes": [(rebasing, "rebased", lambda stage, _old, _new: stage)],
+    "an ended rollout returns": [(module, "has_ended", lambda _state, _stage: False) for module in (rebasing, merging)],
+    "programs never hear of the end": [(Store, "_set_current", _keep_here)],
+}
+"""Bugs that are looked for in scenarios with rollouts."""
+
+BUGS: dict[str, Sequence[_Patch]] = {
+    "compares only generations": [(Store, "merge", _merge_by_generation)],
+    "a relative bound inside merge": [(Store, "merge", _merge_within_bounds)],
+    "does not refute": [(MemberStates, "_refute", _nothing)],
+    "refutes with the same incarnation": [(swim_states, "next_incarnation", _same_incarnation)],
+    "acknowledges before the commit": [(Journal, "commit", _commit_and_say_so)],
+    "confirms before it is on the disk": [
+        (Journal, "when_durable", lambda _self, _state: succeed(None)),
+        (Replicator, "answer_to", _durable_if_asked),
+    ],
+    "the larger value wins whole": [(store, "merge", lambda one, other: max(with_context(other), one))],
+    "takes a value whole during a cut": [(Contacts, "needs_http_port", lambda _self, _name: True)],
+    "writes without learning": [(Learning, "start", _nothing)],
+    "does not journal what it learns": [(Journal, "learn", _nothing)],
+    "suspicions never end": [(MemberStates, "_declare_dead", _nothing)],
+    "joins once, and never reconnects": [(Dialler, "over", _dialled_once), (Healing, "_reconnect", _nothing)],
+    "no anti-entropy": [(Replicator, "round", _nothing), (Replicator, "compare", _nothing)],
+    "forgets that packets are sealed": [(Envelope, "packet_overhead", 0)],
+    "lives by the wall clock": [(NodeClock, "seconds", lambda self: self._clock.now + self.wall_offset_s)],
+    "a leave and a join intent of one time": [
+        (serf_members, "leave_rule", _stale_at_equal_times),
+        (Snapshotter, "save_clocks", _nothing),
+        (Healing, "_remind", _nothing),
+    ],
+    **OF_ROLLOUTS,
+}
+"""For each bug, the attributes to replace, and what replaces them."""
+
+NARROWED: dict[str, dict[str, Any]] = {
+    "a leave and a join intent of one time": {
+        "nodes": 8,
+        "profile": "local",
+        "faults": ("leave", "partition"),
+        "fault_pause_s": 0.5,
+        "faults_s": 30.0,
+        "write_pause_s": 4.0,
+        "large": 0.0,
+        "confirmed": 0.0,
+    },
+    "the larger value wins whole": {
+        "nodes": 6,
+        "faults": ("partition",),
+        "fault_pause_s": 4.0,
+        "faults_s": 40.0,
+        "write_pause_s": 1.0,
+        "rollouts": False,
+        "parts": True,
+    },
+    "takes a value whole during a cut": {
+        "nodes": 6,
+        "faults": ("one_way", "partition"),
+        "fault_pause_s": 4.0,
+        "faults_s": 60.0,
+        "write_pause_s": 2.0,
+        "rollouts": False,
+        "parts": True,
+    },
+    "a return is tried once": {"nodes": 6, "faults": ("broken_disk",), "fault_pause_s": 0.5, "faults_s": 40.0},
+    "a return ends any rollout": {
+        "nodes": 6,
+        "faults": ("broken_disk", "no_udp", "stall", "restart_all"),
+        "fault_pause_s": 7.0,
+        "write_pause_s": 60.0,
+        "faults_s": 40.0,
+        "large": 0.0,
+    },
+}
+"""What all scenarios have in common for a bug that few scenarios find.
+
+A campaign has found the first one, but fewer than 1 in 200 of its scenarios do, and 1 in 15 of these.
+"""
+
+
+@contextmanager
+def planted(name: str) -> Iterator[None]:
+    """Keep the bug in the code meanwhile."""
+    with ExitStack() as stack:
+        for target, attribute, instead in BUGS[name]:
+            stack.enter_context(patch.object(target, attribute, instead))
+        yield
+
+
+def scenario_of(name: str, seed: int) -> Scenario:
+    """Return the scenario of a seed in which this bug is looked for. Old nodes would not have the bug."""
+    return replace(draw(seed, rollouts=name in OF_ROLLOUTS), old=0.0, **NARROWED.get(name, {}))
+
+
+def play(name: str, seed: int) -> Verdict:
+    """Return the verdict of one run with the bug."""
+    with planted(name):
+        return Run(scenario_of(name, seed)).play()
+
+
+def hunt(name: str, first: int, seeds: int) -> tuple[str, int, Verdict | None]:
+    """Return the bug, the number of seeds that were tried, and the verdict that found the bug; None if none did."""
+    for tried in range(1, seeds + 1):
+        verdict = play(name, first + tried - 1)
+        if verdict.violation is not None:
+            return name, tried, verdict
+    return name, seeds, None
+
+
+def main() -> int:
+    """Plant the bugs that are asked for. Return 1 if one was not found."""
+    parser = argparse.ArgumentParser(prog="python -m tests.simulation.injected_bugs", description=__doc__)
+    parser.add_argument("--seeds", type=int, default=SEEDS, help=f"number of seeds to try for each bug ({SEEDS})")
+    parser.add_argument("--first", type=int, help="the first seed (a random one)")
+    parser.add_argument("--jobs", type=int, default=cpu_count() or 1, help="number of processes (one a core)")
+    parser.add_argument("bugs", nargs="*", metavar="BUG", help="the bugs to plant (all)")
+    options = parser.parse_args()
+    first = secrets.randbelow(FRESH_SEEDS) if options.first is None else options.first
+    names = options.bugs or list(BUGS)
+    missed = 0
+    with get_context("spawn").Pool(options.jobs, prepare) as pool:
+        began = time.monotonic()
+        for result in [pool.apply_async(hunt, (name, first, options.seeds)) for name in names]:
+            name, tried, verdict = result.get()
+            missed += verdict is None
+            how = "NOT FOUND" if verdict is None else f"seed {verdict.scenario.seed}: {verdict.violation}"
+            print(f"{name}: after {tried} seeds, {how.splitlines()[0]}", flush=True)
+        print(f"{len(names)} bugs, {missed} not found; {time.monotonic() - began:.0f} s on {options.jobs} cores")
+    return int(missed > 0)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,111 @@
+"""Plants bugs into the merging of states, to see that the referee finds them."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from typing import Any
+from unittest.mock import patch
+
+from onevalue.replication.delta_bases import DeltaBase, KnownBases
+from onevalue.store.crdt import conflicts, local_writes, merging, overrides, rebasing, registers
+from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.local_writes import Intent
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.state import State, context_of
+from tests.simulation.merging.model import BrokenError
+from tests.simulation.merging.nodes import Node
+from tests.simulation.merging.schedules import play
+
+_merge, _winner, _start, _deep = merging.merge, merging._winner, Node.start, local_writes._deep
+
+
+@dataclass(frozen=True)
+class Bug:
+    """What is replaced, and by what. Not all bugs are found quickly."""
+
+    target: Any
+    name: str
+    instead: Any
+    is_quick: bool = True
+
+
+def _without_generation(one: State, other: State) -> State:
+    made = _merge(one, other)
+    return made if made in {one, other} else made.changed(generation=max(one, other).generation)
+
+
+def _winner_by_generation(small: State, big: State, path: Any) -> State:
+    def timeless(side: State) -> State:
+        stamps = {each: stamp._replace(time=0.0) for each, stamp in context_of(side).stamps.items()}
+        return side.changed(context=replace(context_of(side), stamps=stamps))
+
+    return small if _winner(timeless(small), timeless(big), path).text == small.text else big
+
+
+def _save_at_once(self: Node) -> None:
+    self.disk = self.current
+
+
+def _same_name(self: Node) -> None:
+    self.starts = 0
+    _start(self)
+
+
+def _after_all_stamps(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
+    time = local_writes._after(stamp.time, context_of(base).stamps.values())
+    return _deep(base, state, stamp if intent.at else stamp._replace(time=time), intent)
+
+
+def _stamping_expiry(base: State, state: State, stamp: Any, intent: Intent) -> CausalContext:
+    return _deep(base, state, stamp, replace(intent, expires=None))
+
+
+def _all_overrides(one: State, other: State, permanent: Any) -> Any:
+    return Layers(permanent, context_of(one).overrides | context_of(other).overrides), []
+
+
+BUGS: dict[str, Bug] = {
+    "the larger state wins whole": Bug(merging, "merge", max),
+    "a conflict is not listed": Bug(merging, "new_conflicts", lambda *_: ()),
+    "a conflict is forgotten at the next merge": Bug(merging, "remaining_conflicts", lambda *_: frozenset()),
+    "a conflict is never resolved": Bug(conflicts, "_still_holds", lambda *_: True),
+    "a merged state has no generation of its own": Bug(merging, "merge", _without_generation),
+    "an event omits the intent of its write": Bug(
+        KnownBases, "basis_of", lambda self, _: DeltaBase(self._shared.digest, self._start)
+    ),
+    "the disk takes a received state too soon": Bug(Node, "save", _save_at_once, is_quick=False),
+    "a pruned writer was never seen": Bug(
+        CausalContext,
+        "_has",
+        lambda self, writer, generation: generation <= self.versions.get(writer, 0),
+        is_quick=False,
+    ),
+    "a write takes the time of its clock": Bug(local_writes, "_after", lambda clock, _: clock, is_quick=False),
+    "one fast clock affects every key": Bug(local_writes, "_deep", _after_all_stamps),
+    "a host has the same name after it lost its disk": Bug(Node, "start", _same_name, is_quick=False),
+    "the side with more writes wins": Bug(merging, "_winner", _winner_by_generation),
+    "an ended rollout goes on": Bug(merging, "_has_ended_stage", lambda *_: False, is_quick=False),
+    "an ended rollout with an id returns": Bug(rebasing, "has_ended", lambda *_: False),
+    "a rollout survives a concurrent write of its keys": Bug(rebasing, "_is_hit", lambda *_: False),
+    "every merge ends a rollout": Bug(merging, "with_surviving_rollout", lambda _small, _big, merged: merged),
+    "canaries miss other writes": Bug(rebasing, "rebased", lambda stage, *_: stage),
+    "an event names the tag of its base, not its digest": Bug(CausalContext, "digest", lambda _, tag: tag),
+    "the fields of a flag are mixed": Bug(registers, "is_flag", lambda *_: False),
+    "repeating a value is no write": Bug(local_writes, "asserted", lambda *_: []),
+    "repeating an override does not extend it": Bug(overrides, "asserted", lambda *_: []),
+    "an expiry is a write of its keys": Bug(local_writes, "_deep", _stamping_expiry),
+    "an ended override returns in a merge": Bug(merging, "merge_overrides", _all_overrides),
+    "an override hides a later permanent write": Bug(overrides, "_is_overwritten", lambda *_: False, is_quick=False),
+    "every concurrent override loses": Bug(overrides, "_is_overwritten", lambda *_: True),
+    "a merge may make a flag invalid": Bug(overrides, "_is_broken", lambda *_: False, is_quick=False),
+    "a two-level TTL is forgotten": Bug(merging, "still_there", lambda *_: frozenset(), is_quick=False),
+    "the conversion drops second-level stamps": Bug(
+        CausalContext, "recorded", lambda self, path: self.stamps.get(path), is_quick=False
+    ),
+}
+
+
+def find(name: str, seeds: Iterable[int], run: Callable[[int], BrokenError | None] = play) -> int | None:
+    """Return the first seed that finds a bug; None if none does."""
+    bug = BUGS[name]
+    with patch.object(bug.target, bug.name, bug.instead):
+        return next((seed for seed in seeds if run(seed) is not None), None)

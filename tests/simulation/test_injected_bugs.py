@@ -1,0 +1,70 @@
+"""Bugs that are planted into the node, each with a seed that finds it."""
+
+from itertools import starmap
+
+import pytest
+
+from tests.simulation import injected_bugs as planted
+from tests.simulation.run import Run
+from tests.simulation.scenario import Scenario, draw
+from tests.simulation.test_campaign import SEEDS
+
+KNOWN = {
+    "compares only generations": 9004,
+    "a relative bound inside merge": 9004,
+    "does not refute": 13,
+    "refutes with the same incarnation": 20,
+    "acknowledges before the commit": 2,
+    "confirms before it is on the disk": 7002,
+    "writes without learning": 9127,
+    "does not journal what it learns": 8,
+    "suspicions never end": 8,
+    "joins once, and never reconnects": 8,
+    "no anti-entropy": 2,
+    "forgets that packets are sealed": 10,
+    "a leave and a join intent of one time": 9,
+    "lives by the wall clock": 1851,
+    "a return is tried once": 11,
+    "silence means yes": 105,
+    "a stage without the hosts of the one before": 121,
+    "a return ends any rollout": 38,
+    "canaries miss other writes": 121,
+    "an ended rollout returns": 121,
+    "programs never hear of the end": 121,
+    "the larger value wins whole": 1,
+    "takes a value whole during a cut": 43,
+}
+PLAYED = [draw(seed) for seed in SEEDS]
+"""Scenarios that test_campaign.py plays, without any bug."""
+SCENARIOS = [each for each in dict.fromkeys(starmap(planted.scenario_of, KNOWN.items())) if each not in PLAYED]
+CI_SEEDS = {1, 2, 8, 13, 121}
+"""Seeds of small clusters. Most find several bugs, or are played by test_campaign.py anyway."""
+
+
+def case(*values: object, seed: int) -> object:
+    """Return the parameters of a test, which CI omits unless its seed is in CI_SEEDS."""
+    return pytest.param(*values, marks=[pytest.mark.extended] * (seed not in CI_SEEDS))
+
+
+@pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
+def test_a_planted_bug_is_complained_about(bug: str, seed: int) -> None:
+    """Find the bug within one run."""
+    assert planted.play(bug, seed).violation is not None
+
+
+@pytest.mark.parametrize(
+    "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
+)
+def test_without_the_bug_there_is_no_complaint(scenario: Scenario) -> None:
+    """Show that the complaint is about the bug."""
+    assert Run(scenario).play().violation is None
+
+
+def test_each_bug_has_its_seed() -> None:
+    """Leave out no bug."""
+    assert sorted(KNOWN) == sorted(planted.BUGS)
+
+
+def test_a_kill_switch_that_is_merged_with_the_end_of_a_rollout_is_no_complaint() -> None:
+    """Both are written within 15 ms, and both stand."""
+    assert Run(planted.scenario_of("a return ends any rollout", 463652323)).play().violation is None

@@ -1,0 +1,132 @@
+"""Test what the command says of a value that nodes take, but programs cannot use: mistakes in feature flags."""
+
+import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from onevalue.common.types import Generation
+from onevalue.document.values import Value
+from onevalue.store.state import State
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.scripted_node import state_json
+from tests.support.web_node import WebNode
+
+ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+BROKEN: dict[str, Any] = {"flags": {"sale": {**ON, "state": "enabled"}}}
+FAULT = "but programs cannot use flag sale: state must be ENABLED or DISABLED\n"
+
+
+class CautionTests(CommandTestCase):
+    """Each verb that writes."""
+
+    def hold(self, value: Value) -> None:
+        """Have the node hold this value."""
+        self.node = WebNode(state=State(Generation(4), value, "n2", 1_700_000_000.0))
+
+    def test_set_writes_and_says_what_is_wrong(self) -> None:
+        """Standard output and status are those of any write."""
+        status, out, err = self.run_("set", json.dumps(BROKEN))
+        assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", f"onevalue: written, {FAULT}")
+        status, out, err = self.run_("set", '.flags.sale.state="ENABLED"')
+        assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", "")
+
+    def test_a_write_that_too_few_nodes_confirm_is_judged_too(self) -> None:
+        """It stands."""
+        problem = {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": state_json(5, 1)}
+        self.script = {"PUT /v1/value": [answer(504, problem)]}
+        status, _, err = self.run_("set", json.dumps(BROKEN), "--ack", "2")
+        assert (status, err.splitlines(keepends=True)[0]) == (4, f"onevalue: written, {FAULT}")
+
+    def test_a_node_may_know_more(self) -> None:
+        """With --ofrep, each object in `flags` is for programs of OpenFeature. Say what the node says, and once."""
+        value = json.dumps({"flags": {"sale": {"enabled": True}}})
+        assert self.run_("set", value)[2] == ""
+        self.node = WebNode(options=["--ofrep"])
+        assert "onevalue: written, but programs cannot use flag sale: state must be" in self.run_("set", value)[2]
+        assert self.run_("set", json.dumps(BROKEN))[2] == f"onevalue: written, {FAULT}"
+        self.script = {"PUT /v1/value": [answer(200, {**state_json(5, 1), "warnings": ["a\x1b[2J" + "b" * 9999]})]}
+        err = self.run_("set", "1")[2]
+        assert (err.startswith(r"onevalue: written, but a\u001b[2Jb"), len(err) < 600) == (True, True)
+
+    def test_edit_says_so_before_it_asks(self) -> None:
+        """The user can then edit again."""
+        self.hold({"flags": {"sale": ON}})
+        self.environ["EDITOR"] = "sed -i s/ENABLED/enabled/"
+        status, _, err = self.at_terminal("edit", types="y\n")
+        assert (status, self.node.store.current.value) == (0, BROKEN)
+        assert err.index(FAULT) < err.index("Write this?")
+
+    def test_check_says_so(self) -> None:
+        """A node would take the value, so the status is 0."""
+        with TemporaryDirectory() as folder:
+            path = Path(folder) / "flags.json"
+            path.write_text(json.dumps(BROKEN))
+            said = f"{path}: a node would take this value\n"
+            assert self.run_("check", str(path)) == (0, said, f"onevalue: a node would take this, {FAULT}")
+
+    def test_an_assignment_that_misses_the_flag(self) -> None:
+        """Show the right one. Programs read the flag in `flags`."""
+        self.hold({"flags": {"sale": ON, "limit": 1}, "limit": {"cpu": 1}, "release": "v1"})
+        status, out, err = self.run_("set", ".sale=false")
+        assert (status, out) == (0, f"{self.node.store.current.tag}\n")
+        right = "onevalue set '.flags.sale.defaultVariant=\"off\"'"
+        assert err == f"onevalue: written to .sale, but flag sale is as it was. To change it: {right}\n"
+        assert right in self.run_("set", "sale=false")[2]
+        assert self.run_("set", ".sale=null")[2] == ""  # which cleans up
+        assert "'.flags.sale.defaultVariant=\"off\"'" in self.run_("set", '.sale.defaultVariant="off"')[2]
+        assert "flag sale is as it was" in self.run_("set", '.sale.defaultVariant="on"')[2]
+        for right in ('.release="v2"', ".limit.cpu=2", ".flags.limit=2"):
+            assert self.run_("set", right)[2] == ""
+
+    def test_the_line_for_a_plain_flag_is_plain(self) -> None:
+        """Nothing but OFREP reads it."""
+        self.hold({"flags": {"sale": True}})
+        assert self.run_("set", ".sale=false")[2].endswith("To change it: onevalue set .flags.sale=false\n")
+
+    def test_the_line_takes_rules_away_and_undo_brings_them_back(self) -> None:
+        """Rules come before the default variant."""
+        rules: Value = {"if": [True, "on"]}
+        self.hold({"flags": {"sale": {**ON, "targeting": rules}}})
+        line = self.run_("set", ".sale=false")[2].partition("To change it: ")[2].strip()
+        assert line == "onevalue set '.flags.sale.defaultVariant=\"off\"' .flags.sale.targeting=null"
+        assert self.run_(*shlex.split(line)[1:])[2] == ""
+        assert self.flag() == {**ON, "defaultVariant": "off"}
+        self.run_("undo", "--yes")
+        assert self.flag() == {**ON, "targeting": rules}
+
+    def flag(self) -> Value:
+        """Return the flag sale that the node holds."""
+        return self.node.store.current.value["flags"]["sale"]
+
+    def test_a_plain_value_in_place_of_a_flag(self) -> None:
+        """Programs that read the value file refuse it. The line that is shown mends that, however it was written."""
+        before: Value = {"flags": {"sale": {**ON, "targeting": {"if": [True, "on"]}}, "limit": 1}}
+        plain = {"flags": {"sale": False, "limit": 2}}
+        for arguments in ([".flags.sale=false"], [json.dumps(plain)], ["--json", json.dumps(plain)]):
+            self.hold(before)
+            status, _, err = self.run_("set", *arguments)
+            what = "programs that read the value file refuse all of it while flag sale is a plain false"
+            assert (status, err.startswith(f"onevalue: written, but {what}"), err.count("\n")) == (0, True, 1)
+            assert self.run_(*shlex.split(err.partition("For all programs: ")[2])[1:])[2] == ""
+            assert self.flag() == {**ON, "defaultVariant": "off"}
+        self.hold(before)
+        assert self.run_("set", ".flags.sale=null")[2] == ""
+        assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"
+
+    def test_a_write_is_not_held_up_by_a_caution(self) -> None:
+        """The value before may be unreadable."""
+        self.script = {"GET /v1/value": [answer(503, {"detail": "not now"})] * 9}
+        assert self.run_("set", '{"flags": {"sale": false}}')[0] == 0
+
+    def test_flags_are_not_loaded_in_vain(self) -> None:
+        """`onevalue get`, and writes of other values, load no judge of flags."""
+        program = (
+            "import sys, onevalue.cli.set; from io import StringIO\n"
+            "from onevalue.cli.flag_warnings import tell_cautions; tell_cautions(43, 'written', StringIO())\n"
+            "sys.exit('onevalue.document.flag_documents' in sys.modules)"
+        )
+        subprocess.run([sys.executable, "-c", program], check=True)

@@ -1,0 +1,80 @@
+"""Test what people hear who type the commands and options of other programs."""
+
+from onevalue.cli import main as cli
+from onevalue.cli import suggestions as habits
+from tests.support.command_in_memory import CommandTestCase
+
+COMMANDS = """
+put 5                   onevalue set VALUE
+apply -f x.json         onevalue set @FILE
+del .percent            onevalue set .PART=null
+unset percent           onevalue set .PART=null
+rollback                onevalue undo
+revert 12               onevalue undo
+log                     onevalue history
+ls                      onevalue get
+nodes                   onevalue members
+info                    onevalue status
+subscribe               onevalue watch
+agent -dev              onevalue run
+join 10.0.0.1           onevalue run --join HOST
+gte                     onevalue get
+"""
+
+OPTIONS = """
+set --file ./x.json             onevalue set @./x.json
+set -f x.json                   onevalue set @x.json
+set --from-file=x.json          onevalue set @x.json
+set --file                      onevalue set @FILE
+set --value 5                   onevalue set 5
+set --key .a --value 5          onevalue set .a=VALUE
+set 5 --reason INC-4            -m INC-4
+set 5 --cas 12                  --if-match TAG
+set 5 --wait                    --ack all
+set 5 --dry-run                 onevalue check FILE, which writes nothing
+get -o json                     --json
+get -ojson                      --json
+get --print-value-only          --raw
+get --watch                     onevalue watch
+history -n 5                    --limit 5
+undo --to-revision=12           onevalue set --from-history 12
+watch --cmd ./apply.sh          --exec PROGRAM
+get -H 10.0.0.1                 --url 10.0.0.1
+status --endpoints=a,b          --url a,b
+members -p 8085                 --url HOST:8085
+get --cacert ca.pem             --ca-file ca.pem
+"""
+
+
+def rows(table: str) -> list[list[str]]:
+    """Return what is typed, and what is advised."""
+    return [[each.strip() for each in line.split("  ", 1)] for line in table.strip().split("\n")]
+
+
+class HabitTests(CommandTestCase):
+    """Nothing is written, and no node is asked."""
+
+    def test_a_command_of_another_program_is_named_with_that_of_this_one(self) -> None:
+        for typed, right in rows(COMMANDS):
+            status, _, err = self.run_(*typed.split())
+            assert (status, f"Did you mean `{right}`?" in err) == (2, True), err
+
+    def test_an_option_of_another_program_is_named_with_what_to_write(self) -> None:
+        for typed, right in rows(OPTIONS):
+            first, second = self.usage(*typed.split()).splitlines()
+            assert first.endswith(f". Write {right}"), first
+            assert "--help" in second
+
+    def test_a_word_behind_a_verb_for_all_hosts_is_a_host(self) -> None:
+        for verb in ("status", "members"):
+            assert "To ask the node of a host: --url n3" in self.usage(verb, "n3")
+
+    def test_a_reason_without_quotes_is_shown_with_them(self) -> None:
+        assert "A reason is one argument: -m 'INC 412 again'" in self.usage("set", "5", "-m", "INC", "412", "again")
+        assert "A reason" not in self.usage("undo", "5", "-m", "INC", "--yes", "6")
+
+    def test_no_advice_hides_what_there_is(self) -> None:
+        """A verb knows its own options before anybody looks here. A command is never one of ours."""
+        named = {word for words, _ in habits._COMMANDS for word in words.split()}
+        assert named.isdisjoint(cli.VERBS)
+        assert set(habits._OPTIONS) <= set(cli.VERBS)

@@ -1,0 +1,176 @@
+"""Who runs the command of `onevalue once`, and what the others say."""
+
+from collections.abc import Generator, Mapping
+from random import Random
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.client.task_attempt import (
+    BUSY,
+    FAILED,
+    PATIENCE_S,
+    SILENCE_MAX_S,
+    Fault,
+    Pause,
+    Print,
+    SendRequest,
+    Start,
+    Step,
+    TaskAttempt,
+    Wait,
+)
+
+RUN, OTHER, THIRD = "0" * 12, "1" * 12, "2" * 12
+
+
+def task(run: str = OTHER, status: int | None = None, heard: int = 100) -> Mapping[str, Any]:
+    """Return the last run of the task, as a node tells it."""
+    return {"name": "migrate", "host": "web-2", "run": run, "began": 100, "heard": heard, "status": status}
+
+
+class Played:
+    """One call, whose requests get these answers. The last answer is given again and again."""
+
+    def __init__(self, *answers: object, again: bool = False, waits: bool = True, forget: bool = False) -> None:
+        self.now = 0.0
+        self.asked: list[Mapping[str, Any]] = []
+        self.said: list[str] = []
+        self.runs = 0
+        self._answers = list(answers)
+        turn = TaskAttempt("migrate", RUN, lambda: self.now, Random(1), again=again, waits=waits)
+        self.status = self._play(turn.forget() if forget else turn.play())
+
+    def _play(self, steps: Generator[Step, Any, int]) -> int:
+        result: Any = None
+        while True:
+            try:
+                step = steps.send(result)
+            except StopIteration as end:
+                return int(end.value)
+            result = None
+            match step:
+                case SendRequest(request):
+                    self.asked.append(request)
+                    result = self._answers.pop(0) if len(self._answers) > 1 else self._answers[0]
+                case Pause(seconds):
+                    self.now += seconds
+                case Start():
+                    self.runs += 1
+                case Wait():
+                    result = 7
+                case Print(sentence):
+                    self.said.append(sentence)
+
+
+class TurnTests(SynchronousTestCase):
+    """Each test plays one call."""
+
+    def test_who_gets_the_task_runs_the_command_and_reports_its_end(self) -> None:
+        """The exit status is that of the command."""
+        played = Played(task(RUN))
+        assert (played.status, played.runs, played.said) == (7, 1, [])
+        assert played.asked == [
+            {"do": "begin", "name": "migrate", "run": RUN},
+            {"do": "end", "name": "migrate", "run": RUN, "status": 7},
+        ]
+
+    def test_what_is_in_doubt_is_asked_again_with_the_same_run(self) -> None:
+        """So a lost answer costs no second run."""
+        played = Played(Fault("no answer in time"), Fault("the voters do not answer"), task(RUN))
+        assert (played.status, played.runs) == (7, 1)
+        assert played.asked[0] == played.asked[1] == played.asked[2]
+
+    def test_without_an_answer_nothing_runs(self) -> None:
+        """After a while the call gives up, and says why."""
+        played = Played(Fault("Connection refused"))
+        assert (played.status, played.runs) == (FAILED, 0)
+        assert played.now >= PATIENCE_S
+        assert played.said[-1] == "no answer for 60 s: Connection refused. Nothing was run here"
+
+    def test_the_others_wait_for_the_end(self) -> None:
+        """They end with the same status, and do not look too often."""
+        played = Played(*[task(heard=each) for each in range(100, 130)], task(status=3))
+        assert (played.status, played.runs) == (3, 0)
+        assert played.said == [
+            "web-2 runs migrate; this host waits for the end",
+            "migrate has failed with status 3 on web-2. To run it once more: onevalue once --again migrate COMMAND",
+        ]
+
+    def test_a_host_that_falls_silent_is_named_and_nobody_else_runs_the_command(self) -> None:
+        """Somebody must look there first."""
+        played = Played(task())
+        assert (played.status, played.runs) == (FAILED, 0)
+        assert SILENCE_MAX_S <= played.now < SILENCE_MAX_S + 10
+        assert "web-2 had begun to run migrate, and has not been heard of for 30 s" in played.said[-1]
+        assert "run" not in played.asked[-1] or not played.asked[-1]["run"], "a majority has the last word"
+
+    def test_time_without_a_majority_is_no_silence(self) -> None:
+        """Until voters answer, the host that runs the task cannot report."""
+        away = [Fault("no majority")] * 20
+        played = Played(task(), task(), *away, *[task()] * 3, *away, task(status=0))
+        assert (played.status, played.runs) == (0, 0)
+
+    def test_again_runs_what_has_failed_but_not_what_is_done(self) -> None:
+        """It replaces the run that it has seen."""
+        played = Played(task(status=3), task(RUN), again=True)
+        assert (played.status, played.runs, played.asked[1]["over"]) == (7, 1, OTHER)
+        assert Played(task(status=0), again=True).runs == 0
+        assert Played(task(status=3)).runs == 0
+
+    def test_of_several_calls_with_again_one_runs_the_command(self) -> None:
+        """The others take its end for theirs, though it has failed as well."""
+        for later in ([task(THIRD, status=4)], [task(THIRD), task(THIRD, status=4)]):
+            played = Played(task(status=3), *later, again=True)
+            assert (played.status, played.runs) == (4, 0)
+
+    def test_again_takes_the_place_of_a_silent_host(self) -> None:
+        """After the same wait."""
+        played = Played(task(), again=True)
+        assert [each.get("over") for each in played.asked if each["do"] == "begin"] == [None, OTHER]
+
+    def test_no_wait_ends_at_once(self) -> None:
+        """With a status of its own, unless the task has ended."""
+        assert (Played(task(), waits=False).status, Played(task(status=0), waits=False).status) == (BUSY, 0)
+
+    def test_a_waiting_host_takes_over_a_released_task(self) -> None:
+        """The host that had claimed it could not start the command."""
+        played = Played(task(), None, task(RUN))
+        assert (played.status, played.runs) == (7, 1)
+
+    def test_a_finished_task_is_skipped_with_a_notice(self) -> None:
+        """It names the host and the time."""
+        played = Played(task(status=0, heard=123))
+        [notice] = played.said
+        assert (played.status, played.runs, "web-2" in notice, "123" in notice) == (0, 0, True, True)
+
+    def test_a_claim_is_withdrawn_only_if_it_may_exist(self) -> None:
+        """The call is interrupted after the first response."""
+        for response, withdraws in (
+            (task(RUN), True),
+            (Fault("no answer in time"), True),
+            (Fault("Connection refused", unsent=True), False),
+            (task(OTHER), False),
+        ):
+            turn = TaskAttempt("migrate", RUN, lambda: 0.0, Random(1))
+            steps = turn.play()
+            next(steps)
+            steps.send(response)
+            forget = SendRequest({"do": "forget", "name": "migrate", "over": RUN})
+            assert next(turn.withdraw(), None) == (forget if withdraws else None)
+
+    def test_a_refusal_is_final(self) -> None:
+        """It would be the same again."""
+        played = Played(Fault("there is no room", final=True))
+        assert (played.status, len(played.asked)) == (FAILED, 1)
+
+    def test_a_task_that_runs_is_not_forgotten(self) -> None:
+        """One that has ended is, and one whose host is silent."""
+        for answers, status in (
+            ([task(status=0)], 0),
+            ([task()], 0),
+            ([task(), task(heard=105)], FAILED),
+            ([None], FAILED),
+        ):
+            played = Played(*answers, forget=True)
+            assert (played.status, played.asked[-1]["do"] == "forget") == (status, status == 0)

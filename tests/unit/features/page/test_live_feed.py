@@ -1,0 +1,486 @@
+"""GET /v1/live: the events that a page gets, how often, and that nothing is done while no page is open."""
+
+import json
+from typing import Any
+
+import jsonschema_rs
+import pytest
+from twisted.internet.defer import Deferred, succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import BusyError
+from onevalue.common.members import MemberEvent, QueryRequest, QueryResult, Status
+from onevalue.common.secret_files import parse_tokens
+from onevalue.common.types import Generation
+from onevalue.features.page.live_feed import BEAT_INTERVAL_S, PAUSE_S, PREAMBLE
+from onevalue.features.page.poll_schedule import ASK_PAUSE_S, ASK_SOON_S
+from onevalue.features.page.topics import VALUE_SENT_SIZE_MAX
+from onevalue.store.reports import Report
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from onevalue.web.event_stream import HEARTBEAT, UNSENT_SIZE_MAX
+from onevalue.web.views.hosts import MEMBERS_LISTED_MAX, MEMBERS_PER_TURN
+from tests.support.fakes import TurnClock, make_member
+from tests.support.journals import FailingJournal
+from tests.support.web_node import LAST_CHUNK, WALL_TIME_S, StalledWire, WebNode, Wire, logged_errors, unchunked
+
+LIVE = b"GET /v1/live HTTP/1.1\r\nHost: n1\r\n\r\n"
+KINDS = ["access", "node", "state", "hosts", "history"]
+
+
+def events(content: bytes) -> list[tuple[str, Any]]:
+    """Return kind and object of each event in a stream."""
+    found = []
+    for block in content.decode().split("\n\n"):
+        fields = dict(line.split(": ", 1) for line in block.split("\n") if ": " in line and not line.startswith(":"))
+        if "data" in fields:
+            found.append((fields["event"], json.loads(fields["data"])))
+    return found
+
+
+def conditions(told: dict[str, Any]) -> list[str]:
+    """Return how each member is."""
+    return [member["condition"] for member in told["members"]]
+
+
+class LiveTestCase(SynchronousTestCase):
+    """A node of three members, and pages that watch it."""
+
+    def setUp(self) -> None:
+        self.clock = TurnClock()
+        self.node = WebNode(clock=self.clock)
+        self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2", "n3")))
+
+    def change(self, value: object = 43, origin: str = "n2") -> State:
+        """Have the node learn a new value."""
+        generation = Generation(self.node.store.current.generation + 1)
+        state = State(generation, value, origin, 12.5)
+        assert self.node.store.merge(state, Source.EVENT)
+        return state
+
+    def settle(self, seconds: float = 0.0) -> None:
+        """Let time pass, then make the calls that are due."""
+        self.clock.advance(seconds)
+        self.clock.turn(60)  # a pause between two rounds is some twenty
+
+    def look(self) -> Wire:
+        """Open a page, and drop the first event of each kind."""
+        wire = self.node.dial(LIVE)
+        self.settle()
+        head, _, body = wire.take_bytes().partition(b"\r\n\r\n")
+        assert head.startswith(b"HTTP/1.1 200 OK")
+        assert sorted(dict(events(unchunked(body)))) == sorted(KINDS)
+        return wire
+
+    def heard(self, wire: Wire) -> list[tuple[str, Any]]:
+        """Return the events since the last call."""
+        return events(unchunked(wire.take_bytes()))
+
+    def of_kind(self, wire: Wire, kind: str) -> list[Any]:
+        """Return the events of one kind since the last call."""
+        return [found for name, found in self.heard(wire) if name == kind]
+
+    def of_kind_after_head(self, wire: Wire, kind: str) -> list[Any]:
+        """Return the events of one kind, from a stream that begins with its head."""
+        return [found for name, found in events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])) if name == kind]
+
+
+class StreamTests(LiveTestCase):
+    """The events of a page."""
+
+    def test_the_newest_of_each_kind_comes_first(self) -> None:
+        """Send a comment, then an event of each kind."""
+        wire = self.node.dial(LIVE)
+        self.settle()
+        head, _, body = wire.take_bytes().partition(b"\r\n\r\n")
+        assert b"Content-Type: text/event-stream" in head
+        content = unchunked(body)
+        assert content.startswith(PREAMBLE)
+        found = dict(events(content))
+        assert found["access"] == {"write": True, "author": ""}
+        assert found["node"]["version"] == found["hosts"]["version"] == "1.2.3"
+        assert found["state"] == {
+            "generation": 0,
+            "tag": self.node.store.current.tag,
+            "origin": "",
+            "time": 0.0,
+            "size": 2,
+            "text": "42",
+            "lost": [],
+            "temporary": [],
+            "left_off": [],
+        }
+        assert found["hosts"]["name"] == "n1"
+        assert [member["name"] for member in found["hosts"]["members"]] == ["n1", "n2", "n3"]
+        assert [state["generation"] for state in found["history"]["states"]] == [0]
+        assert found["history"]["events"][0]["kind"] == "started"
+
+    def test_a_second_page_gets_all_at_once(self) -> None:
+        """Send the events that were made for the first page."""
+        self.look()
+        wire = self.node.dial(LIVE)
+        assert sorted(dict(events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])))) == sorted(KINDS)
+
+    def test_a_change_is_told(self) -> None:
+        """Send the new state, and the history with what changed."""
+        wire = self.look()
+        self.settle(PAUSE_S)
+        wire.take_bytes()
+        state = self.change({"a": 2**60}, "n2")
+        self.settle()
+        found = dict(self.heard(wire))
+        assert (found["state"]["text"], found["state"]["tag"]) == ('{"a":1152921504606846976}', state.tag)
+        assert found["history"]["states"][0]["differences"] == [
+            {"path": ".", "old": "42", "new": '{"a":1152921504606846976}'}
+        ]
+
+    def test_changes_that_follow_each_other_are_told_seldom(self) -> None:
+        """Send some events a second, the last change among them."""
+        wire = self.look()
+        for value in range(100):
+            self.change(value)
+            self.settle(0.01)
+        self.settle(PAUSE_S)
+        states = self.of_kind(wire, "state")
+        assert 2 <= len(states) <= 5
+        assert states[-1]["text"] == "99"
+
+    def test_what_has_not_changed_is_not_told(self) -> None:
+        """Send nothing but comments, which show that the node is up."""
+        self.node.membership.query_result = Deferred()
+        wire = self.look()
+        self.settle(PAUSE_S)
+        wire.take_bytes()
+        for _ in range(3):
+            self.settle(BEAT_INTERVAL_S)
+        content = unchunked(wire.take_bytes())
+        assert (content.count(HEARTBEAT) >= 3, content.replace(HEARTBEAT, b"")) == (True, b"")
+
+    def test_members_and_happenings_are_told(self) -> None:
+        """Send members and events as the engine reports them."""
+        wire = self.look()
+        self.settle(PAUSE_S)
+        wire.take_bytes()
+        self.node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
+        self.node.membership.happen(MemberEvent("failed", "member failed: n2", "n2"))
+        self.settle()
+        found = dict(self.heard(wire))
+        assert conditions(found["hosts"]) == ["down", "has it"]
+        assert found["history"]["events"][0]["text"] == "member failed: n2"
+        assert "No other member answers" in found["hosts"]["headline"]["text"]
+
+    def test_a_host_that_is_down_still_counts(self) -> None:
+        """Count a host that only the journal remembers. Do not count a Serf agent, which never has the value."""
+        for cluster_size, hosts in [(None, 4), (5, 5)]:
+            node = WebNode(clock=self.clock, cluster_size=cluster_size)
+            node.membership.lost_members = [make_member("n4", status=Status.FAILED, http="http:8080")]
+            node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2", "n3")))
+            node.membership.set_members(
+                make_member("agent", status=Status.FAILED),
+                make_member("n1", http="http:8080"),
+                make_member("n2", http="http:8080"),
+                make_member("n3", http="http:8080", status=Status.FAILED),
+            )
+            self.clock.advance(300.0)
+            wire = node.dial(LIVE)
+            self.settle()
+            [told] = self.of_kind_after_head(wire, "hosts")
+            assert told["expected"] == hosts
+            assert "2 hosts are down: n3 for 5 min and n4." in told["headline"]["more"]
+            assert [each["name"] for each in told["members"]] == ["agent", "n3", "n4", "n1", "n2"]
+            since = node.context.wall_clock() - 300.0
+            assert [each["since"] for each in told["members"]] == [None, round(since), None, None, None]
+
+    def test_an_agent_that_is_away_is_told(self) -> None:
+        """Say so instead of how the members are, which is not known then."""
+        wire = self.look()
+        self.node.membership.engine_trouble = "The Serf agent is away."
+        self.settle(BEAT_INTERVAL_S)
+        assert dict(self.heard(wire))["hosts"]["headline"]["text"] == "The Serf agent is away."
+
+    def test_a_page_learns_what_its_token_allows(self) -> None:
+        """Say whether the token may write, and whose it is."""
+        self.node.context.access.tokens = parse_tokens("write some-token-of-tests-1 ann\nread some-token-of-tests-2")
+        for token, access in {
+            b"some-token-of-tests-1": {"write": True, "author": "ann"},
+            b"some-token-of-tests-2": {"write": False, "author": ""},
+        }.items():
+            wire = self.node.dial(LIVE[:-2] + b"Authorization: Bearer " + token + b"\r\n\r\n")
+            assert self.of_kind_after_head(wire, "access") == [access]
+
+    def test_a_reason_that_becomes_known_later_is_told(self) -> None:
+        """Send the same state again, with its author."""
+        wire = self.look()
+        state = self.change(7)
+        self.settle(PAUSE_S)
+        wire.take_bytes()
+        self.node.store.merge(state.changed(author="ann"), Source.NOTIFY)
+        self.settle(PAUSE_S)
+        found = dict(self.heard(wire))
+        assert (found["state"]["author"], found["history"]["states"][0]["author"]) == ("ann", "ann")
+
+    def test_a_new_start_is_told_if_there_was_a_value_before(self) -> None:
+        """Say for some minutes that this node was started."""
+        started = State(Generation(3), 7, "n1", WALL_TIME_S - 3600)
+        for state, more in ((started, "This host was started 10 s ago."), (None, "")):
+            node = WebNode(clock=TurnClock(), state=state)
+            self.clock, node.replicator.holds = node.clock, lambda _: True
+            node.membership.set_members(make_member("n1", http="http:8080"))
+            node.clock.advance(10.0)
+            wire = node.dial(LIVE)
+            self.settle()
+            assert self.of_kind_after_head(wire, "hosts")[0]["headline"]["more"] == more
+
+    def test_the_end_of_learning_and_trouble_of_the_disk_are_events(self) -> None:
+        """Keep the time of these events, whether a page is open or not."""
+        journal = FailingJournal()
+        self.node = WebNode(journal, clock=self.clock)
+        self.node.replicator.start(self.clock.seconds(), has_peers=True)
+        self.settle(1.0)
+        self.node.replicator.addresses_tried(self.clock.seconds(), nobody_else=True)
+        journal.fail("the disk is full")
+        happened = self.node.context.wall_clock()
+        self.settle(60.0)
+        wire = self.node.dial(LIVE)
+        self.settle()
+        [told] = self.of_kind_after_head(wire, "history")
+        assert [event["kind"] for event in told["events"]] == ["disk", "ready", "started"]
+        assert all(abs(event["time"] - happened) < 1.0 for event in told["events"][:2])
+        journal.fail(None)
+        self.settle(PAUSE_S)
+        found = dict(self.heard(wire))
+        assert found["history"]["events"][0]["kind"] == "recovered"
+        assert found["hosts"]["not_ready"] is None
+
+    def test_a_head_request_does_not_stream(self) -> None:
+        """Answer HEAD without a stream, which would take a place."""
+        [response] = self.node.dial(LIVE.replace(b"GET", b"HEAD")).take_responses(head=True)
+        assert (response.status, response.headers["content-type"]) == (200, "text/event-stream")
+        assert self.node.site.traffic.watchers == 0
+
+    def test_a_fault_in_one_kind_keeps_none_of_the_others(self) -> None:
+        """Log the error, send the other kinds, and try again."""
+        wire = self.look()
+        self.settle(PAUSE_S)
+        wire.take_bytes()
+        self.patch(self.node.membership, "trouble", lambda: 1 / 0)
+        self.change(7)
+        self.settle(BEAT_INTERVAL_S)
+        assert len(logged_errors(self, ZeroDivisionError)) >= 1
+        assert "state" in dict(self.heard(wire))
+
+
+class DescriptionTests(LiveTestCase):
+    """What the OpenAPI description says of the events."""
+
+    def test_each_event_is_described(self) -> None:
+        """Check one event of each kind, of a cluster with trouble and a rollout, by its schema."""
+        self.node.put(b'{"a": 1}')
+        self.change(staged({"a": 1}, Stage(("n2",), {"a": 2})))
+        self.node.applied.take(Report(self.node.store.here.value_tag, ok=False))
+        self.node.membership.set_members(make_member("n1", http="http:8080"), make_member("n2", status=Status.FAILED))
+        wire = self.node.dial(LIVE)
+        self.settle()
+        description = self.node.get("/v1/openapi.json").json
+        live = description["paths"]["/v1/live"]["get"]["responses"]["200"]["content"]["text/event-stream"]["schema"]
+        assert list(live["x-events"]) == KINDS
+        for kind, told in events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])):
+            name = live["x-events"][kind]["$ref"].rpartition("/")[2]
+            schema = {**description["components"]["schemas"][name], "components": description["components"]}
+            assert list(jsonschema_rs.validator_for(schema).iter_errors(told)) == []
+            assert told.keys() <= schema["properties"].keys()
+
+
+class BoundTests(LiveTestCase):
+    """What a page may cost."""
+
+    def test_a_slow_page_gets_the_latest_of_each_kind(self) -> None:
+        """Keep about one event for a slow page, however much happens."""
+        wire = self.node.connect(kind=StalledWire)
+        assert isinstance(wire, StalledWire)
+        self.node.send(wire, LIVE)
+        self.settle()
+        for value in range(200):
+            self.change(value)
+            self.settle(0.1)
+        most = len(json.dumps(dict(events(unchunked(self.rest(wire)))).get("history", {})))
+        assert wire.unsent() <= UNSENT_SIZE_MAX + 2 * most
+        self.change(1000)
+        self.settle(PAUSE_S)
+        found = events(unchunked(self.rest(wire)))
+        assert dict(found)["state"]["text"] == "1000"
+        assert len([kind for kind, _ in found if kind == "state"]) == 1
+
+    @staticmethod
+    def rest(wire: StalledWire) -> bytes:
+        """Return all that the page gets when it reads again."""
+        data = b""
+        while more := wire.drain():
+            data += more
+        return data.partition(b"\r\n\r\n")[2] if data.startswith(b"HTTP/") else data
+
+    def test_pages_and_watchers_share_their_places(self) -> None:
+        """Refuse pages beyond the bound that they share with watchers. Accept one when another closes."""
+        node = WebNode(connections_max=5, clock=TurnClock())
+        wires = [node.dial(LIVE.replace(b"live", kind), "127.0.0.1") for kind in (b"live", b"live", b"watch", b"live")]
+        refused = node.get("/v1/live")
+        assert (refused.status, refused.headers["retry-after"]) == (503, "5")
+        for wire in wires:
+            wire.lose()
+        assert node.site.traffic.watchers == 0
+        assert logged_errors(self) == []
+
+    def test_nothing_is_done_while_nobody_looks(self) -> None:
+        """Ask nothing and make no delayed call before the first page, or after the last."""
+        calls = len(self.clock.getDelayedCalls())
+        self.change()
+        self.node.membership.happen(MemberEvent("failed", "member failed: n2", "n2"))
+        self.settle(60.0)
+        assert (len(self.clock.getDelayedCalls()), self.node.membership.queries) == (calls, [])
+        wires = [self.look(), self.node.dial(LIVE)]
+        self.settle(ASK_SOON_S)
+        asked = len(self.node.membership.queries)
+        for wire in wires:
+            wire.lose()
+        assert self.node.site.traffic.watchers == 0
+        assert len(self.clock.getDelayedCalls()) == calls
+        self.change()
+        self.settle(60.0)
+        assert len(self.node.membership.queries) == asked == 1
+        assert len(self.clock.getDelayedCalls()) == calls
+
+    def test_streams_end_when_tokens_change_or_the_node_stops(self) -> None:
+        """Complete the streams."""
+        wire = self.look()
+        wire.take_bytes()
+        self.node.site.end_waiting()
+        assert wire.take_bytes().endswith(LAST_CHUNK)
+
+    def test_a_large_value_is_left_out(self) -> None:
+        """Send only the size of a large value."""
+        wire = self.look()
+        self.settle(1.0)
+        wire.take_bytes()
+        self.change("x" * VALUE_SENT_SIZE_MAX)
+        self.settle()
+        [state] = self.of_kind(wire, "state")
+        assert state["size"] == VALUE_SENT_SIZE_MAX + 2
+        assert "text" not in state
+
+    def test_of_many_members_those_in_trouble_are_listed_first(self) -> None:
+        """Count all members, and encode a bounded number of them in each turn."""
+        members = [make_member(f"m{number:04}") for number in range(1000)]
+        members[700] = make_member("m0700", status=Status.FAILED)
+        members[900] = make_member("m0900", suspect=True)
+        self.node.membership.set_members(make_member("n1"), *members)
+        looked_at: list[int] = []
+        rtt_s = self.node.membership.rtt_s
+
+        def counted(one: str, other: str) -> float | None:
+            looked_at[-1] += 1
+            return rtt_s(one, other)
+
+        self.patch(self.node.membership, "rtt_s", counted)
+        wire = self.node.dial(LIVE)
+        for _ in range(60):
+            looked_at.append(0)
+            self.clock.turn()
+        [told] = self.of_kind_after_head(wire, "hosts")
+        assert [member["name"] for member in told["members"][:3]] == ["m0700", "m0900", "n1"]
+        assert (len(told["members"]), told["count"]) == (MEMBERS_LISTED_MAX, 1001)
+        assert 0 < max(looked_at) <= MEMBERS_PER_TURN
+        self.settle(60.0)
+        assert self.node.membership.queries == []
+
+
+class HoldingTests(LiveTestCase):
+    """Questions to the members about the state that they hold."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.asked: list[str] = []
+        self.answers()
+
+    def answers(self, **tags: tuple[str, float]) -> None:
+        """Answer questions from now on with these names, tags and times."""
+        payloads = [(name, json.dumps({"tag": tag, "held_s": held}).encode()) for name, (tag, held) in tags.items()]
+
+        def query(request: QueryRequest) -> Deferred[QueryResult]:
+            self.asked.append(request.name)
+            return succeed(QueryResult((), payloads, [self.clock.seconds()] * len(payloads)))
+
+        self.patch(self.node.membership, "query", query)
+
+    def told_when_all_have_answered(self) -> dict[str, Any]:
+        """Return the last event of each kind after a change that n2 and n3 say they hold."""
+        wire = self.look()
+        self.settle(ASK_PAUSE_S + 1)
+        state = self.change(7, "n1")
+        self.answers(n2=(state.tag, 0.0), n3=(state.tag, 0.0))
+        self.settle(ASK_PAUSE_S)
+        self.settle(PAUSE_S)
+        return dict(self.heard(wire))
+
+    def test_all_are_asked_after_a_change(self) -> None:
+        """Ask all members, then show which hold the change and how long it took."""
+        found = self.told_when_all_have_answered()
+        assert conditions(found["hosts"]) == ["has it"] * 3
+        assert found["history"]["states"][0]["spread_s"] is not None
+        assert list(dict.fromkeys(self.asked)) == ["onevalue"]
+
+    def test_between_two_nodes_it_took_from_the_origin_to_here(self) -> None:
+        """Measure from the time that the origin gives. Until then the time is not known."""
+        self.node.membership.set_members(*(make_member(name, http="http:8080") for name in ("n1", "n2")))
+        wire = self.look()
+        self.settle(ASK_PAUSE_S + 1)
+        state = self.change(7, "n2")
+        self.settle(PAUSE_S)
+        found = dict(self.heard(wire))
+        assert conditions(found["hosts"]) == ["has it"] * 2
+        assert found["history"]["states"][0]["spread_s"] is None
+        asked_again_after_s = PAUSE_S + ASK_PAUSE_S
+        self.answers(n2=(state.tag, 0.2 + asked_again_after_s))
+        self.node.membership.round_trips["n1", "n2"] = 0.1  # of which the answer takes half
+        self.settle(ASK_PAUSE_S)
+        self.settle(PAUSE_S)
+        assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] == pytest.approx(0.25, abs=0.01)
+
+    def test_who_lacks_it_is_shown_and_asked_again(self) -> None:
+        """Ask again after a pause. Show null for a member that does not answer."""
+        wire = self.look()
+        self.change(7, "n1")
+        self.answers(n2=("0-0000000000000000", 5.0))
+        self.settle(ASK_PAUSE_S)
+        asked = len(self.asked)
+        self.settle(PAUSE_S)
+        assert conditions(self.of_kind(wire, "hosts")[-1]) == ["behind", "has it", "unknown"]
+        self.settle(ASK_PAUSE_S)
+        assert len(self.asked) == asked + 1
+
+    def test_a_change_is_not_measured_by_when_this_node_looked(self) -> None:
+        """Do not measure by exchanges: they do not say since when a member has the state."""
+        self.patch(self.node.replicator, "holds", lambda _: True)
+        wire = self.look()
+        self.change(7, "n1")
+        for _ in range(8):
+            self.settle(ASK_PAUSE_S)
+        assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] is None
+
+    def test_serf_agents_are_not_waited_for(self) -> None:
+        """Do not ask again because of Serf agents, which never answer."""
+        self.node.membership.set_members(*self.node.membership.members(), make_member("agent"))
+        found = self.told_when_all_have_answered()
+        assert conditions(found["hosts"]) == ["has it", "other", "has it", "has it"]
+        assert found["history"]["states"][0]["spread_s"] is not None
+
+    def test_a_question_that_cannot_be_asked_does_no_harm(self) -> None:
+        """Ask again at the usual time."""
+
+        def busy(_: object) -> None:
+            raise BusyError("64 queries are under way already")
+
+        self.patch(self.node.membership, "query", busy)
+        self.look()
+        self.settle(30.0)
+        assert logged_errors(self) == []

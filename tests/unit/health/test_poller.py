@@ -1,0 +1,115 @@
+"""Test `Inquiry`: whom it asks, when it ends, and that all who look share a question."""
+
+import json
+from unittest.mock import Mock
+
+from twisted.internet.defer import CancelledError, Deferred, succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import BusyError
+from onevalue.common.members import QueryResult
+from onevalue.health.fleet import ALL_ASKED_MAX
+from onevalue.health.poller import NAMES_SIZE_MAX
+from tests.support.fakes import make_member
+from tests.support.web_node import WebNode, logged_errors
+
+
+class InquiryTests(SynchronousTestCase):
+    """A node that asks others."""
+
+    def setUp(self):
+        self.clock = Clock()
+        self.node = WebNode(clock=self.clock, serves=False)
+        self.membership, self.inquiry = self.node.membership, self.node.context.inquiry
+        self.meet("n1", "n2", "n3")
+
+    def meet(self, *names):
+        """Let these members be there."""
+        self.membership.set_members(*(make_member(name, http="http:8080") for name in names))
+
+    def answer(self, **tags):
+        """Answer all questions with these tags."""
+        answers = [(name, json.dumps({"tag": tag, "held_s": 0.0}).encode()) for name, tag in tags.items()]
+        result = QueryResult((), answers, [self.clock.seconds()] * len(answers))
+
+        def query(request):
+            self.membership.queries.append(request)
+            return succeed(result)
+
+        self.patch(self.membership, "query", query)
+
+    def settle(self, time_max_s=1.0):
+        """Ask until all have the value."""
+        return Deferred.fromCoroutine(self.inquiry.settle(time_max_s))
+
+    def test_a_question_ends_with_the_last_answer(self):
+        """Nobody else is asked, and Serf agents answer nothing, so they are not waited for."""
+        self.membership.set_members(*self.membership.members(), make_member("agent"))
+        tag = self.node.store.current.tag
+        self.answer(n2=tag, n3=tag)
+        self.successResultOf(self.settle())
+        [request] = self.membership.queries
+        assert (request.name, request.expected) == ("onevalue", 3)
+        assert self.node.fleet.hosts().have == 3
+
+    def test_a_node_that_is_alone_asks_nobody(self):
+        self.meet("n1")
+        self.successResultOf(self.settle())
+        assert self.membership.queries == []
+
+    def test_hosts_that_lack_the_value_are_asked_again(self):
+        """Until all have it, or time is up."""
+        tag = self.node.store.current.tag
+        self.answer(n2=tag)
+        settling = self.settle()
+        self.assertNoResult(settling)
+        self.clock.advance(0.02)
+        self.assertNoResult(settling)
+        assert len(self.membership.queries) == 2
+        self.answer(n2=tag, n3=tag)
+        self.clock.advance(0.04)
+        self.successResultOf(settling)
+
+    def test_a_host_that_never_has_it_ends_the_wait(self):
+        self.answer(n2=self.node.store.current.tag)
+        settling = self.settle()
+        self.clock.pump([0.01] * 100)
+        self.successResultOf(settling)
+        assert len(self.membership.queries) < 10
+
+    def test_who_looks_at_the_same_time_shares_a_question(self):
+        """It ends when the last of them is gone."""
+        ended = []
+        self.membership.query_result = Deferred(ended.append)
+        one, other = self.inquiry.ask(), self.inquiry.ask()
+        assert len(self.membership.queries) == 1
+        one.cancel()
+        self.failureResultOf(one, CancelledError)
+        assert ended == []
+        other.cancel()
+        self.failureResultOf(other, CancelledError)
+        assert len(ended) == 1
+        self.membership.query_result = Deferred()
+        self.assertNoResult(self.inquiry.ask())
+        assert len(self.membership.queries) == 2
+
+    def test_a_question_that_cannot_be_asked_does_no_harm(self):
+        """Log only a fault."""
+        for error, logged in ((BusyError("64 queries are under way"), 0), (ZeroDivisionError(), 1)):
+            self.patch(self.membership, "query", Mock(side_effect=error))
+            self.successResultOf(self.inquiry.ask())
+            assert len(logged_errors(self, ZeroDivisionError)) == logged
+
+    def test_of_a_large_fleet_some_are_asked_what_they_hold_and_all_for_trouble(self):
+        """The names of those fit a query."""
+        names = [f"host-{number}.shop.example" for number in range(2 * ALL_ASKED_MAX)]
+        self.meet("n1", *names)
+        self.answer()
+        self.inquiry.ask()
+        some, problem = self.membership.queries
+        assert set(some.nodes) <= set(names)
+        assert 20 <= len(some.nodes) == some.expected
+        assert sum(map(len, some.nodes)) < NAMES_SIZE_MAX
+        assert (problem.name, problem.payload) == ("onevalue-trouble", self.node.store.current.tag.encode())
+        assert self.node.fleet.hosts().silent == sorted(some.nodes)

@@ -1,0 +1,216 @@
+"""Tests of the referee: it complains when something does not hold, and only then."""
+
+from collections.abc import Callable
+from dataclasses import replace
+from random import Random
+
+import pytest
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.types import Generation, Incarnation
+from onevalue.gossip.settings import LOCAL
+from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode
+from onevalue.simulation.network import LATENCIES, Link
+from onevalue.store.state import State
+from tests.simulation.checker import STABLE_S, Checker, Violation
+
+SETTINGS = Settings(swim=replace(LOCAL, compression=False))
+
+
+def state(generation: int, value: int = 7) -> State:
+    """Return a state without origin and time."""
+    return State(Generation(generation), value)
+
+
+class RefereeTests(SynchronousTestCase):
+    """Three nodes that know each other."""
+
+    def setUp(self) -> None:
+        self.cluster = Cluster(1, 3, Link(LATENCIES["lan"]), SETTINGS, self.starting)
+        self.checker = Checker(self.cluster, fault_free=True)
+        for host in self.cluster.hosts:
+            self.start(host)
+        self.wait(STABLE_S + 5)
+        self.host = self.cluster.hosts[2]
+        self.node = self.running(self.host)
+
+    def start(self, host: Host) -> None:
+        """Start a node that joins the first."""
+        self.cluster.start(host, [self.cluster.hosts[0].address])
+
+    def starting(self, node: SimNode, host: Host) -> None:
+        """See Cluster."""
+        self.checker.starting(node, host, self.cluster.hosts[:1])
+
+    def running(self, host: Host) -> SimNode:
+        """Return the node of a host."""
+        assert host.node is not None
+        return host.node
+
+    def wait(self, seconds: int) -> None:
+        """Let seconds pass while the referee watches."""
+        for _ in range(seconds):
+            self.cluster.clock.run_until(self.cluster.clock.now + 1.0, self.checker.after)
+            self.checker.second()
+
+    def write(self, host: Host, value: int) -> None:
+        """Write a value on a host, and wait until it is acknowledged."""
+        node = self.running(host)
+        known = self.checker.known(node)
+        writing = node.parts.writer.write(value)
+        writing.addCallback(lambda made: self.checker.acknowledged(node, host, made, known))
+        self.wait(1)
+        self.successResultOf(writing)
+
+    def check_complaint(self, about: str, spoil: Callable[[], object]) -> None:
+        """Spoil the cluster, and expect this complaint at the next step of the node."""
+        assert self.checker.violation is None
+        spoil()
+        self.node.clock.callLater(0, int)
+        with pytest.raises(Violation, match=about):
+            self.wait_for_a_complaint()
+
+    def wait_for_a_complaint(self) -> None:
+        """Let time pass, and raise the complaint as a run does."""
+        self.wait(2)
+        if self.checker.violation is not None:
+            raise Violation(self.checker.violation)
+
+    def test_a_sound_cluster_is_not_complained_about(self) -> None:
+        """Accept writes, a crash, a restart and a stop."""
+        self.write(self.host, 1)
+        self.cluster.crash(self.host)
+        self.wait(3)
+        self.start(self.host)
+        self.wait(5)
+        self.write(self.host, 2)
+        self.cluster.stop(self.cluster.hosts[1])
+        self.wait(15)
+        assert (self.checker.violation, self.checker.unsettled()) == (None, None)
+
+    def test_a_visible_generation_must_not_go_back(self) -> None:
+        self.write(self.host, 1)
+        self.check_complaint("went from 1 at 1 back to 7 at 0", lambda: self.spoil_current(state(0)))
+
+    def spoil_current(self, spoilt: State) -> None:
+        """Show this state to the readers of the node."""
+        self.node.parts.store._current = spoilt
+
+    def test_a_durable_state_must_not_go_back(self) -> None:
+        self.write(self.host, 1)
+
+        def spoil() -> None:
+            self.host.disk.contents = replace(self.host.disk.contents, state=state(0))
+
+        self.check_complaint("the disk of n00002 went from 1 at 1 to 7 at 0", spoil)
+
+    def test_the_own_incarnation_must_not_go_back(self) -> None:
+        """Complain, because others would not believe the node any more."""
+        states = self.node.embedded.serf.swim._states
+
+        def spoil() -> None:
+            self.wait(1)
+            states.table.put(replace(states.local, incarnation=Incarnation(0)), Random(1))
+
+        self.check_complaint("went from incarnation 1 back to 0", spoil)
+
+    def test_what_is_acknowledged_is_on_the_disk(self) -> None:
+        self.check_complaint(
+            "acknowledged 7 at 9, its disk has nothing",
+            lambda: self.checker.acknowledged(self.node, self.host, state(9), None),
+        )
+
+    def test_a_restarted_node_has_what_it_acknowledged(self) -> None:
+        """Complain if the state is gone, though no lost disk was reported."""
+        self.write(self.host, 1)
+
+        def spoil() -> None:
+            self.cluster.crash(self.host)
+            self.host.disk.wipe()
+            self.start(self.host)
+
+        self.check_complaint("starts with 42 at 0, but acknowledged 1 at 1", spoil)
+
+    def test_a_lost_disk_is_no_complaint(self) -> None:
+        """Accept that a node has lost its state with its disk."""
+        self.write(self.host, 1)
+        self.cluster.crash(self.host)
+        self.host.disk.wipe()
+        self.checker.wiped(self.host)
+        self.start(self.host)
+        self.wait(3)
+        assert (self.checker.violation, self.running(self.host).current) == (None, state(1, 1))
+
+    def test_a_write_must_stand_above_what_others_hold_for_long(self) -> None:
+        """Complain about a write that will be lost, if nothing keeps the nodes from each other."""
+        self.write_and_restart()
+        known = self.checker.known(self.node)
+        assert known == state(1, 1)
+        self.check_complaint(
+            "though others have held 1 at 1 for long",
+            lambda: self.checker.acknowledged(self.node, self.host, state(1, 0), known),
+        )
+
+    def write_and_restart(self) -> None:
+        """Write a value, let all nodes hold it for long, and start a node again."""
+        self.write(self.cluster.hosts[0], 1)
+        self.wait(STABLE_S)
+        self.cluster.crash(self.host)
+        self.start(self.host)
+        self.node = self.running(self.host)
+
+    def test_after_a_disturbance_nothing_is_known_for_certain(self) -> None:
+        """Demand nothing of writes until all nodes have known each other for long again."""
+        assert self.checker.known(self.node) is None
+        self.write_and_restart()
+        assert self.checker.known(self.node) == state(1, 1)
+        self.checker.disturbed()
+        assert self.checker.known(self.node) is None
+
+    def test_nobody_is_called_failed_to_whom_nothing_was_done(self) -> None:
+        """Complain only where there are no faults at all."""
+        serf = self.node.embedded.serf
+        self.check_complaint(
+            "n00002 calls n00000 failed",
+            lambda: serf.swim._states._declare_dead("n00000", self.node.clock.seconds()),
+        )
+
+    def test_packets_have_a_limit(self) -> None:
+        """Take the limit from the settings."""
+        self.check_complaint(
+            "a packet of 10.0.0.3 has 1401 bytes, not 1400 at most",
+            lambda: self.node.endpoint.send(bytes(1401), ("10.0.0.1", 7946)),
+        )
+
+    def test_queues_have_bounds(self) -> None:
+        """Take the bounds from the code."""
+        self.check_complaint("the queue .* has 5000 entries, not 4096 at most", self.spoil_queue)
+
+    def spoil_queue(self) -> None:
+        """Put more events into a queue than it may have."""
+        queue = self.node.embedded.serf._broadcasts._events
+        queue._entries_max = 9999
+        for number in range(5000):
+            queue.add(b"%d" % number)
+
+    def test_every_node_goes_on_with_its_work(self) -> None:
+        """Demand that each node probes others once the faults have stopped."""
+        self.checker.calm()
+        assert self.checker.unsettled() == "n00000 has probed nobody since"
+        self.wait(3)
+        assert self.checker.unsettled() is None
+
+    def test_who_does_not_agree_is_named(self) -> None:
+        """Name what differs: the value, the members, the disk, or whether the node takes writes."""
+        assert self.checker.unsettled() is None
+        self.spoil_current(state(9))
+        assert self.checker.unsettled() == "n00001 holds 42 at 0, and n00002 7 at 9"
+        for host in self.cluster.hosts:
+            self.running(host).parts.store._current = state(9)
+        assert self.checker.unsettled() == "the disk of n00000 has nothing, its node 7 at 9"
+        for host in self.cluster.hosts:
+            host.disk.contents = replace(host.disk.contents, state=state(9))
+        self.cluster.crash(self.cluster.hosts[1])
+        assert self.checker.unsettled() == "n00000 takes for alive n00001"
+        self.start(self.cluster.hosts[1])
+        assert self.checker.unsettled() == "n00001 takes no writes"

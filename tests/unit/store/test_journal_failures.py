@@ -1,0 +1,387 @@
+"""Test the journal with a disk that is full, fails or hangs, and what remains after a close.
+
+The thread and its reactor are real; time is virtual.
+"""
+
+import sqlite3
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from typing import Any, cast
+
+import pytest
+from twisted.internet.defer import Deferred, gatherResults, inlineCallbacks
+
+from onevalue.common.errors import JournalError
+from onevalue.store.journal.journal import CLOSE_TIMEOUT_S, RETRY_MAX_S, RETRY_MIN_S, STALL_S
+from onevalue.store.journal.records import PEERS_MAX, Contents, LamportClocks, Peer
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.unit.store.test_journal import Opened, Steps, state
+from tests.unit.store.test_sqlite_file import as_nobody
+
+
+def large(generation: int) -> list[State]:
+    """Make states that need new pages."""
+    return [state(generation + number, number, "x" * 256) for number in range(100)]
+
+
+class Filled(Opened):
+    """A journal whose disk can be full."""
+
+    @contextmanager
+    def broken(self) -> Iterator[None]:
+        """Keep the thread from opening the file."""
+        path = self.folder / "journal.sqlite"
+        path.rename(self.folder / "away")
+        yield
+        (self.folder / "away").rename(path)
+
+    def fill(self) -> "Deferred[Any]":
+        """Let SQLite report a full disk."""
+        return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=1").fetchone())
+
+    def repair(self) -> "Deferred[Any]":
+        """Make room on the disk."""
+        return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=100000").fetchone())
+
+
+class TroubleTests(Filled):
+    """A disk that is full, fails or hangs."""
+
+    @inlineCallbacks
+    def test_a_full_disk_fails_the_commit_and_the_one_after_repair_succeeds(self) -> Steps:
+        """Keep nothing of the failed commit; say why in `problem`, and clear it after the next success."""
+        yield self.journal.commit([state(1)])
+        yield self.fill()
+        with pytest.raises(JournalError, match="full"):
+            yield self.journal.commit(large(2))
+        assert "full" in str(self.journal.problem)
+        assert str(self.folder) in str(self.journal.problem)
+        assert self.journal.status()["healthy"] is False
+        assert self.journal.durable == state(1)
+        assert [entry.state for entry in (yield self.journal.history(10))] == [state(1)]
+        yield self.repair()
+        yield self.journal.commit(large(2))
+        assert self.journal.problem is None
+        yield self.reopen()
+        assert self.journal.contents.state == large(2)[-1]
+
+    @inlineCallbacks
+    def test_a_vote_that_is_not_on_the_disk_is_not_told(self) -> Steps:
+        """A voter answers only when the result fires."""
+        yield self.journal.save_vote("old")
+        yield self.fill()
+        with pytest.raises(JournalError, match="full"):
+            yield self.journal.save_vote("new" * 100_000)
+        yield self.repair()
+        yield self.reopen()
+        assert self.journal.contents.vote == "old"
+
+    @inlineCallbacks
+    def test_each_change_of_the_trouble_is_told(self) -> Steps:
+        """Call the observer once when the trouble comes, and once when it ends."""
+        told: list[bool] = []
+        self.journal.observe_problem(lambda: told.append(self.journal.problem is not None))
+        yield self.fill()
+        for _ in range(2):
+            with pytest.raises(JournalError):
+                yield self.journal.commit(large(1))
+        yield self.repair()
+        for generation in (1, 200):
+            yield self.journal.commit([state(generation)])
+        assert told == [True, False]
+
+    @inlineCallbacks
+    def test_learnt_states_are_tried_again_until_they_are_durable(self) -> Steps:
+        """Double the pauses from RETRY_MIN_S to RETRY_MAX_S, and keep the largest learnt state."""
+        yield self.fill()
+        self.journal.save_peers([Peer(str(number), "x" * 40, number) for number in range(PEERS_MAX)])
+        self.journal.learn(state(1), Source.EVENT)
+        yield self.quiet()
+        pause_s = RETRY_MIN_S
+        for failures in range(1, 10):
+            assert self.journal.status()["failures"] == failures
+            self.journal.learn(state(failures + 1), Source.EVENT)
+            self.clock.advance(pause_s * 0.99)
+            yield self.quiet()
+            assert self.journal.status()["failures"] == failures
+            self.clock.advance(pause_s * 0.01 + 1e-6)
+            yield self.quiet()
+            pause_s = min(2 * pause_s, RETRY_MAX_S)
+        yield self.repair()
+        self.clock.advance(RETRY_MAX_S)
+        yield self.quiet()
+        assert (self.journal.problem, self.journal.durable) == (None, state(10))
+        assert [entry.state for entry in (yield self.journal.history(10))] == [state(10)]
+        self.journal.learn(state(11), Source.EVENT)
+        yield self.quiet()
+        assert self.journal.durable == state(11)
+
+    @inlineCallbacks
+    def test_a_commit_does_not_wait_for_the_pause_after_a_failure(self) -> Steps:
+        """Try the next commit at once, with all that was learnt."""
+        yield self.fill()
+        self.journal.learn(state(50), Source.EVENT)
+        with pytest.raises(JournalError):
+            yield self.journal.commit(large(1))
+        yield self.repair()
+        yield self.journal.commit([state(60)])
+        entries = yield self.journal.history(10)
+        assert entries[0].state == state(60)
+        assert self.clock.getDelayedCalls() == []
+
+    @inlineCallbacks
+    def test_a_connection_that_cannot_be_made_is_tried_again(self) -> Steps:
+        """Fail the commit if the file cannot be opened, and try again with the next."""
+        with self.broken(), pytest.raises(JournalError, match="unable to open"):
+            yield self.journal.commit([state(1)])
+        yield self.journal.commit([state(1)])
+        assert self.journal.durable == state(1)
+
+    @inlineCallbacks
+    def test_another_program_that_has_the_file_open_is_named_as_the_trouble(self) -> Steps:
+        """Blame the program, not the disk, and go on when it is gone."""
+        with closing(sqlite3.connect(self.folder / "journal.sqlite")) as other:
+            other.execute("SELECT * FROM current").fetchall()
+            with pytest.raises(JournalError, match="Another program has it open"):
+                yield self.journal.commit([state(1)])
+        yield self.journal.commit([state(1)])
+
+    @inlineCallbacks
+    def test_trouble_ends_by_itself(self) -> Steps:
+        """Try the disk at the pauses of a retry, also with nothing to write."""
+        with self.broken():
+            with pytest.raises(JournalError):
+                yield self.journal.commit([state(1)])
+            for failures in (1, 2):
+                with pytest.raises(JournalError, match="history cannot be read"):
+                    yield self.journal.history(1)
+                assert self.journal.status()["failures"] == failures
+                self.clock.advance(RETRY_MIN_S)
+        self.clock.advance(RETRY_MIN_S)  # the second pause is twice as long
+        yield self.quiet()
+        assert (self.journal.problem, self.journal.durable) == (None, None)
+        assert self.clock.getDelayedCalls() == []
+
+    @inlineCallbacks
+    def test_a_read_only_file_fails_the_commit(self) -> Steps:
+        """Read such a file at the start, and fail commits until it is writable."""
+        yield self.journal.commit([state(1)])
+        yield self.journal.close()
+        self.folder.chmod(0o777)
+        (self.folder / "lock").chmod(0o666)
+        (self.folder / "journal.sqlite").chmod(0o444)
+        with as_nobody():
+            self.journal = self.open()
+            assert self.journal.contents.state == state(1)
+            with pytest.raises(JournalError, match="make it writable"):
+                yield self.journal.commit([state(2)])
+        (self.folder / "journal.sqlite").chmod(0o666)
+        with as_nobody():
+            yield self.journal.commit([state(2)])
+            yield self.journal.close()
+        assert self.journal.durable == state(2)
+
+    @inlineCallbacks
+    def test_a_disk_that_hangs_fails_all_but_what_is_under_way(self) -> Steps:
+        """Fail after STALL_S all that comes; the transaction under way ends as the disk says."""
+        go_on = self.hang()
+        under_way = self.journal.commit([state(1)])
+        self.clock.advance(STALL_S)
+        with pytest.raises(JournalError, match="not answered"):
+            yield self.journal.commit([state(3)])
+        with pytest.raises(JournalError, match="not answered"):
+            yield self.journal.history(1)
+        assert "not answered" in str(self.journal.problem)
+        go_on()
+        yield under_way
+        assert (self.journal.problem, self.journal.durable) == (None, state(1))
+        yield self.journal.commit([state(2)])
+        assert self.journal.durable == state(2)
+
+    @inlineCallbacks
+    def test_a_disk_that_hangs_fails_the_commit_behind_the_transaction_under_way(self) -> Steps:
+        """Fail after STALL_S the own writes that the disk has not seen."""
+        go_on = self.hang()
+        self.journal.learn(state(1), Source.EVENT)
+        waiting = self.journal.commit([state(2)])
+        self.clock.advance(STALL_S)
+        with pytest.raises(JournalError, match="not answered"):
+            yield waiting
+        done = self.quiet()
+        go_on()
+        yield done
+        yield self.journal.commit([state(2)])
+        assert self.journal.durable == state(2)
+
+    @inlineCallbacks
+    def test_a_fault_of_ours_is_logged_and_does_not_stop_the_journal(self) -> Steps:
+        """Fail the commit, and log a traceback."""
+        with pytest.raises(JournalError):
+            yield self.journal.commit([cast("State", object())])
+        assert len(cast("Any", self).flushLoggedErrors(AttributeError)) == 1
+        yield self.journal.commit([state(1)])
+        assert self.journal.durable == state(1)
+
+
+class WaitTests(Filled):
+    """`when_durable` in trouble."""
+
+    @inlineCallbacks
+    def test_a_transaction_that_fails_fails_all_who_wait(self) -> Steps:
+        """Give its reason, and write the state later."""
+        with self.broken():
+            self.journal.learn(state(3), Source.EVENT)
+            for waiter in [self.journal.when_durable(state(number)) for number in (2, 3, 4)]:
+                with pytest.raises(JournalError, match="unable to open"):
+                    yield waiter
+        yield self.quiet()
+        waiter = self.journal.when_durable(state(3))
+        self.clock.advance(RETRY_MIN_S)
+        yield waiter
+
+    @inlineCallbacks
+    def test_a_stall_fails_all_who_wait_and_who_come(self) -> Steps:
+        """Give the reason, and let callers wait again after the stall."""
+        go_on = self.hang()
+        self.journal.learn(state(1), Source.EVENT)
+        waiting = self.journal.when_durable(state(1))
+        self.clock.advance(STALL_S)
+        for waiter in (waiting, self.journal.when_durable(state(1))):
+            with pytest.raises(JournalError, match="not answered"):
+                yield waiter
+        done = self.quiet()
+        go_on()
+        yield done
+        yield self.journal.when_durable(state(1))
+
+    @inlineCallbacks
+    def test_a_close_ends_every_wait(self) -> Steps:
+        """Fire if the last transaction brings the state; else fail."""
+        self.journal.learn(state(1), Source.EVENT)
+        well, not_so = self.journal.when_durable(state(1)), self.journal.when_durable(state(2))
+        closing = self.journal.close()
+        for refused in (not_so, self.journal.when_durable(state(2))):
+            with pytest.raises(JournalError, match="closed"):
+                yield refused
+        yield closing
+        yield well
+        self.successResultOf(self.journal.when_durable(state(1)))
+        assert self.clock.getDelayedCalls() == []
+
+    @inlineCallbacks
+    def test_a_close_does_not_wait_for_a_disk_that_hangs(self) -> Steps:
+        """Fail the waiters too."""
+        go_on = self.hang()
+        self.journal.learn(state(1), Source.EVENT)
+        waiting = self.journal.when_durable(state(1))
+        closing = self.journal.close()
+        self.clock.advance(CLOSE_TIMEOUT_S)
+        yield closing
+        with pytest.raises(JournalError, match="before the disk answered"):
+            yield waiting
+        done = self.quiet()
+        go_on()
+        yield done
+        assert self.clock.getDelayedCalls() == []
+
+
+class CloseTests(Filled):
+    """`close`."""
+
+    @inlineCallbacks
+    def test_close_writes_what_is_behind(self) -> Steps:
+        """Write all that was committed, learnt or saved before the close."""
+        made = self.journal.commit([state(1)])
+        self.journal.learn(state(3), Source.EVENT)
+        self.journal.save_clocks(LamportClocks(1, 2, 3))
+        yield self.reopen()
+        yield made
+        assert self.journal.contents == Contents(state(3), (), LamportClocks(1, 2, 3), changed=state(1))
+
+    @inlineCallbacks
+    def test_close_leaves_nothing(self) -> Steps:
+        """Leave no thread, no delayed call, no open log, and a free lock."""
+        yield self.journal.commit([state(1)])
+        threads = threading.active_count()
+        yield self.journal.close()
+        assert threading.active_count() == threads - 1
+        assert self.clock.getDelayedCalls() == []
+        assert sorted(each.name for each in self.folder.iterdir()) == ["journal.sqlite", "lock"]
+        self.open()
+
+    @inlineCallbacks
+    def test_close_twice_does_no_harm(self) -> Steps:
+        """Fire both, whether the second call comes during the first or after it."""
+        yield gatherResults([self.journal.close(), self.journal.close()])
+        yield self.journal.close()
+
+    @inlineCallbacks
+    def test_a_closed_journal_takes_nothing(self) -> Steps:
+        """Fail `commit` and `history`, and ignore the rest."""
+        closing = self.journal.close()
+        for refused in (self.journal.commit([state(1)]), self.journal.history(1)):
+            with pytest.raises(JournalError, match="closed"):
+                yield refused
+        self.journal.learn(state(1), Source.EVENT)
+        self.journal.save_peers([])
+        yield closing
+        assert self.clock.getDelayedCalls() == []
+        assert self.open().contents == Contents(None, (), None)
+
+    @inlineCallbacks
+    def test_close_ends_though_the_disk_is_full(self) -> Steps:
+        """Try once more, then give up what cannot be written."""
+        yield self.journal.commit([state(1)])
+        yield self.fill()
+        failing = self.journal.commit(large(2))
+        self.journal.learn(state(200, 0, "x" * 10_000), Source.EVENT)
+        yield self.reopen()
+        with pytest.raises(JournalError):
+            yield failing
+        assert self.journal.contents.state == state(1)
+
+    @inlineCallbacks
+    def test_close_does_not_wait_for_a_disk_that_hangs(self) -> Steps:
+        """Fire after CLOSE_TIMEOUT_S, and keep the lock, because the thread may still write."""
+        go_on = self.hang()
+        self.journal.learn(state(1), Source.EVENT)
+        waiting = self.journal.commit([state(2)])
+        closing = self.journal.close()
+        self.clock.advance(CLOSE_TIMEOUT_S)
+        yield closing
+        with pytest.raises(JournalError, match="before the disk answered"):
+            yield waiting
+        with pytest.raises(JournalError, match="another onevalue"):
+            self.open()
+        done = self.quiet()
+        go_on()
+        yield done
+        assert self.clock.getDelayedCalls() == []
+
+    def test_a_second_open_is_refused(self) -> None:
+        """Permit one journal a folder, in the same process too."""
+        with pytest.raises(JournalError, match=f"{self.folder}: another onevalue runs there"):
+            self.open()
+
+    @inlineCallbacks
+    def test_a_refused_open_frees_the_lock(self) -> Steps:
+        """Open the journal after its damaged file was replaced."""
+        yield self.journal.close()
+        path = self.folder / "journal.sqlite"
+        whole = path.read_bytes()
+        path.write_bytes(b"garbage")
+        with pytest.raises(JournalError, match=str(path)):
+            self.open()
+        path.write_bytes(whole)
+        self.open()
+
+    @inlineCallbacks
+    def test_nobody_else_gets_in_between(self) -> Steps:
+        """Keep other programs from changing the file while the journal is in use."""
+        yield self.journal.commit([state(1)])
+        other = sqlite3.connect(self.folder / "journal.sqlite", timeout=0)
+        self.addCleanup(other.close)
+        with pytest.raises(sqlite3.OperationalError, match="locked"):
+            other.execute("DELETE FROM current")
