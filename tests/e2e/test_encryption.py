@@ -175,6 +175,7 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(house: House) -> N
 @pytest.mark.without("key-file")  # the cluster is plain at first
 @pytest.mark.long
 @ensure_deferred
+@pytest.mark.extended
 async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(house: House) -> None:
     """The three steps of docs/keys.md, one node after the other; values pass all the time, also across restarts."""
     nodes = await house.cluster(3)

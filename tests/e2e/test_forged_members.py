@@ -34,8 +34,9 @@ async def gossip(node: Node) -> Any:
 
 
 @pytest.mark.without("key-file", "label")  # the attacker sends plain packets
-@pytest.mark.parametrize("has_key", [pytest.param(False, marks=pytest.mark.extended), True])
+@pytest.mark.parametrize("has_key", [False, True])
 @ensure_deferred
+@pytest.mark.extended
 async def test_members_agree_again_soon_after_an_attacker_has_left(house: House, has_key: bool) -> None:
     """Also if the attacker had their key, and called them dead with the largest incarnation; nobody is restarted."""
     key = os.urandom(32)

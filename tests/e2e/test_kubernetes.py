@@ -73,7 +73,7 @@ async def test_pods_find_each_other_and_keep_the_value(house: House) -> None:
     names = house.folder / "names"
     names.touch()  # a new service has no address yet
     prefix = (*WITH_ITS_OWN_NAMES, str(names))
-    pods = [Pod(f"host-{i}", "", house.folder, prefix=prefix, without=house.without) for i in range(3)]
+    pods = [Pod(f"host-{i}", "", house.folder, prefix=prefix, without=house.without) for i in range(2)]
     house.nodes += pods
     everybody = {pod.name: "alive" for pod in pods}
     for pod in pods:

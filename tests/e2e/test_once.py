@@ -82,6 +82,7 @@ async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
 
 @pytest.mark.long
 @ensure_deferred
+@pytest.mark.extended
 async def test_a_command_never_runs_twice(house: House, network: Network) -> None:
     """Five hosts call at the same moment, and something goes wrong. While a majority lives, the command runs."""
     hosts = [await network.host() for _ in range(5)]

@@ -2,6 +2,7 @@
 
 import re
 
+import pytest
 from selenium.webdriver.common.keys import Keys
 
 from tests.e2e import test_page
@@ -87,6 +88,7 @@ async def test_a_rollout_may_go_on_while_somebody_takes_it_back(house: House, br
 
 
 @ensure_deferred
+@pytest.mark.extended
 async def test_of_a_large_value_too_the_page_shows_what_most_hosts_read(house: House, browser: Browser) -> None:
     """It reads the value by itself then, from a host that has the new one."""
     node = await house.node("n1").start()

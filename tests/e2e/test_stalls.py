@@ -363,6 +363,7 @@ async def test_forged_members_and_long_states(house: House) -> None:
 
 
 @ensure_deferred
+@pytest.mark.extended
 async def test_packets_that_mean_much_work(house: House) -> None:
     """Of all kinds, more than the node can take. Pings queue behind them, so that only HTTP is measured meanwhile."""
     async with Watch(house) as watch:
