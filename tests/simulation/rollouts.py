@@ -20,6 +20,7 @@ from onevalue.features.rollouts.plan import (
     Begin,
     EmptyStageError,
     Finish,
+    MemberResponses,
     Observe,
     QueryMembers,
     RollBack,
@@ -27,10 +28,9 @@ from onevalue.features.rollouts.plan import (
     plan,
     stages_of,
 )
-from onevalue.features.rollouts.plan import MemberResponses as Answers
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.health.node_status import decode_host_status
-from onevalue.simulation.cluster import Host, MemberResponses, SimNode
+from onevalue.simulation.cluster import Cluster, Host, SimNode
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.journal.journal import RETRY_MAX_S
 from onevalue.store.reports import Report
@@ -220,13 +220,13 @@ class Commander:
         await self._write(self._node, write)
         return FINISHED
 
-    async def _ask(self) -> Answers:
+    async def _ask(self) -> MemberResponses:
         await self._pause(ASK_PAUSE_S)
         engine = self._node.parts.membership
         result = await engine.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
         found = {name: decode_host_status(payload) for name, payload in result.answers}
         present = [member.name for member in engine.members() if member.status is not Status.LEFT]
-        return Answers(
+        return MemberResponses(
             self._node.clock.seconds(),
             {name: answer for name, answer in found.items() if answer is not None and answer.knows_stages},
             [name for name in self._hosts if name not in present],
@@ -262,9 +262,7 @@ class Rollouts:
         tell: called with a line for each event.
     """
 
-    def __init__(
-        self, scenario: Scenario, cluster: MemberResponses, checker: Checker, tell: Callable[[str], object]
-    ) -> None:
+    def __init__(self, scenario: Scenario, cluster: Cluster, checker: Checker, tell: Callable[[str], object]) -> None:
         self._scenario = scenario
         self._cluster = cluster
         self._checker = checker
