@@ -1,1 +1,1 @@
-"""What all parts of OneValue share: errors, types, members, addresses, limits, secrets."""
+"""Shared building blocks: errors, types, members, addresses, limits, secrets and small utilities."""

@@ -1,8 +1,8 @@
-"""Choose where a node listens and which address it advertises, and read HOST:PORT.
+"""Parse HOST:PORT, and choose the addresses that a node binds and advertises.
 
-For example, a node without options listens on 127.0.0.1 only. With `--join 10.0.0.7` it advertises the address from
-which this host reaches 10.0.0.7, and listens on all interfaces. `place` has the rules. It asks the resolver and the
-routing table of the system, and may block; so it is called before the reactor runs.
+Without options a node listens on 127.0.0.1 only. With `--join 10.0.0.7` it listens on all interfaces and advertises the
+source address of its route to that host. `choose_addresses` uses the resolver and the routing table and may block, so
+it runs before the reactor starts.
 """
 
 import errno
@@ -23,19 +23,19 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, host_port, port_
 LOOPBACK = "127.0.0.1"
 
 LOOKUP_TIME_MAX_S = 2.0
-"""Seconds that a start waits for a name server, which takes up to half a minute to say that it is ill."""
+"""How long startup waits for DNS. A failing name server can take 30 s to time out."""
 
-EVERYWHERE = "0.0.0.0"  # noqa: S104  # a join or advertise address asks for it
+EVERYWHERE = "0.0.0.0"  # noqa: S104  # only if a join or advertise address requires it
 
 EVERYWHERE_6 = "::"
 
 _SERVER_FAILURES = (socket.EAI_AGAIN, socket.EAI_FAIL, socket.EAI_SYSTEM)
 """Lookup errors that mean the name server is unreachable or failing, so further lookups would be slow."""
 
-_PASSING = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
-"""Errors while the network is down, or has no address yet."""
+_TRANSIENT = (errno.ENETUNREACH, errno.EHOSTUNREACH, errno.ENETDOWN, errno.EADDRNOTAVAIL)
+"""Errors that mean the network is down or has no address yet."""
 
-ADDRESSES_JUDGED_MAX = 256
+LOOPBACK_CACHE_MAX = 256
 """Size of the cache of `is_loopback`, which is called for each HTTP request."""
 
 
@@ -43,8 +43,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
     """Split `HOST`, `HOST:PORT`, `[IPV6]`, `[IPV6]:PORT` or a bare IPv6 address into host and port.
 
     Raises:
-        ValueError: the text has no host, or no port from 1 to 65535. The message continues a sentence that begins with
-            the text.
+        ValueError: the host is missing or the port is invalid. The message is a predicate, to follow the input.
     """
     host, port = text, ""
     if text.startswith("["):
@@ -72,12 +71,11 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
 
 
 class GossipAddresses(NamedTuple):
-    """Where gossip listens, and where others reach this node.
+    """The addresses that gossip binds and advertises, each a numeric host and a port.
 
     Attributes:
-        bind: a numeric host and a port.
-        advertise: likewise. On loopback, if `is_found` and there is no way to other hosts yet.
-        is_found: nobody has named the address: the node looks again when this host has another one.
+        advertise: loopback, if it is detected and there is no route to other hosts yet.
+        is_found: the address was detected, not configured, so the node follows its changes.
     """
 
     bind: Address
@@ -85,40 +83,38 @@ class GossipAddresses(NamedTuple):
     is_found: bool = False
 
 
-def place(bind: Address, advertise: Address, join: Sequence[str]) -> GossipAddresses:
-    """Choose where gossip listens and which address it advertises.
+def choose_addresses(bind: Address, advertise: Address, join: Sequence[str]) -> GossipAddresses:
+    """Choose the addresses that gossip binds and advertises.
 
-    The advertised address is the first of these: `advertise`; `bind`, unless that means all interfaces; the source
-    address of this host towards the first join address off loopback; 127.0.0.1.
-
-    Without `bind` the node listens on all interfaces, as the original program does, but on loopback only if it
-    advertises a loopback address.
+    The advertised address is the first of: `advertise`; `bind`, unless that is a wildcard; the source address of the
+    route to the first remote join address; 127.0.0.1. Without `bind`, the node listens on all interfaces like the
+    original program, unless it advertises a loopback address.
 
     Args:
-        bind: the option --bind. The host is "" and the port 0 if the user did not give them.
-        advertise: the option --advertise, likewise. A name has no address yet, and counts as not given.
-        join: all options --join.
+        bind: --bind, with "" for a missing host and 0 for a missing port.
+        advertise: --advertise, likewise. An unresolved name counts as missing.
+        join: the --join addresses.
 
     Raises:
-        ConfigError: an option is wrong or missing. The message names the option.
+        ConfigError: an option is wrong or missing.
     """
     bind_host, bind_port = bind
     named, port = advertise
     host = named if is_numeric(named) else ""
     if not host and bind_host and not ip_address(bind_host).is_unspecified:
         host, port = bind_host, port or bind_port
-    way = None if host else _Way(None, _both_families()) if named else _way_towards(join)
+    route = None if host else _Route(None, _dual_stack_wildcard()) if named else _route_towards(join)
     if not host:
-        if bind_host and way is None:
+        if bind_host and route is None:
             raise ConfigError(
-                "--bind: all interfaces need --advertise HOST, so that others know how to reach this node"
+                "--bind: a wildcard address needs --advertise HOST, so that other nodes can reach this one"
             )
-        host = (way and way.source) or LOOPBACK
+        host = (route and route.source) or LOOPBACK
     if ip_address(host).is_unspecified:
-        raise ConfigError(f"--advertise: {host} is no address at which others could reach this node")
-    bind_host = bind_host or (way and way.bind_host) or _default_bind(ip_address(host))
+        raise ConfigError(f"--advertise: {host} is a wildcard address, which other nodes cannot connect to")
+    bind_host = bind_host or (route and route.bind_host) or _default_bind(ip_address(host))
     bind_port = bind_port or port or GOSSIP_PORT_DEFAULT
-    return GossipAddresses((bind_host, bind_port), (host, port or bind_port), is_found=way is not None)
+    return GossipAddresses((bind_host, bind_port), (host, port or bind_port), is_found=route is not None)
 
 
 def _default_bind(advertised: IPv4Address | IPv6Address) -> str:
@@ -128,22 +124,22 @@ def _default_bind(advertised: IPv4Address | IPv6Address) -> str:
 
 
 def own_address(text: str) -> Address:
-    """Read HOST[:PORT] of this host, and look a name up. The port is 0 if there is none.
+    """Parse HOST[:PORT] and resolve the host. The port is 0 if it is missing.
 
     Raises:
-        ValueError: the text is no address, or the name is unknown. The message continues the text.
+        ValueError: the address is invalid or does not resolve. The message is a predicate, to follow the input.
     """
     host, port = split_host_port(text, 0)
     return _resolved(host), port
 
 
 def advertised_address(text: str) -> Address:
-    """Do what `own_address` does, but return a name as it is while it does not resolve."""
+    """Like `own_address`, but return a name unchanged if it does not resolve yet."""
     host, port = split_host_port(text, 0)
     try:
         return _resolved_soon(host), port
     except ValueError as error:
-        if _may_pass(error):
+        if _is_transient(error):
             return host, port
         raise
 
@@ -154,11 +150,11 @@ def _resolved(host: str) -> str:
     try:
         return str(socket.getaddrinfo(host, None, type=socket.SOCK_DGRAM)[0][4][0])
     except (OSError, UnicodeError) as error:
-        raise ValueError(f"has no address that can be found: {error}") from error
+        raise ValueError(f"cannot be resolved: {error}") from error
 
 
 def _resolved_soon(host: str) -> str:
-    """Do what `_resolved` does, and count a name server that takes longer than LOOKUP_TIME_MAX_S as ill."""
+    """Like `_resolved`, but fail after LOOKUP_TIME_MAX_S."""
     found: Future[str] = Future()
 
     def look_up() -> None:
@@ -167,15 +163,15 @@ def _resolved_soon(host: str) -> str:
         except ValueError as error:
             found.set_exception(error)
 
-    Thread(target=look_up, daemon=True).start()  # a daemon, or a stop would wait for the name server
+    Thread(target=look_up, daemon=True).start()  # so that exiting does not wait for DNS
     try:
         return found.result(LOOKUP_TIME_MAX_S)
     except TimeoutError:
-        late = socket.gaierror(socket.EAI_AGAIN, "the name server does not answer")
-        raise ValueError(f"has no address that can be found: {late}") from late
+        late = socket.gaierror(socket.EAI_AGAIN, "the name server did not respond")
+        raise ValueError(f"cannot be resolved: {late}") from late
 
 
-def _may_pass(error: ValueError) -> bool:
+def _is_transient(error: ValueError) -> bool:
     """Return whether a failed lookup may succeed later.
 
     That includes "no such name": NSS modules such as myhostname report a DNS outage that way, and records may be
@@ -184,52 +180,52 @@ def _may_pass(error: ValueError) -> bool:
     return isinstance(error.__cause__, socket.gaierror)
 
 
-class _Way(NamedTuple):
-    """How this host speaks to others: its source address, None if there is no way yet; and where to listen."""
+class _Route(NamedTuple):
+    """A route to other hosts: its source address (None if there is no route yet), and the address to bind."""
 
     source: str | None
     bind_host: str
 
 
-def _way_towards(join: Sequence[str]) -> _Way | None:
-    """Return the way to the first join address off loopback to which there is one; None if all are on loopback.
+def _route_towards(join: Sequence[str]) -> _Route | None:
+    """Return the route to the first reachable remote join address; None if all are on loopback.
 
-    What may pass by itself, such as a cable that is out, does not end the start.
+    Transient errors, such as an unplugged cable, do not prevent startup.
 
     Raises:
-        ConfigError: there is no way to any of them, and there will be none. The message tells of the first.
+        ConfigError: all addresses are permanently unusable. The message describes the first.
     """
-    waits: _Way | None = None
+    waits: _Route | None = None
     wrong: list[ConfigError] = []
     for text in join:
         host, port = split_host_port(text, GOSSIP_PORT_DEFAULT)
         try:
             target = _resolved_soon(host)
         except ValueError as error:
-            if not _may_pass(error):
+            if not _is_transient(error):
                 wrong.append(ConfigError(f"--join: {text!r} {error}; correct the name"))
                 continue
-            waits = waits or _Way(None, _both_families())
+            waits = waits or _Route(None, _dual_stack_wildcard())
             if getattr(error.__cause__, "errno", None) in _SERVER_FAILURES:
-                break  # each further name would wait for the name server again
+                break  # each further lookup would time out too
             continue
         if is_loopback(target):
             continue
         bind_host = _default_bind(ip_address(target))
         try:
-            return _Way(_source(target, port), bind_host)
+            return _Route(_source(target, port), bind_host)
         except OSError as error:
-            if error.errno in _PASSING:
-                waits = waits or _Way(None, bind_host)
+            if error.errno in _TRANSIENT:
+                waits = waits or _Route(None, bind_host)
             else:
-                wrong.append(ConfigError(f"--join: no way to {text}: {error}; give --advertise HOST"))
+                wrong.append(ConfigError(f"--join: no route to {text}: {error}; set --advertise HOST"))
     if waits is None and wrong:
         raise wrong[0]
     return waits
 
 
-def _both_families() -> str:
-    """Return the host on which to listen for IPv6 and IPv4 together, or for IPv4 alone where that cannot be."""
+def _dual_stack_wildcard() -> str:
+    """Return the dual-stack wildcard address, or the IPv4 one if this host has no dual stack."""
     with suppress(OSError), socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
         if not probe.getsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY):
             return EVERYWHERE_6
@@ -237,9 +233,9 @@ def _both_families() -> str:
 
 
 def source_towards(host: str) -> str | None:
-    """Return the address from which this host speaks to a numeric host, without its scope; None if there is no way now.
+    """Return the source address of the route to a numeric host, without its scope; None if there is no route.
 
-    For an address of this host, it is the same address.
+    A local address is its own source.
     """
     try:
         return _source(host, GOSSIP_PORT_DEFAULT).partition("%")[0]
@@ -248,7 +244,7 @@ def source_towards(host: str) -> str | None:
 
 
 def has_address(host: str) -> bool:
-    """Return whether this host has a numeric address, or means all of them."""
+    """Return whether a numeric address is local or a wildcard."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
             probe.bind((host, 0))
@@ -270,7 +266,7 @@ def _routes_to_itself(probe: socket.socket, host: str) -> bool:
 
 def _source(host: str, port: int) -> str:
     with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.connect((host, port))  # sends nothing, but asks the routing table
+        probe.connect((host, port))  # sends nothing, but consults the routing table
         return str(probe.getsockname()[0])
 
 
@@ -279,11 +275,11 @@ class HttpAddress:
     """Where a node serves HTTP.
 
     Attributes:
-        description: for strports.
-        scheme: http or https; "" if the service is not on a TCP port.
-        host: a numeric address, or a name.
-        port: 0 if the system chooses one.
-        takes_ipv4: False for a port on :: that takes IPv6 alone.
+        description: a Twisted server endpoint description.
+        scheme: http or https; "" if it is not a TCP port.
+        host: a numeric address or a name.
+        port: 0 for an ephemeral port.
+        takes_ipv4: False for an IPv6-only socket on ::.
     """
 
     description: str
@@ -298,9 +294,9 @@ class HttpAddress:
         return self.host != "localhost" and not is_loopback(self.host)
 
     def tag(self, advertise_host: str) -> str:
-        """Return the `http` tag of a node at this address: `http:8080`, or `-` if members cannot reach the service.
+        """Return the node's `http` tag, such as `http:8080`, or `-` if members cannot reach the service.
 
-        Members reach a fixed port that listens on the advertised address, or on all interfaces of its family.
+        Members can reach a fixed port on the advertised address, or on the wildcard address of its family.
         """
         advertised, listening = ip_address(advertise_host), _numeric(self.host)
         if not self.scheme or not self.port or listening is None:
@@ -314,12 +310,12 @@ class HttpAddress:
 
 
 def http_at(host: str, port: int) -> HttpAddress:
-    """Return the place of plain HTTP at a numeric address."""
+    """Return the endpoint for plain HTTP at a numeric address."""
     kind = "tcp6" if ":" in host else "tcp"
     return HttpAddress(f"{kind}:{port}:interface={host.replace(':', chr(92) + ':')}", "http", host, port)
 
 
-@lru_cache(ADDRESSES_JUDGED_MAX)
+@lru_cache(LOOPBACK_CACHE_MAX)
 def is_loopback(host: str) -> bool:
     """Return whether a numeric host is a loopback address, also as IPv4 mapped into IPv6."""
     address = _numeric(host.partition("%")[0])
@@ -328,7 +324,7 @@ def is_loopback(host: str) -> bool:
 
 
 def is_numeric(host: str) -> bool:
-    """Return whether a host is an address, and no name."""
+    """Return whether a host is an IP address rather than a name."""
     return _numeric(host) is not None
 
 

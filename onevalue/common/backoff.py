@@ -1,4 +1,4 @@
-"""Exponential backoff. Twisted's `backoffPolicy` is no option: the pure core and the command do not load Twisted."""
+"""Exponential backoff. The pure core and the command cannot use `backoffPolicy`, since they do not load Twisted."""
 
 
 class Backoff:

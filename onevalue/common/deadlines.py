@@ -1,4 +1,4 @@
-"""Deadlines of parts that keep no clock: seconds, or None while a part waits for nothing."""
+"""Deadlines of components that have no clock: a time in seconds, or None for no deadline."""
 
 
 def earliest(*deadlines: float | None) -> float | None:

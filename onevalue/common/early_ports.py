@@ -36,7 +36,7 @@ class EarlyPorts:
         """See IReactorTCP."""
         return self._listen(self._reactor.listenTCP, _FreeTcpPort, *args, **keywords)
 
-    def listenSSL(self, port: int, factory: Any, contextFactory: Any, **keywords: Any) -> Any:  # Twisted's
+    def listenSSL(self, port: int, factory: Any, contextFactory: Any, **keywords: Any) -> Any:
         """See IReactorSSL."""
         return self.listenTCP(
             port, TLSMemoryBIOFactory(contextFactory, isClient=False, wrappedFactory=factory), **keywords

@@ -1,34 +1,4 @@
-"""All errors that OneValue raises on purpose.
-
-OneValueError
-├── ConfigError              an option, a variable or a file is wrong at start
-├── JournalError             the journal cannot be opened, read or written
-├── RemoteProtocolError      a peer or a client sent nonsense
-│   ├── TooLargeError        a value is too large
-│   ├── NoJsonError          a text is no JSON; the message names the mistake and its line
-│   ├── MislabelledError     a packet or stream belongs to another cluster
-│   └── UndecipherableError  none of our keys fits an encrypted or signed message, or it has no signature
-├── KeyChangeError           a key cannot be installed, used or removed
-├── AgentError               a Serf agent refused a request
-├── LocalProtocolError       the core was asked for something that it cannot do
-│   └── BusyError            too much is under way; ask again later
-│       └── AwayError        the Serf agent is not connected
-├── WriteRefusedError        a write was not made
-│   ├── NotReadyError        the node is still learning, or stopping
-│   ├── ConflictError        a conditional write lost its race against another write
-│   ├── SchemaError          the schema of this node does not allow the value
-│   ├── NotDurableError      the journal could not store the write
-│   ├── InDoubtError         the disk failed during the commit: a crash may bring the write back
-│   └── ExhaustedError       there is no larger generation
-└── ClientError              a node did not do what the client of this package asked
-    ├── UnreachableError     no node answered; nothing was written
-    ├── RefusedError         a node refused; nothing was written
-    ├── ConditionFailedError another state is current than the write demanded; nothing was written
-    ├── OvertakenError       the value was written, and another write of the same generation won
-    ├── UnconfirmedError     the value was written, and too few members confirmed it in time
-    ├── OutcomeOpenError     the value may have been written
-    └── UnfitValueError      the value is no JSON; nothing was sent
-"""
+"""The exception hierarchy of OneValue. Each class documents when it is raised."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -39,14 +9,14 @@ class OneValueError(Exception):
 
 
 class ConfigError(OneValueError):
-    """A setting is wrong. The message names the setting, the fault, and what to do."""
+    """An option, variable or file is invalid. The message names it and says what to do."""
 
 
 class JournalError(OneValueError):
-    """The journal's file cannot be used. The message names the file, and the file is as it was.
+    """The journal cannot be opened, read or written. The message names the file, which is unchanged.
 
     Attributes:
-        in_doubt: the disk failed, or did not answer, during a commit. A crash may bring the transaction back.
+        in_doubt: the disk failed or hung during a commit, so the transaction may reappear after a crash.
     """
 
     def __init__(self, message: str | None, *, in_doubt: bool = False) -> None:
@@ -55,7 +25,7 @@ class JournalError(OneValueError):
 
 
 class RemoteProtocolError(OneValueError):
-    """Bytes or JSON from elsewhere are invalid. No state has changed."""
+    """A peer or client sent invalid data. No state has changed."""
 
 
 class TooLargeError(RemoteProtocolError):
@@ -63,12 +33,12 @@ class TooLargeError(RemoteProtocolError):
 
 
 class NoJsonError(RemoteProtocolError):
-    """A text is no JSON that nodes take.
+    """The input is not valid JSON, or is JSON that nodes reject.
 
     Attributes:
-        what: the mistake, and what to write instead.
-        line: number of its line; None if the text has only one.
-        excerpt: its line, and below it a mark under the place.
+        what: the problem, and how to fix it.
+        line: its line number; None if the input has only one line.
+        excerpt: that line, with a caret below the position.
     """
 
     def __init__(self, what: str, line: int | None = None, excerpt: str = "") -> None:
@@ -78,28 +48,28 @@ class NoJsonError(RemoteProtocolError):
         self.excerpt = excerpt
 
     def in_file(self, name: str) -> str:
-        """Return the message for people who know the text by this name: `flags.json, line 4: a comma too many`."""
+        """Return the message with a file name, such as `flags.json, line 4: trailing comma`."""
         where = name if self.line is None else f"{name}, line {self.line}"
         return f"{where}: {self.what}" + (f"\n{self.excerpt}" if self.excerpt else "")
 
 
 class MislabelledError(RemoteProtocolError):
-    """The label of a packet or stream is not ours, or is missing though we have one."""
+    """A packet or stream has another cluster's label, or lacks ours."""
 
 
 class UndecipherableError(RemoteProtocolError):
-    """None of our keys opens the message, or fits its signature."""
+    """None of our keys decrypts the message or verifies its signature, or the signature is missing."""
 
 
 class KeyChangeError(OneValueError):
-    """A change of the keyring was refused, and the keyring is as it was. The message shows no key."""
+    """A keyring change was rejected, and the keyring is unchanged. The message contains no key."""
 
 
 class AgentError(OneValueError):
-    """A Serf agent refused a request, and the message has its words.
+    """A Serf agent rejected a request. The message is the agent's.
 
     Attributes:
-        reply: the body that the agent sent in spite of the error.
+        reply: the body that the agent sent along with the error.
     """
 
     def __init__(self, message: str, reply: Any = None) -> None:
@@ -108,26 +78,26 @@ class AgentError(OneValueError):
 
 
 class LocalProtocolError(OneValueError):
-    """The core was called in a way that its contract rules out. No state has changed."""
+    """A call to the core violated its contract. No state has changed."""
 
 
 class BusyError(LocalProtocolError):
-    """The limit of requests under way is reached. This one has not begun; ask again later."""
+    """Too many requests are in progress. This one has not started; retry later."""
 
 
 class AwayError(BusyError):
-    """The Serf agent is not connected. The request was not done, unless the agent did it and could not say so."""
+    """The Serf agent is not connected. The request had no effect, unless only its response was lost."""
 
 
 class WriteRefusedError(OneValueError):
-    """A write of this node was not made, and no node will ever see it. InDoubtError is the exception."""
+    """A local write was rejected, and no node will ever see it. InDoubtError is the exception."""
 
 
 class NotReadyError(WriteRefusedError):
-    """The node is still learning what its cluster holds, or stopping.
+    """The node is in its initial sync, or is stopping.
 
     Attributes:
-        retry_after_s: ask again after this time.
+        retry_after_s: when to retry.
     """
 
     def __init__(self, message: str, retry_after_s: float) -> None:
@@ -136,11 +106,11 @@ class NotReadyError(WriteRefusedError):
 
 
 class ConflictError(WriteRefusedError):
-    """The current state is not the one that the write demanded (If-Match)."""
+    """The condition of a write (If-Match) failed."""
 
 
 class SchemaError(WriteRefusedError):
-    """The schema of this node (`--schema`) does not allow the value. The message says where, and what would fit."""
+    """The value violates this node's `--schema`. The message says where, and what is allowed."""
 
 
 class NotDurableError(WriteRefusedError):
@@ -148,7 +118,7 @@ class NotDurableError(WriteRefusedError):
 
 
 class InDoubtError(WriteRefusedError):
-    """The disk, or a majority of the voters, has not answered while the write was made. It may be there later.
+    """The disk or a majority of voters did not respond during a write, which may still take effect.
 
     Args:
         why: a sentence without its full stop.
@@ -156,20 +126,19 @@ class InDoubtError(WriteRefusedError):
 
     def __init__(self, why: str) -> None:
         super().__init__(
-            f"{why}. Whether this write was made is open: it may be there after all."
-            " Read the value before you write again"
+            f"{why}. The outcome of this write is unknown: it may still take effect. Read the value before you retry"
         )
 
 
 class ExhaustedError(WriteRefusedError):
-    """The generation is the largest there is."""
+    """The generation has reached its maximum."""
 
 
 class ClientError(OneValueError):
-    """A node did not do what the client of this package asked.
+    """A request of the Python client failed.
 
     Attributes:
-        status: HTTP status of the answer; None if no single answer decided.
+        status: the HTTP status; None if no single response decided the outcome.
         document: the node's problem document (RFC 9457), with `current`, `winner` or `written`; may be empty.
     """
 
@@ -180,15 +149,15 @@ class ClientError(OneValueError):
 
 
 class UnreachableError(ClientError):
-    """No node could be reached, or none could do it now. Nothing was written."""
+    """No node was reachable or available. Nothing was written."""
 
 
 class RefusedError(ClientError):
-    """A node refused, and would refuse again. Nothing was written."""
+    """A node rejected the request, and a retry would fail too. Nothing was written."""
 
 
 class ConditionFailedError(ClientError):
-    """The current state (`document["current"]`) is not the one that the write demanded. Nothing was written."""
+    """The write's condition does not match the state in `document["current"]`. Nothing was written."""
 
 
 class OvertakenError(ClientError):
@@ -196,15 +165,15 @@ class OvertakenError(ClientError):
 
 
 class UnconfirmedError(ClientError):
-    """The value was written and stays, but too few members confirmed it in time (`document["acks"]`)."""
+    """The value was written, but too few members acknowledged it in time (`document["acks"]`)."""
 
 
 class OutcomeOpenError(ClientError):
-    """The connection was lost after the write was sent. Read the value to know whether the write was made.
+    """The connection was lost after the write was sent. Read the value to find out whether it succeeded.
 
-    If there is a `document["written"]`, the write was made, but perhaps fewer members hold it than were demanded.
+    If there is a `document["written"]`, it succeeded, but may be on fewer members than requested.
     """
 
 
 class UnfitValueError(ClientError):
-    """The value is no JSON that a node takes, or would come back as another value. Nothing was sent."""
+    """The value cannot be stored as JSON, or would not round-trip. Nothing was sent."""

@@ -1,7 +1,7 @@
-"""Show text that other people wrote, without letting it steer a terminal, forge a line of a log, or turn its direction.
+"""Escape untrusted strings, so that they cannot control a terminal, forge a log line or reorder text.
 
-All letters and signs of all languages stay, also joined emoji and spaces that do not break. Only control characters,
-and those that change the direction of the text around them, become codes, as in JSON.
+Only control and bidirectional characters are escaped, as in JSON. All scripts, joined emoji and no-break spaces are
+kept.
 """
 
 import json
@@ -11,12 +11,12 @@ _CODED = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u
 
 
 def escape_controls(text: str) -> str:
-    """Return the text with codes in place of control and direction characters. In JSON, it stays the same value."""
+    """Escape control and bidirectional characters. A JSON document keeps its value."""
     return _CODED.sub(lambda found: json.dumps(found[0])[1:-1], text)
 
 
 def blanked(text: str) -> str:
-    """Return the text with a blank in place of each such character, so that it keeps its length."""
+    """Replace control and bidirectional characters with spaces, which preserves the length."""
     return _CODED.sub(" ", text)
 
 

@@ -1,14 +1,14 @@
-"""Bound how many connections to a server come from one other host."""
+"""Limit the connections that one remote host may have to a server."""
 
 from collections import Counter
 from ipaddress import ip_address
 
 CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50
-"""Percent of the connections that one address of another host may have, so that no single host can take all."""
+"""The share of all connections that one remote address may have."""
 
 
 class HostCounts:
-    """Counts the connections of each other host. This host and local sockets have no limit."""
+    """Counts connections per remote host. Loopback and UNIX sockets are exempt."""
 
     def __init__(self) -> None:
         self._counts: Counter[str] = Counter()
@@ -19,14 +19,14 @@ class HostCounts:
         return host is None or self._counts[host] < connections_max * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
 
     def add(self, peer: object) -> str | None:
-        """Count a connection, and return what `remove` takes when it is gone."""
+        """Count a connection, and return the key to pass to `remove`."""
         host = _counted_host(peer)
         if host is not None:
             self._counts[host] += 1
         return host
 
     def remove(self, host: str | None) -> None:
-        """Count a connection no more."""
+        """Stop counting a connection."""
         if host is not None:
             self._counts[host] -= 1
             if not self._counts[host]:
@@ -34,7 +34,7 @@ class HostCounts:
 
 
 def _counted_host(addr: object) -> str | None:
-    """Return the host whose connections are counted; None for this host and local sockets, which have no such limit."""
+    """Return the host to count a connection against; None for loopback and UNIX sockets."""
     host = getattr(addr, "host", None)
     if not isinstance(host, str):
         return None

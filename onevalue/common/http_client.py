@@ -67,7 +67,7 @@ class _Body(Protocol):
         self._size += len(data)
         if self._size > self._size_max:
             self._close()
-            self._end(Failure(RemoteProtocolError(f"the answer has more than {self._size_max} bytes")))
+            self._end(Failure(RemoteProtocolError(f"the response exceeds {self._size_max} bytes")))
         else:
             self._parts.append(data)
 

@@ -1,6 +1,6 @@
-"""Write encryption keys as text: in base64, as Serf does, and as fingerprints that anybody may see.
+"""Encode and decode encryption keys: as base64, like Serf, and as public fingerprints.
 
-The errors never show a text that was refused: it may be almost a key.
+Errors never include the rejected input, which may be almost a valid key.
 """
 
 from base64 import b64decode, b64encode
@@ -11,29 +11,25 @@ KEY_SIZES = (16, 24, 32)
 """Bytes of a key, for AES-128, AES-192 and AES-256."""
 
 KEYS_MAX = 64
-"""Largest number of keys in a keyring: a packet that no key opens is tried with all of them.
+"""The most keys in a keyring. An undecipherable packet is tried with all of them.
 
 DEPARTURE (keys-max): memberlist has no bound.
 """
 
 FINGERPRINT_SIZE = 8
-"""Bytes of a fingerprint, each two hex digits: enough to tell the keys of a ring apart, and useless to find a key."""
+"""Bytes of a fingerprint: enough to distinguish the keys of a ring, and too few to help recover one."""
 
 _FINGERPRINT_SALT = b"onevalue key"
 
 
 def decode_key(text: str) -> bytes:
-    """Read a key from standard base64 with its padding, and nothing else around it.
-
-    Raises:
-        ValueError: the text is no key. The message says why, and does not show the text.
-    """
+    """Decode a key from padded standard base64. Raise ValueError, without the input, if it is invalid."""
     try:
         key = b64decode(text, validate=True)
     except ValueError:
-        raise ValueError("a key is base64 of 16, 24 or 32 bytes, and this is not base64") from None
+        raise ValueError("a key must be 16, 24 or 32 bytes in base64, and this is not base64") from None
     if len(key) not in KEY_SIZES:
-        raise ValueError(f"a key is base64 of 16, 24 or 32 bytes, not of {len(key)}")
+        raise ValueError(f"a key must be 16, 24 or 32 bytes in base64, not {len(key)}")
     return key
 
 
@@ -48,7 +44,7 @@ def fingerprint(key: bytes) -> str:
 
 
 def by_fingerprint(counts: Mapping[str, int]) -> dict[str, int]:
-    """Return the counts by fingerprint, given counts by key in base64. A text that is no key counts as "no key"."""
+    """Convert counts by base64 key into counts by fingerprint. Invalid keys count as "no key"."""
     found: dict[str, int] = {}
     for text, count in counts.items():
         try:

@@ -1,4 +1,4 @@
-"""Bounds on what a client may ask in the query of a URL. Nodes refuse more, and the command does before it asks."""
+"""Bounds on query parameters. Nodes enforce them, and the command checks them before it sends a request."""
 
 ACKS_MAX = 10_000
 """Largest number of nodes that `ack` may name."""
@@ -7,24 +7,24 @@ ACK_WORDS = ("all", "majority")
 """Words that `ack` may have instead of a number of nodes."""
 
 ACK_TIMEOUT_S = 5.0
-"""Default of `timeout`: how long a write waits for the confirmations that `ack` demands."""
+"""The default `timeout`: how long a write waits for its acknowledgements."""
 
 ACK_TIMEOUT_MIN_S = 0.001
 
 ACK_TIMEOUT_MAX_S = 25.0
-"""Largest `timeout`: the answer must come before the server gives up the request."""
+"""The largest `timeout`. The response must be sent before the server's own deadline."""
 
 FOR_MIN_S = 1.0
-"""Shortest time after which a change may go back by itself (`for`)."""
+"""The shortest TTL (`for`)."""
 
 FOR_MAX_S = 31 * 86400.0
-"""Longest such time. What is to stay longer is no change for a while."""
+"""The longest TTL."""
 
 WAIT_MAX_S = 60.0
-"""Largest `wait` of a read. A node refuses more (400), so that no client counts on a longer wait than it gets."""
+"""The largest `wait` of a read. More is rejected rather than capped, so that no client relies on it."""
 
 QUERY_TIME_MAX_S = 25.0
-"""Largest time for a query of all members, for the reason of ACK_TIMEOUT_MAX_S."""
+"""The longest query, for the same reason as ACK_TIMEOUT_MAX_S."""
 
 STALE_MAX_S = 1e9
-"""Largest bound that a read may set on how long ago the node heard another one: some thirty years."""
+"""The largest `max_stale`: about thirty years."""

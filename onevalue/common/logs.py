@@ -1,6 +1,6 @@
-"""Log what others did: in printable text, and at a bounded rate.
+"""Rate-limited, escaped logging for events that remote parties cause.
 
-Whoever can reach the ports of a node can cause such lines at any rate, and could fill the disk.
+Anyone who reaches a node's ports can trigger such lines at any rate, and could otherwise fill the disk.
 """
 
 from collections.abc import Callable
@@ -12,24 +12,16 @@ from twisted.python.failure import Failure
 from onevalue.common.escaping import escape_controls
 
 LINES_MAX = 200
-"""Lines that are usually written in one period. The others are counted."""
+"""The default number of lines per period. Further lines are only counted."""
 
 PERIOD_S = 10.0
-"""Usual length of a period."""
 
 SHOWN_MAX = 200
-"""Characters of a foreign text in one line: enough for the message of a write."""
+"""Characters of an untrusted string in one line: enough for the message of a write."""
 
 
 class LimitedLog:
-    """Pass a bounded number of lines in each period on to a log, and report how many were left out.
-
-    Args:
-        log: the log of the calling class.
-        seconds: returns the seconds of the reactor.
-        lines_max: lines in one period.
-        period_s: seconds of a period.
-    """
+    """Forwards at most `lines_max` lines per `period_s` to `log`, and reports how many it suppressed."""
 
     def __init__(
         self, log: Logger, seconds: Callable[[], float], lines_max: int = LINES_MAX, period_s: float = PERIOD_S
@@ -46,7 +38,7 @@ class LimitedLog:
         self._emit(LogLevel.info, line, fields)
 
     def info_of(self, compute: Callable[[], tuple[str, dict[str, object]]]) -> None:
-        """Log what `compute` returns, a line and its fields. If the line is left out, save the time to compute it."""
+        """Log the format and fields that `compute` returns. It is not called if the line would be suppressed."""
         if self._passes():
             self._write(LogLevel.info, *compute())
 
@@ -79,7 +71,7 @@ class LimitedLog:
         now = self._seconds()
         if not self._period_start <= now < self._period_start + self._period_s:  # also when the clock stepped back
             if self._lines > self._lines_max:
-                self._log.warn("{count} more lines were left out of the log", count=self._lines - self._lines_max)
+                self._log.warn("{count} more log lines were suppressed", count=self._lines - self._lines_max)
             self._period_start, self._lines = now, 0
         self._lines += 1
         return self._lines <= self._lines_max
@@ -91,7 +83,7 @@ def shown(text: str) -> str:
 
 
 def reason(error: BaseException | None) -> str:
-    """Return why SQLite or the system refused something, in one line without a full stop."""
+    """Return the reason of an SQLite or OS error, as one line without a full stop."""
     name = getattr(error, "sqlite_errorname", None)
     text = (error.strerror if isinstance(error, OSError) else None) or str(error)
     return f"{text} ({name})" if name else text

@@ -1,4 +1,4 @@
-"""Members, user events, queries and their results, as plain records for all rooms."""
+"""Plain records of members, user events, queries and their results, shared by all layers."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -14,9 +14,7 @@ VERSION_TAG = "ov"
 """Name of the Serf tag that says which version of OneValue a member runs. Releases before 0.2.0 have none."""
 
 CALLS_TAG = "ov-calls"
-"""Name of the Serf tag of members that take the calls of other nodes at the port of gossip. Older nodes and Serf agents
-have none.
-"""
+"""Name of the Serf tag of members that accept calls at the gossip port. Older nodes and Serf agents lack it."""
 
 CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
 """That tag with its value."""
@@ -31,14 +29,14 @@ CLUSTER_TAG = "ov-cluster"
 """Name of the Serf tag with a member's cluster name (replication/cluster_name.py)."""
 
 UNREACHABLE = "-"
-"""Value of this tag if other members cannot reach its HTTP service."""
+"""The value of HTTP_TAG if other members cannot reach the HTTP service."""
 
 EVENT_NAME = "onevalue"
 """Name of the Serf user events that carry the value."""
 
 
 class Status(Enum):
-    """The status of a member, in Serf's words. memberlist says "dead" for failed."""
+    """A member's status, as Serf names it. memberlist calls a failed member "dead"."""
 
     ALIVE = "alive"
     LEAVING = "leaving"
@@ -47,20 +45,19 @@ class Status(Enum):
 
 
 PRESENT: Final = (Status.ALIVE, Status.LEAVING)
-"""Statuses of members that still answer."""
+"""The statuses of members that still respond."""
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member as this node sees it now.
+    """A member as this node currently sees it.
 
     Attributes:
         name: unique in the cluster.
-        address: numeric IPv4 or IPv6 host, without brackets.
-        port: port of gossip, UDP and TCP.
-        status: Serf's word.
-        suspect: the member is alive, but under suspicion.
-        tags: Serf's tags; see HTTP_TAG and VERSION_TAG.
+        address: a numeric IPv4 or IPv6 host, without brackets.
+        port: the gossip port, UDP and TCP.
+        suspect: the member is alive, but suspected to have failed.
+        tags: its Serf tags, such as HTTP_TAG.
     """
 
     name: str
@@ -106,12 +103,12 @@ class MemberFilter(Protocol):
 
 
 OTHER_CLUSTER = "belongs to another cluster"
-"""The start of what is said of a node with another cluster name."""
+"""The prefix of each reason for refusing a node of another cluster."""
 
 NOT_JOINED = "has not joined"
 HAS_LEFT = "has left"
-NOT_FOUND = "cannot be found: no address is known by this name"
-"""What is said of a host that `--join` names, if nobody there has another key or label."""
+NOT_FOUND = "cannot be found: its name does not resolve"
+"""Reasons why a host in `--join` is missing, other than a wrong key or label."""
 
 
 def reported_version(tags: Mapping[str, str]) -> str | None:
@@ -140,12 +137,12 @@ def count_by_status(members: Iterable[Member]) -> dict[Status, int]:
 
 @dataclass(frozen=True, slots=True)
 class MemberEvent:
-    """News about members, for people: the live page shows them.
+    """A membership event, as the web page shows it.
 
     Attributes:
-        kind: a word, such as "failed".
+        kind: one word, such as "failed".
         text: a sentence or clause.
-        name: the member concerned, "" if none.
+        name: the member concerned; "" if none.
     """
 
     kind: str
@@ -155,18 +152,15 @@ class MemberEvent:
 
 @dataclass(frozen=True, slots=True)
 class QueryRequest:
-    """A Serf query to the members.
+    """A Serf query.
 
     Attributes:
-        name: name of the query.
-        payload: any bytes.
-        nodes: ask only the members with these names; empty: all.
-        tags: ask only members whose tags contain a match of these RE2 expressions, by tag.
-        ack: members confirm that they have received the query.
-        relay_factor: number of other members through which each answer is sent as well.
-        timeout_s: how long to wait for answers; None: as long as suits the size of the cluster.
-        expected: the query ends after so many answers; None: when all members that it asks have answered, if they can
-            be counted soon.
+        nodes: query only these members; empty for all.
+        tags: query only members whose tags match these RE2 expressions.
+        ack: whether members acknowledge receipt.
+        relay_factor: how many other members also relay each response.
+        timeout_s: None for a timeout that suits the cluster's size.
+        expected: end after this many responses. None waits for all queried members, if they are cheap to count.
     """
 
     name: str
@@ -181,12 +175,12 @@ class QueryRequest:
 
 @dataclass(frozen=True, slots=True)
 class QueryResult:
-    """The answers to a query, in the order of arrival.
+    """The responses to a query, in order of arrival.
 
     Attributes:
-        acks: names of the members that confirmed the query.
-        answers: name of the member and payload, for each answer.
-        times: when each answer came, in seconds of the reactor.
+        acks: the members that acknowledged it.
+        answers: the member's name and the payload of each response.
+        times: the reactor time at which each response arrived.
     """
 
     acks: Sequence[str]
@@ -196,15 +190,15 @@ class QueryResult:
 
 @dataclass(frozen=True, slots=True)
 class KeyResult:
-    """The members' answers to a request about keys. It holds fingerprints only, and no key.
+    """The members' responses to a key request. It holds fingerprints, never keys.
 
     Attributes:
-        nodes: number of members that were alive when the request began.
-        answers: number of members that answered.
-        errors: number of answers that refused.
-        messages: what members had to say, by name.
-        keys: number of members that have each key; empty unless keys were listed.
-        primary_keys: number of members that encrypt with each key.
+        nodes: how many members were alive when the request started.
+        answers: how many responded.
+        errors: how many refused.
+        messages: the members' messages, by name.
+        keys: how many members have each key; empty unless keys were listed.
+        primary_keys: how many encrypt with each key.
     """
 
     nodes: int
@@ -216,20 +210,18 @@ class KeyResult:
 
     @property
     def complete(self) -> bool:
-        """Whether all members that were alive have done what was asked."""
+        """Whether every alive member has carried out the request."""
         return self.errors == 0 and self.answers >= self.nodes
 
 
 @dataclass(frozen=True, slots=True)
 class UserEvent:
-    """A Serf user event that reached this node.
+    """A Serf user event that this node received.
 
     Attributes:
-        name: name of the event.
-        payload: as sent.
-        raw: the Serf message, from its id byte on. To relay the event, send these bytes.
-        relay_wanted: the event came as gossip, and the engine has not gossiped it on: an observer must decide.
-        ltime: Lamport time of the event; 0 if the engine does not tell.
+        raw: the Serf message including its id byte. Relay the event as these bytes.
+        relay_wanted: the event came by gossip, and an observer must decide whether to re-gossip it.
+        ltime: its Lamport time; 0 if the engine does not report it.
         by_push_pull: the event came by push/pull, so it may be old.
     """
 

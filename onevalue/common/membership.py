@@ -1,7 +1,6 @@
-"""What the rest of the node may ask of its membership engine: who the members are, and to send them something.
+"""The interface of a membership engine: list the members, and send them events and queries.
 
-There are two engines: the embedded one in gossip/service.py, which is the default, and an external Serf agent in
-gossip/agent/engine.py.
+The built-in engine is in gossip/service.py, and the client of an external Serf agent in gossip/agent/engine.py.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -25,15 +24,15 @@ from onevalue.common.metrics import Histogram
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineFigures:
-    """Measurements of an engine, for metrics. An engine leaves out what it does not know.
+    """An engine's metrics. It omits those that it does not have.
 
     Attributes:
-        health_score: awareness of Lifeguard; 0 is best, and larger if this node is slow.
-        counters: counts since the start, by name.
-        queues: number of waiting messages, by queue.
-        packets: direction (in, out), kind, number of packets and bytes of UDP payload, since the start.
+        health_score: Lifeguard's local health; 0 is best.
+        counters: by name.
+        queues: the length of each queue.
+        packets: direction (in, out), kind, packet count and UDP payload bytes.
         round_trips: seconds from a direct ping to its ack.
-        agent_connected: whether the external agent is connected; None for the embedded engine.
+        agent_connected: None for the built-in engine.
     """
 
     health_score: int | None = None
@@ -50,32 +49,32 @@ class IMembership(Interface):
     local_name: str = Attribute("The name of this node.")
 
     def members() -> Sequence[Member]:
-        """Return all known members, this node among them, sorted by name."""
+        """Return all known members, including this node, sorted by name."""
 
     def lost() -> Sequence[Member]:
         """Return the members that were forgotten, but that this node still tries to reach. Their status is failed."""
 
     def absent() -> Mapping[str, str]:
-        """Return who should be there and is not, each with what is wrong: `{"web-3": "has not joined"}`.
+        """Return the expected hosts that are missing, each with the reason: `{"web-3": "has not joined"}`.
 
-        A host of `--join` that is no member is named as people typed it, without the default port, and a member that
-        has left by its name. A failed or lost member is named only if its messages cannot be read: it "has another
-        key", for example. An engine that joins nobody itself returns nothing.
+        A `--join` host is named as it was configured, without the default port, and a member that has left by its name.
+        A failed or lost member is included only if its messages are unreadable, for example because it has another key.
+        An engine that does not join by itself returns nothing.
         """
 
     def namesakes() -> Mapping[str, Sequence[str]]:
-        """Return the names that several machines use now, each with all their addresses, without the default port."""
+        """Return the names that several machines are using, each with their addresses, without the default port."""
 
     def last_contact_s() -> float | None:
-        """Return the seconds since any other member was heard; None if there is no other."""
+        """Return the seconds since the last contact with any other member; None if there was none."""
 
     def exchanged(name: str) -> None:
-        """Note that a member has just answered over HTTP, for an engine that does not hear members itself."""
+        """Record an HTTP response from a member as contact, for an engine that does not receive gossip itself."""
 
     def compare_held(held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        """Say what `held` returns in each ack, and call `heard` with the name and the word of each member that acks.
+        """Attach the digest from `held` to each ack, and pass the name and digest of each acking member to `heard`.
 
-        An engine that does not probe the members itself does nothing.
+        An engine that does not probe members itself ignores this.
         """
 
     def problem() -> str | None:
@@ -91,19 +90,19 @@ class IMembership(Interface):
         """Call `observer` with user events as they arrive: one that came as gossip, or all of one push/pull."""
 
     def observe_member_events(observer: Callable[[MemberEvent], None]) -> None:
-        """Call `observer` with news about members. It must not raise."""
+        """Call `observer` with each membership event. It must not raise."""
 
     def observe_addresses_tried(observer: Callable[[bool], None]) -> None:
-        """Call `observer` once, when all join addresses were dialled; at once if that is so already.
+        """Call `observer` once all join addresses have been dialled, or at once if they have.
 
-        The argument is True if all addresses are this node's own, so that there is nobody to join.
+        Its argument is True if they all lead to this node, so that there is nobody to join.
         """
 
     def send_value_event(payload: bytes, direct: Sequence[Member]) -> None:
         """Send a value event of this node: at once to the members in `direct`, and to all by gossip."""
 
     def relay_value_event(raw: bytes, direct: Sequence[Member]) -> None:
-        """Send on the value event of another node, as the same bytes."""
+        """Relay another node's value event unchanged."""
 
     def copy_value_event(direct: Sequence[Member], raw: bytes | None = None) -> None:
         """Send the value event `raw`, by default the newest one, to some more members directly."""
@@ -115,22 +114,23 @@ class IMembership(Interface):
         """
 
     def query(request: QueryRequest) -> Deferred[QueryResult]:
-        """Ask members. The result fires when all have answered, or the time is up. Cancelling it ends the query.
+        """Query the members. Fire when all have responded or the query times out. Cancelling ends the query.
 
-        This raises, or the result fails with, LocalProtocolError if the request is invalid; nothing was sent then.
+        An invalid request raises or fails with LocalProtocolError, and nothing is sent.
         """
 
     def answer_query(name: str, answer: Callable[[bytes], bytes]) -> None:
-        """Answer the queries of this name: `answer` makes an answer from the payload. It must not raise.
+        """Handle queries with this name.
 
-        An empty answer is not sent.
+        `answer` maps a payload to a response, or to b"" for none, and must not raise.
         """
 
     def change_keys(action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:
-        """Have all members install, use, remove or list keys: these are the actions.
+        """Ask all members to `install`, `use`, `remove` or `list` keys.
 
-        The result fires when all have answered, or after a time. This raises, or the result fails with,
-        LocalProtocolError if the request is invalid; nothing was sent then.
+        Fire when all have responded, or after a timeout.
+
+        An invalid request raises or fails with LocalProtocolError, and nothing is sent.
         """
 
     def force_leave(name: str, prune: bool) -> Deferred[None]:
@@ -143,16 +143,16 @@ class IMembership(Interface):
         """Estimate the round trip between two members in seconds; None while too little is known."""
 
     def join(addresses: Sequence[str]) -> Deferred[int]:
-        """Join by these addresses. The result is the number of addresses that answered a push/pull."""
+        """Join these addresses, and fire with the number that completed a push/pull."""
 
     def clocks() -> tuple[int, int, int]:
-        """Return the Lamport times to go on from after a restart: member, event, query."""
+        """Return the member, event and query Lamport times from which to resume after a restart."""
 
     def status() -> Mapping[str, object]:
-        """Return what /v1/status shows of the engine: counters, queue lengths, health."""
+        """Return the engine's section of /v1/status: counters, queue lengths and health."""
 
     def figures() -> EngineFigures:
-        """Return what metrics show of the engine."""
+        """Return the engine's metrics."""
 
 
 class IEngine(IMembership, IService):

@@ -1,4 +1,4 @@
-"""What a server measures for its metrics: histograms, how late its reactor is, and counters of clients beside HTTP."""
+"""Measurements for metrics: histograms, reactor lag, and the counters of non-HTTP servers."""
 
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
@@ -44,12 +44,12 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class LagFigures:
-    """How late the reactor makes its delayed calls, since the start.
+    """The reactor's lag: how late it runs its timers.
 
     Attributes:
         lag_s: the newest measurement.
         lag_max_s: the largest of the last minute.
-        stalls: number of measurements that count as a stall.
+        stalls: how many measurements counted as a stall.
         lags: all measurements.
     """
 
@@ -60,22 +60,22 @@ class LagFigures:
 
     @property
     def status(self) -> Mapping[str, float]:
-        """What /v1/status shows."""
+        """The fields for /v1/status."""
         return {"lag_s": round(self.lag_s, 6), "lag_max_s": round(self.lag_max_s, 6), "stalls": self.stalls}
 
 
 @dataclass(frozen=True, slots=True)
 class ClientFigures:
-    """What a server for clients that do not speak HTTP has counted since its start.
+    """The counters of a non-HTTP server.
 
     Attributes:
-        server: its name in /v1/status and in the metrics.
-        meaning: its name for people: "the agent RPC".
-        address: where the server listens, for people.
-        clients: number of connected clients.
-        clients_max: largest number of clients at the same time.
-        requests: number of requests, by command.
-        events: number of other events, by the names in the server's EVENTS.
+        server: its name in /v1/status and in metrics.
+        meaning: its name in messages, such as "the agent RPC".
+        address: where it listens.
+        clients: connected clients.
+        clients_max: their limit.
+        requests: by command.
+        events: by the names in the server's EVENTS.
     """
 
     server: str
@@ -88,7 +88,7 @@ class ClientFigures:
 
     @property
     def status(self) -> Mapping[str, object]:
-        """What /v1/status shows."""
+        """The fields for /v1/status."""
         return {
             "address": self.address,
             "clients": self.clients,

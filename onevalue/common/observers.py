@@ -1,7 +1,7 @@
 """The observers of a membership engine.
 
-Thousands of members may change at once, and observers must not block the reactor then. So `MemberNotifier` limits the
-rate at which member observers are called, and `Observers` limits the happenings per reactor turn.
+Thousands of members may change at once, and observers must not block the reactor. So `MemberNotifier` coalesces member
+changes, and `Observers` limits the membership events per reactor turn.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -12,7 +12,7 @@ from onevalue.common.signals import OnError, Signal
 from onevalue.common.types import Reactor
 
 MEMBER_EVENTS_PER_TURN = 50
-"""Happenings reported in one reactor turn. Nobody reads more, and each takes time to format."""
+"""Membership events reported per reactor turn. Each takes time to format, and the page shows fewer."""
 
 PAUSE_PER_MEMBER_S = 0.0001
 """Pause between two notifications, per member: ten times what observers need to process one."""
@@ -31,10 +31,10 @@ class Observers:
     def __init__(self, on_error: OnError) -> None:
         self.members: Signal[[]] = Signal(on_error)
         self.events: Signal[[Sequence[UserEvent]]] = Signal(on_error)
-        self.happenings: Signal[[MemberEvent]] = Signal(on_error)
+        self.member_events: Signal[[MemberEvent]] = Signal(on_error)
         self.addresses: Signal[[bool]] = Signal(on_error)
         self.nobody_else: bool | None = None
-        self._happenings_left = MEMBER_EVENTS_PER_TURN
+        self._events_left = MEMBER_EVENTS_PER_TURN
 
     def addresses_tried(self, *, nobody_else: bool) -> None:
         """Report that all join addresses were tried. Call this once."""
@@ -43,14 +43,14 @@ class Observers:
 
     def begin_turn(self) -> None:
         """Allow another MEMBER_EVENTS_PER_TURN reports."""
-        self._happenings_left = MEMBER_EVENTS_PER_TURN
+        self._events_left = MEMBER_EVENTS_PER_TURN
 
     def report(self, found: Callable[[], Iterable[MemberEvent]]) -> None:
-        """Send the happenings that `found` returns. It is not called without observers, or beyond the limit."""
-        if self.happenings and self._happenings_left:
-            self._happenings_left -= 1
-            for happening in found():
-                self.happenings.send(happening)
+        """Send the events that `found` returns. It is not called if there are no observers, or beyond the limit."""
+        if self.member_events and self._events_left:
+            self._events_left -= 1
+            for event in found():
+                self.member_events.send(event)
 
 
 class Observable:
@@ -68,7 +68,7 @@ class Observable:
 
     def observe_member_events(self, observer: Callable[[MemberEvent], None]) -> None:
         """See IMembership."""
-        self._observers.happenings.connect(observer)
+        self._observers.member_events.connect(observer)
 
     def observe_addresses_tried(self, observer: Callable[[bool], None]) -> None:
         """See IMembership."""

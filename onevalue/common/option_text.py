@@ -1,7 +1,7 @@
-"""Read what shells, Docker, systemd and habits leave around the value of an option or a variable.
+"""Normalize option values: strip what shells, Docker and systemd leave around them, and parse units.
 
-`docker run --env-file` passes quotes on, a file from Windows ends its lines with CR, and `--data-dir=~/x` keeps its
-`~`. The node and the command both read their options by these rules.
+`docker run --env-file` keeps quotes, Windows files end lines with CR, and `--data-dir=~/x` keeps its `~`. The node and
+the command share these rules.
 """
 
 import re
@@ -29,25 +29,25 @@ _VARIABLE = re.compile(r"\$(?:\{[^}]*\}|[A-Za-z_][A-Za-z0-9_]*)")
 
 
 def bare(text: str) -> str:
-    """Return the text without blanks, line ends and quotes around it. A quote on one side alone belongs to the text."""
+    """Strip whitespace and surrounding quotes. An unmatched quote is kept."""
     text = _AROUND.sub("", text)
     quoted = len(text) > 1 and text[0] in QUOTES and text[-1] in QUOTES
     return _AROUND.sub("", text[1:-1]) if quoted else text
 
 
 def items(text: str) -> list[str]:
-    """Return the items of a list. Blanks and semicolons separate them, too, and quotes may stand around all or each."""
+    """Split a list at commas, semicolons or whitespace. The list or its items may be quoted."""
     return [each for part in _BETWEEN.split(bare(text)) if (each := part.strip(QUOTES))]
 
 
 def in_units(text: str, units: Mapping[str, float]) -> str:
-    """Return a number without its unit: `120` for `2m`. What has no such unit comes back as it is."""
+    """Convert a quantity to the base unit: `120` for `2m`. Return other input unchanged."""
     found = _QUANTITY.fullmatch(text)
     factor = units.get(found[2].lower()) if found else None
     return text if found is None or factor is None else f"{float(found[1]) * factor:.12g}"
 
 
 def variable_in(text: str) -> str | None:
-    """Return the first `$NAME` that no shell has replaced; None if there is none."""
+    """Return the first unexpanded `$NAME`; None if there is none."""
     found = _VARIABLE.search(text)
     return None if found is None else found[0]

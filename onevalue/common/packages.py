@@ -6,4 +6,4 @@ INSTALL_ALL = (
     "Install the packages of --ofrep and --schema: "
     f"{sys.executable} -m pip install 'openfeature-flagd-core>=2,<3' 'jsonschema-rs>=0.60'"
 )
-"""It names the Python that runs, as there may be several: that of pipx, of a service, and of a clone."""
+"""Names the running interpreter, since pipx, the service and a clone each have their own."""

@@ -11,7 +11,7 @@ class Problem(NamedTuple):
 
     Attributes:
         text: what is wrong, and where.
-        remedy: the remedy. Empty if the problem resolves itself, or if `text` includes it.
+        remedy: what to do. Empty if the problem resolves itself, or if `text` includes it.
         here: whether it concerns this host.
         waits: whether it may be transient.
     """

@@ -1,9 +1,9 @@
-"""Cut long work into short turns of the reactor, so that it does not hold up everything else.
+"""Cooperative scheduling: split long work across reactor turns, so that it cannot delay gossip or timers.
 
-- `FanOut` calls a function for each of many items, for example to send a change to thousands of watchers.
-- `Scheduler` runs many long tasks step by step, for example large HTTP requests and those of RPC clients.
-- `RequestTime` shares a part of each turn among HTTP connections.
-- `Worker` computes in a thread, for what cannot be cut.
+- `FanOut` calls a function for many items, for example to send a change to thousands of watchers.
+- `Scheduler` interleaves the steps of long tasks, such as large HTTP requests and RPC commands.
+- `RequestTime` divides a time budget per turn among HTTP connections.
+- `Worker` runs work that cannot be split in a thread.
 """
 
 from collections import deque
@@ -21,47 +21,41 @@ from onevalue.common.types import Reactor
 T = TypeVar("T")
 
 DONE_PER_TURN = 100
-"""Clients that one turn of the reactor serves. That takes 3 ms for streams, 15 ms for answers to long polls."""
+"""Clients served per reactor turn, which takes 3 ms for streams and 15 ms for long polls."""
 
-TELL_PAUSE_PER_WATCHER_S = 0.00002
-"""Pause after a round, for each client: about as long as the round took, so that half of the time is for all else."""
+PAUSE_PER_WATCHER_S = 0.00002
+"""The pause after a round, per client. It about equals the round, which leaves half of the time for other work."""
 
 TURN_TIME_S = 0.005
-"""Seconds for work of one kind in one turn of the reactor: steps of tasks, or HTTP requests."""
+"""The budget per reactor turn for one kind of work: task steps, or HTTP requests."""
 
 HALF_TURN_S = TURN_TIME_S / 2
-"""Below this, the seconds of HTTP requests are not reset after the turn: most turns are so short, and the delayed call
-for the reset costs time.
-"""
+"""The HTTP budget is not reset until this much is used, since most turns are short and the reset needs a timer."""
 
 CACHED_TIME_S = 0.00001
-"""Seconds that an HTTP answer from the cache counts for. To measure them would take a tenth of that time."""
+"""The time charged for a cached response. Measuring it would add a tenth."""
 
 ONE_REQUEST_S = 0.000001
-"""Seconds left for a connection that is served from the queue: enough to begin one request, not a second one."""
+"""The budget of a queued connection: enough to start one request, but not a second."""
 
 Pace = Callable[[int], tuple[int, float]]
-"""Takes the number of items in a round. Returns how many to handle in one turn of the reactor, and the pause after all.
-"""
+"""Maps the number of items in a round to the items per turn, and the pause after the round."""
 
 
 def pace_of_watchers(count: int) -> tuple[int, float]:
     """Return the pace for items that are HTTP clients."""
-    return DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S * count
+    return DONE_PER_TURN, PAUSE_PER_WATCHER_S * count
 
 
 class FanOut(Generic[T]):
-    """Call a function for each of many items, some in each turn of the reactor, and pause after the last.
+    """Calls a function for each of many items, a few per reactor turn, and then pauses.
 
-    News during a round or its pause lead to one more round, however many there are. So the function should look up what
-    is current when it is called.
+    Any number of triggers during a round or its pause cause one more round, so the function should read the current
+    state when it is called.
 
     Args:
-        reactor: delayed calls.
-        items: returns the items of a round that begins now.
-        call: is called with each item, which may be gone by then. If it raises, the reactor logs the error, and the
-            round goes on in a later turn.
-        pace: how fast.
+        items: returns the items when a round starts.
+        call: gets each item, which may be gone by then. If it raises, the reactor logs that and the round continues.
     """
 
     def __init__(
@@ -75,28 +69,28 @@ class FanOut(Generic[T]):
         self._items = items
         self._call_item = call
         self._pace = pace
-        self._has_news = False
-        self._left: list[T] = []  # the last comes first
+        self._is_triggered = False
+        self._left: list[T] = []  # in reverse order
         self._per_turn, self._pause_s = 0, 0.0
-        self._next: IDelayedCall | None = None  # goes on with the round, or ends the pause
+        self._next: IDelayedCall | None = None  # continues the round, or ends the pause
 
     def news(self) -> None:
-        """Begin a round soon: in the next turn, or after the round and the pause that are under way."""
-        self._has_news = True
+        """Start a round in the next turn, or after the current round and its pause."""
+        self._is_triggered = True
         if self._next is None:
             self._next = self._reactor.callLater(0, self._turn)
 
     def stop(self) -> None:
-        """End the round. The next news begin another."""
+        """Abandon the current round."""
         cancel(self._next)
-        self._next, self._left, self._has_news = None, [], False
+        self._next, self._left, self._is_triggered = None, [], False
 
     def _turn(self) -> None:
         self._next = None
         if not self._left:
-            if not self._has_news:
+            if not self._is_triggered:
                 return
-            self._has_news = False
+            self._is_triggered = False
             self._left = list(self._items())[::-1]
             self._per_turn, self._pause_s = self._pace(len(self._left))
         is_last = len(self._left) <= self._per_turn
@@ -108,17 +102,13 @@ class FanOut(Generic[T]):
 
 
 Step = Callable[[], bool]
-"""Does a little of a task, which takes some milliseconds at most, and returns whether there is more to do."""
+"""Does a few milliseconds of a task, and returns whether there is more to do."""
 
 
 class Scheduler:
-    """Run tasks step by step. The task that has waited longest has the next step, and half of the time is for all else.
+    """Runs tasks round-robin, one step at a time, in at most half of the reactor's time.
 
-    Steps have TURN_TIME_S in one turn of the reactor. Then they rest for as long as they took. There is no bound on the
-    number of tasks; the caller must have one.
-
-    Args:
-        reactor: time and delayed calls.
+    Steps get TURN_TIME_S per turn, followed by an equally long pause. The caller must bound the number of tasks.
     """
 
     _log = Logger()
@@ -155,12 +145,12 @@ class Scheduler:
         try:
             if step():
                 self._waiting.append(step)
-        except Exception:  # noqa: BLE001  # whatever it is, the others have their turn
+        except Exception:  # noqa: BLE001  # the other tasks must still run
             self._log.failure("a step of a task failed", Failure())
 
 
 def next_turn(turns: Scheduler) -> Deferred[None]:
-    """Fire in a later turn of the reactor, after the others that wait for theirs."""
+    """Fire in a later reactor turn, after the tasks that are already waiting."""
     reached: Deferred[None] = Deferred()
 
     def step() -> bool:
@@ -172,18 +162,14 @@ def next_turn(turns: Scheduler) -> Deferred[None]:
 
 
 class RequestTime:
-    """Shares the reactor's time among HTTP connections, however many requests they send at once.
+    """Shares the reactor's time fairly among HTTP connections, however many requests they pipeline.
 
-    Requests that arrive in one turn of the reactor are answered at once while the turn has time left. A connection that
-    still has requests then waits in a queue. In each later turn the connections of the queue are served one request
-    each, in their order, for TURN_TIME_S again. So gossip, timers and new clients have their turn every few
+    Requests are served at once while the turn's budget lasts. A connection with further requests joins a queue, which
+    is served round-robin, one request each, for TURN_TIME_S per turn. So gossip, timers and new clients run every few
     milliseconds.
 
-    Args:
-        reactor: clock and delayed calls.
-
     Attributes:
-        spent_s: seconds that requests have taken in this turn, and perhaps in short turns before it.
+        spent_s: the time spent on requests in this turn, and perhaps in short turns before it.
     """
 
     def __init__(self, reactor: IReactorTime) -> None:
@@ -211,7 +197,7 @@ class RequestTime:
             self.mark_next()
 
     def mark_next(self) -> None:
-        """Count anew from the next turn of the reactor on."""
+        """Reset the budget in the next reactor turn."""
         if self._call is None:
             self._call = self._reactor.callLater(0, self._serve_waiting)
 
@@ -238,10 +224,9 @@ class RequestTime:
 
 
 class Worker:
-    """Compute in the reactor's threads, one computation at a time.
+    """Runs CPU-bound functions in the reactor's thread pool, one at a time.
 
-    Threads that compute take turns with the reactor at Python's global lock, and each further thread would make the
-    reactor wait longer.
+    Each such thread competes with the reactor for the GIL, so more of them would add latency.
     """
 
     def __init__(self, reactor: Reactor) -> None:
@@ -249,7 +234,7 @@ class Worker:
         self._one_at_a_time = DeferredSemaphore(1)
 
     def run(self, compute: Callable[..., T], *arguments: object) -> "Deferred[T]":
-        """Call `compute` in a thread; the result fires with what it returns. It must not use anything that changes."""
+        """Call `compute` in a thread, and fire with its result. It must not use shared mutable state."""
         pool = self._reactor.getThreadPool()
         return self._one_at_a_time.run(deferToThreadPool, self._reactor, pool, compute, *arguments)
 

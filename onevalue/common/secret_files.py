@@ -1,9 +1,7 @@
-"""Read the files of secrets that options name: keys of gossip, HTTP tokens, and the key of an agent RPC.
+"""Read secret files: gossip keys, HTTP tokens and the key of the agent RPC.
 
-A file is read only if it is regular, small, and closed to other users. It can be read again while the node runs. No
-error text shows anything of what is in a file.
-
-`KeyringFile` is the one file of secrets that the node writes itself.
+A file must be regular, small and private. Error messages never reveal its content. `KeyringFile` is the only secret
+file that the node writes.
 """
 
 import hmac
@@ -19,7 +17,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final, Generic, TypeVar
 
-from onevalue.common.data_directory import FILE_MODE, make_folder, unusable
+from onevalue.common.data_directory import FILE_MODE, make_directory, unusable
 from onevalue.common.errors import ConfigError, LocalProtocolError
 from onevalue.common.key_text import KEY_SIZES, KEYS_MAX, decode_key, encode_key, fingerprint
 from onevalue.common.logs import reason, shown
@@ -28,25 +26,25 @@ from onevalue.common.text_files import text_of
 T = TypeVar("T")
 
 OTHERS_MODE = 0o077
-"""Permission bits that a file of secrets must not have."""
+"""Permission bits that a secret file must not have."""
 
 HANDED_OVER_MODE = 0o037
-"""The same for a file that another program has handed over, and that the user of this process cannot close.
+"""The same for a root-owned file whose mode this process cannot change.
 
-Kubernetes opens a secret to the group of the pod. systemd opens a credential to the service by an access list, which
-looks like a right of the group. In both cases the file belongs to root.
+Kubernetes makes a secret readable by the pod's group. systemd grants access to a credential by an ACL, which looks like
+a group permission.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class SecretFile(Generic[T]):
-    """A file of secrets that an option names.
+    """A secret file that an option names.
 
     Attributes:
-        option: name of the option, for errors.
-        what: name of the secrets, for errors: "keys".
-        size_max: largest size in bytes.
-        parse: reads the text, or raises ValueError. Its message continues a sentence that begins with the path.
+        option: the option's name, for errors.
+        what: what it contains, for errors: "keys".
+        size_max: in bytes.
+        parse: parses the content. The message of its ValueError is a predicate, to follow the path.
         path: absolute, because a daemon changes its working directory.
     """
 
@@ -57,12 +55,7 @@ class SecretFile(Generic[T]):
     path: Path
 
     def read(self) -> T:
-        """Read the file as it is now.
-
-        Raises:
-            ConfigError: the file cannot be read, others may read it, or its text is wrong. The message names option and
-                file, and shows nothing of the text.
-        """
+        """Read and parse the file. Raise ConfigError if it is unreadable, not private or invalid."""
         with named(f"--{self.option}: {self.path}"):
             return self.parse(read_secrets(self.path, self.what, self.size_max))
 
@@ -73,29 +66,24 @@ def named(subject: str, alternative: str = "") -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        problem = f"cannot be read: {reason(error)}. Put a file there that the user who runs onevalue may read"
+        problem = f"cannot be read: {reason(error)}. Check that it exists, and its permissions"
         raise ConfigError(f"{subject} {problem}{alternative}") from None
     except ValueError as error:
         raise ConfigError(f"{subject} {error}{alternative}") from None
 
 
 def read_secrets(path: Path, what: str, size_max: int) -> str:
-    """Read a file of secrets, if it is closed to other users.
+    """Read a secret file, following symbolic links.
 
-    The open file is checked, so that nobody can replace it between check and reading. Symbolic links are followed.
-    Bytes that are no UTF-8 become U+FFFD, because a comment may have some.
-
-    Args:
-        path: the file.
-        what: name of the secrets, for errors: "keys".
-        size_max: largest size in bytes.
+    The checks apply to the open descriptor, so the file cannot be swapped in between. Invalid UTF-8 becomes U+FFFD,
+    because comments may contain some.
 
     Raises:
         OSError: the file cannot be read.
-        ValueError: the file is not regular, too large, open to others, or belongs to neither root nor the user of this
-            process. The message continues a sentence that begins with the path.
+        ValueError: it is not regular, too large, not private, or owned by neither root nor this user. The message is a
+            predicate, to follow the path.
     """
-    without_waiting = getattr(os, "O_NONBLOCK", 0)  # for the writer of a pipe. Windows has no such pipes
+    without_waiting = getattr(os, "O_NONBLOCK", 0)  # do not block on a FIFO; Windows has none
     descriptor = os.open(path, os.O_RDONLY | without_waiting)
     try:
         _check(path, os.fstat(descriptor), what)
@@ -104,116 +92,103 @@ def read_secrets(path: Path, what: str, size_max: int) -> str:
     finally:
         os.close(descriptor)
     if len(data) > size_max:
-        raise ValueError(f"has more than {size_max} bytes. Leave only the {what} in it")
+        raise ValueError(f"is larger than {size_max} bytes. It should contain only the {what}")
     return text_of(data, "replace")
 
 
 def _check(path: Path, status: os.stat_result, what: str) -> None:
     if not stat.S_ISREG(status.st_mode):
-        raise ValueError("is not a regular file. Put one there")
+        raise ValueError("is not a regular file")
     if not hasattr(os, "geteuid"):
-        return  # Windows, where only clients run: Python does not show who may read a file there
+        return  # Windows, where only clients run, and Python does not expose permissions
     if status.st_uid not in {0, user := os.geteuid()}:
-        who = f"user {status.st_uid}, neither to root nor to user {user}, who runs onevalue"
+        who = f"user {status.st_uid}, not to root or to the user running onevalue ({user})"
         raise ValueError(f"belongs to {who}. If its {what} are yours, run chown {user} {path}")
-    credentials = os.environ.get("CREDENTIALS_DIRECTORY")  # systemd's folder for this service, if there is one
+    credentials = os.environ.get("CREDENTIALS_DIRECTORY")  # set by systemd
     is_handed_over = status.st_uid != user or (credentials and path.parent == Path(credentials))
     if status.st_mode & (HANDED_OVER_MODE if is_handed_over else OTHERS_MODE):
-        raise ValueError(f"is open to others than its owner. Run chmod 600 {path}")
+        raise ValueError(f"is accessible by other users. Run chmod 600 {path}")
 
 
 KEY_FILE_SIZE_MAX = 16384
-"""Bytes of a file of keys: enough for KEYS_MAX of the longest, and comments."""
+"""Enough for KEYS_MAX of the longest keys, and comments."""
 
 KeyFile = SecretFile[tuple[bytes, ...]]
 
 
 def key_file(path: Path) -> KeyFile:
-    """Return the file that `--key-file` names. It holds 1 .. KEYS_MAX different keys, the primary first.
+    """Return the `--key-file`, which holds 1 to KEYS_MAX distinct keys, the primary first.
 
-    The file has one of two forms: a base64 key a line, as `serf keygen` prints it, with blank lines and comments that
-    begin with #; or the JSON array of Serf's keyring file.
+    It has one base64 key per line, with blank lines and # comments, or is the JSON array of a Serf keyring file.
     """
     return SecretFile("key-file", "keys", KEY_FILE_SIZE_MAX, _parse_keys, path.absolute())
 
 
 class KeyringFile:
-    """The keyring that a node keeps in its data folder, in Serf's form, so that a Serf agent can use the file.
-
-    Args:
-        path: in a folder that only this process uses. Only one thread may save at a time.
-    """
+    """The saved keyring in the data directory, in Serf's format. Only one thread of one process may save at a time."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
 
     def load(self) -> tuple[bytes, ...] | None:
-        """Return the keys that were saved last, the primary first; None if there is no file.
-
-        Raises:
-            ConfigError: the file is refused as a key file would be, or its folder cannot be used.
-        """
+        """Return the saved keys, the primary first; None if there is no file. Raise ConfigError if it is unusable."""
         try:
             self._path.lstat()
         except FileNotFoundError:
             return None
-        except OSError as error:  # the folder is closed to us: the file may be there or not
+        except OSError as error:  # the directory is unreadable, so the file may exist
             raise ConfigError(unusable(self._path.parent, error)) from None
-        alternative = ", or move it away: the node then starts with --key-file"
-        with named(f"{self._path}: the kept keyring", alternative), suppress(FileNotFoundError):
+        alternative = ". Or move the file away to start with --key-file"
+        with named(f"{self._path}: the saved keyring", alternative), suppress(FileNotFoundError):
             return _parse_keys(read_secrets(self._path, "keys", KEY_FILE_SIZE_MAX))
         return None
 
     def save(self, keys: Sequence[bytes]) -> None:
-        """Replace the saved keys. The file is whole and private at every moment, also after a crash.
+        """Replace the saved keys atomically. The file is complete and private at all times, even after a crash.
 
         Raises:
-            OSError: the system refused, and the old file is as it was. But if the last step failed, the fsync of the
-                folder, the new file is there, and a crash may bring back the old one.
-            LocalProtocolError: there are no keys, too many, or one of the wrong size. The old file is as it was.
+            OSError: the old file is unchanged. But if only the directory's fsync failed, the new file is in place, and
+                a crash may restore the old one.
+            LocalProtocolError: there are no keys, too many, or one of the wrong size.
         """
         if not 0 < len(keys) <= KEYS_MAX or any(len(key) not in KEY_SIZES for key in keys):
             raise LocalProtocolError(f"a keyring has 1 to {KEYS_MAX} keys, each of 16, 24 or 32 bytes")
-        make_folder(self._path.parent)
+        make_directory(self._path.parent)
         new = self._path.with_name(f"{self._path.name}.new")
-        folder = os.open(self._path.parent, os.O_RDONLY)
+        directory = os.open(self._path.parent, os.O_RDONLY)
         try:
-            new.unlink(missing_ok=True)  # from a save that a crash cut short
+            new.unlink(missing_ok=True)  # left by a crash
             # O_EXCL: do not write through a link, nor into a file with other permissions.
             with os.fdopen(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "w") as file:
                 json.dump([encode_key(key) for key in keys], file, indent=2)
                 file.flush()
                 os.fsync(file.fileno())
             new.replace(self._path)
-            os.fsync(folder)
+            os.fsync(directory)
         finally:
             with suppress(OSError):  # fails after the rename; after an error, report that one
                 new.unlink()
-            os.close(folder)
+            os.close(directory)
 
 
 def choose_keys(given: tuple[bytes, ...], kept: tuple[bytes, ...] | None) -> tuple[tuple[bytes, ...], str | None]:
-    """Return the keys to start with, and a warning if the user may expect others.
+    """Return the keys to start with, and a warning if they may surprise the user.
 
-    The kept keyring wins: it has followed the changes of keys in the cluster, and the key file has not.
-
-    Args:
-        given: the keys of the key file; empty without one.
-        kept: from `KeyringFile.load`.
+    The saved keyring (`kept`) wins over the key file (`given`), because only it has followed key rotations.
     """
     if kept is None:
         return given, None
     if not given:
         return kept, (
-            "no --key-file is given, but a keyring is kept from before, so the node goes on with its keys (primary:"
-            f" {fingerprint(kept[0])}). To go back to plain, take the cluster back in the three steps, and remove it"
+            "there is no --key-file, but the node uses its saved keyring (primary key:"
+            f" {fingerprint(kept[0])}). To disable encryption, follow docs/keys.md and remove keyring.json"
         )
     if given[0] in kept:
         return kept, None
     return kept, (
-        f"the primary key of --key-file (fingerprint {fingerprint(given[0])}) is not in the kept keyring, which is used"
-        f" instead (its primary: {fingerprint(kept[0])}). Put the present key into the key file, or remove the kept"
-        " keyring to start anew"
+        f"the primary key of --key-file ({fingerprint(given[0])}) is not in the saved keyring, which is used"
+        f" instead (primary key: {fingerprint(kept[0])}). Put the current key into the key file, or remove"
+        " keyring.json to use the key file"
     )
 
 
@@ -223,11 +198,11 @@ def _parse_keys(text: str) -> tuple[bytes, ...]:
         try:
             keys[decode_key(item)] = None
         except ValueError as error:
-            raise ValueError(f"is wrong in {where}: {error}. Write it as `serf keygen` prints it") from None
+            raise ValueError(f"is invalid in {where}: {error}. `openssl rand -base64 32` generates a key") from None
     if not keys:
-        raise ValueError("holds no key. Put one into it, as `serf keygen` prints it")
+        raise ValueError("contains no key. `openssl rand -base64 32` generates one")
     if len(keys) > KEYS_MAX:
-        raise ValueError(f"holds more than {KEYS_MAX} keys. Take out those that are no longer used")
+        raise ValueError(f"contains more than {KEYS_MAX} keys. Remove the unused ones")
     return tuple(keys)
 
 
@@ -242,25 +217,24 @@ def _json_items(text: str) -> Iterator[tuple[str, str]]:
         items = json.loads(text)
     except (ValueError, RecursionError) as error:
         where = f" (line {error.lineno}, column {error.colno})" if isinstance(error, json.JSONDecodeError) else ""
-        raise ValueError(f'is no JSON array{where}. Write ["KEY", "KEY"], or one base64 key a line') from None
+        raise ValueError(f'is not a valid JSON array{where}. Use ["KEY", "KEY"], or one base64 key per line') from None
     for number, item in enumerate(items, 1):
         yield (
             f"key {number} of the array",
             item if isinstance(item, str) else "-",
-        )  # "-" is no base64 either, and is refused as such
+        )  # "-" is rejected as invalid base64
 
 
 TOKENS_MAX = 64
-"""Largest number of tokens in a file. Each request is compared with all of them."""
+"""The most tokens in a file. Each request is compared with all of them."""
 
 TOKEN_LENGTH_MIN = 16
-"""Characters of the shortest token: 16 random ones of base64 have 96 bits."""
+"""16 random base64 characters have 96 bits."""
 
 TOKEN_LENGTH_MAX = 256
-"""Characters of the longest token."""
 
 TOKEN_FILE_SIZE_MAX = 65536
-"""Bytes of a file of tokens: enough for TOKENS_MAX of the longest, and comments."""
+"""Enough for TOKENS_MAX of the longest tokens, and comments."""
 
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # b64token of RFC 6750, 2.1
 
@@ -284,24 +258,24 @@ _LEAKING_COMMENT = (
 
 
 class Right(Enum):
-    """What a token permits. A token to write permits reading too."""
+    """What a token permits. Write access includes read access."""
 
     READ = "read"
     WRITE = "write"
 
 
 def digest_of(token: bytes) -> bytes:
-    """Return what a node keeps of a token."""
+    """Return the digest that a node stores instead of the token."""
     return sha256(token).digest()
 
 
 @dataclass(frozen=True, slots=True)
 class Tokens:
-    """The tokens of a node. Only their digests are kept, so that no log or dump of this process can show a token.
+    """A node's tokens. Only digests are stored, so no log or memory dump can reveal a token.
 
     Attributes:
-        rights: the right of each token, by SHA-256 of the token.
-        comments: what stands behind the tokens in the file, by the same digests. Writes show it as their author.
+        rights: by SHA-256 of the token.
+        comments: the comment after each token, by the same digest. It is the author of the token's writes.
     """
 
     rights: Mapping[bytes, Right] = field(repr=False)
@@ -312,9 +286,9 @@ class Tokens:
         return self.rights.get(self._known(token))
 
     def permits(self, right: Right | None, needed: Right) -> bool:
-        """Return whether a client may do what needs `needed`. `right` is that of its token, None without a token.
+        """Return whether a client with `right` (None without a token) has the `needed` access.
 
-        If no token is for reading, everybody may read.
+        If there is no read token, anonymous reads are allowed.
         """
         if needed is Right.READ:
             return right is not None or not self.count(Right.READ)
@@ -325,15 +299,15 @@ class Tokens:
         return self.comments.get(self._known(token), "")
 
     def entry_of(self, digest: bytes) -> object:
-        """Return all that the file says of a client, given the digest of its token; b"" stands for no token."""
+        """Return everything that the file determines for a token's digest, or for b"", an anonymous client."""
         right = self.rights.get(digest)
         return right, self.comments.get(digest), self.permits(right, Right.READ)
 
     def _known(self, token: bytes) -> bytes:
-        """Return the digest of a known token, else b"".
+        """Return the digest of a known token, or else b"".
 
-        The token is compared with all known ones, each in constant time. So the time of an answer does not show how
-        much of a token was right, nor which one it was.
+        The token is compared with every known one in constant time, so timing reveals neither a partial match nor which
+        token matched.
         """
         digest, found = digest_of(token), b""
         for known in self.rights:
@@ -346,50 +320,47 @@ class Tokens:
         return sum(each is right for each in self.rights.values())
 
     def __str__(self) -> str:
-        return " and ".join(f"{self.count(right)} to {right.value}" for right in (Right.WRITE, Right.READ))
+        return " and ".join(f"{self.count(right)} {right.value}" for right in (Right.WRITE, Right.READ))
 
 
 def agree(before: Tokens | None, now: Tokens | None, digest: bytes) -> bool:
-    """Return whether a new file says the same as the one before of a client (see `Tokens.entry_of`).
-
-    Then the client may keep what it has got, such as an open stream.
-    """
+    """Return whether a reload left a client's access unchanged, so that it may keep its open streams."""
     return (before and before.entry_of(digest)) == (now and now.entry_of(digest))
 
 
 def parse_tokens(text: str) -> Tokens:
-    """Read tokens from the text of a file with lines such as `write TOKEN` or `write TOKEN ann from the shop team`.
-
-    Blank lines and lines that begin with # are skipped.
+    """Parse a token file, with lines such as `write TOKEN ann from the shop team`, blank lines and # comments.
 
     Raises:
-        ValueError: there is no token, or too many, a line is invalid, or a token is there twice or in a comment. The
-            message continues a sentence that begins with the path, names the line, and shows nothing of it.
+        ValueError: there is no token or too many, a line is invalid, or a token is repeated or appears in a comment.
+            The message is a predicate, to follow the path. It names the line without quoting it.
     """
     rights: dict[bytes, Right] = {}
     comments: dict[bytes, str] = {}
     seen: dict[bytes, str] = {}
     for number, line in enumerate(text.split("\n"), 1):
         if _SWALLOWED_ENTRY.match(line.strip()):
-            raise ValueError(f"is wrong in line {number}: a comment runs into an entry. Put the entry on its own line")
+            raise ValueError(
+                f"is invalid in line {number}: a comment runs into an entry. Put the entry on its own line"
+            )
     entries: list[tuple[str, str, str]] = []
     for where, line in _lines(text):
         try:
             right, token, comment = _parse_token(line)
         except ValueError as error:
-            raise ValueError(f"is wrong in {where}: {error}") from None
+            raise ValueError(f"is invalid in {where}: {error}") from None
         entries.append((where, token, comment))
         digest = digest_of(token.encode())
         if digest in seen:
-            raise ValueError(f"is wrong in {where}: it has the token of {seen[digest]}. Make a new one")
+            raise ValueError(f"is invalid in {where}: it repeats the token of {seen[digest]}. Generate a new one")
         rights[digest], comments[digest], seen[digest] = right, shown(comment), where
         if len(rights) > TOKENS_MAX:
-            raise ValueError(f"holds more than {TOKENS_MAX} tokens. Take out those that are no longer used")
+            raise ValueError(f"contains more than {TOKENS_MAX} tokens. Remove the unused ones")
     if not rights:
-        raise ValueError("holds no token. Put a line into it: write TOKEN, where `openssl rand -hex 32` prints one")
+        raise ValueError("contains no token. Add a line `write TOKEN`; `openssl rand -hex 32` generates one")
     for where, _, comment in entries:
         if any(token in comment for _, token, _ in entries):
-            raise ValueError(f"is wrong in {where}: {_LEAKING_COMMENT}")
+            raise ValueError(f"is invalid in {where}: {_LEAKING_COMMENT}")
     return Tokens(rights, comments)
 
 
@@ -397,13 +368,13 @@ def _parse_token(line: str) -> tuple[Right, str, str]:
     """Return the right, the token and the comment in a line."""
     first, token, comment, *_ = [*line.split(maxsplit=2), "", ""]
     if first not in {right.value for right in Right}:
-        raise ValueError("it must begin with write or read, and a token after it")
+        raise ValueError("expected `write TOKEN` or `read TOKEN`")
     if _SECOND_ENTRY.search(f"{token} {comment}") or _RANDOM.search(comment):
         raise ValueError(_LEAKING_COMMENT)
     if not TOKEN_LENGTH_MIN <= len(token) <= TOKEN_LENGTH_MAX:
-        raise ValueError(f"a token has {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}")
+        raise ValueError(f"a token must have {TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not {len(token)}")
     if not _TOKEN.fullmatch(token):
-        raise ValueError("a token has only letters and digits of ASCII, - . _ ~ + / and = at its end (RFC 6750)")
+        raise ValueError("a token may contain only ASCII letters, digits, - . _ ~ + / and trailing = (RFC 6750)")
     return Right(first), token, " ".join(comment.removeprefix("#").split())
 
 
@@ -411,12 +382,12 @@ TokenFile = SecretFile[Tokens]
 
 
 def token_file(path: Path) -> TokenFile:
-    """Return the file that `--token-file` names; `parse_tokens` has its form."""
+    """Return the `--token-file`. `parse_tokens` describes its format."""
     return SecretFile("token-file", "tokens", TOKEN_FILE_SIZE_MAX, parse_tokens, path.absolute())
 
 
 AUTH_KEY_SIZE_MAX: Final = 1024
-"""Bytes of a file with the key of an agent RPC, and so of the key."""
+"""The largest file with an RPC key, in bytes."""
 
 AuthFile = SecretFile[str]
 
@@ -429,5 +400,5 @@ def auth_file(option: str, path: Path) -> AuthFile:
 def _parse_auth_key(text: str) -> str:
     key = text.partition("\n")[0].strip()
     if not key:
-        raise ValueError("has no key in its first line. Put one there: `openssl rand -hex 32` prints one")
+        raise ValueError("has no key in its first line. `openssl rand -hex 32` generates one")
     return key

@@ -23,16 +23,13 @@ from onevalue.common.scheduler import cancel
 from onevalue.common.types import Address, Reactor, host_port
 
 STOP_GRACE_S = 1.0
-"""Seconds that clients which stay connected have to take their answers when a service stops."""
+"""How long connected clients have to read their responses when a service stops."""
 
 
 class ListeningService(Service):
-    """Base of services that clients connect to. A subclass sets the three attributes without a value.
+    """Base of services that listen on an endpoint. A subclass sets `stop_time_s`, `_log` and `_factory`.
 
     Unlike `StreamServerEndpointService`, which only logs the error, it fails to start if it cannot listen.
-
-    Args:
-        endpoint: where to listen.
     """
 
     stop_time_s: float
@@ -41,7 +38,6 @@ class ListeningService(Service):
     _log: Logger
 
     _factory: IProtocolFactory
-    """Makes a protocol for each client."""
 
     def __init__(self, endpoint: IStreamServerEndpoint) -> None:
         self._endpoint = endpoint
@@ -100,21 +96,15 @@ class ListeningService(Service):
 
 
 class ClientsService(ListeningService, ServerFactory):
-    """Base of servers, beside HTTP, whose clients stay connected.
+    """Base of the non-HTTP servers, whose clients stay connected.
 
-    A subclass sets `name`, `meaning` and `requests`, and has a `buildProtocol` that admits at most `connections_max`.
-    Each of its connections enters itself in `connections`, and calls `forget` when it is lost.
-
-    Args:
-        reactor: delayed calls.
-        address: where to listen.
-        connections_max: clients at the same time.
-        events: names of what is counted.
+    A subclass sets `name`, `meaning` and `requests`, and has a `buildProtocol` that admits at most `connections_max`
+    clients. Each connection adds itself to `connections`, and calls `forget` when it is lost.
 
     Attributes:
-        connections: all that there are. Each has `finish_up`, and `cut_off`, which ends it at once.
-        requests: their number since the start, by command.
-        events: number of other events since the start, by name.
+        connections: each has `finish_up` to close gracefully, and `cut_off` to abort.
+        requests: counters by command.
+        events: other counters, by name.
     """
 
     noisy = False
@@ -122,7 +112,7 @@ class ClientsService(ListeningService, ServerFactory):
     _log = Logger()
 
     meaning: str
-    """What people call it: "agent RPC"."""
+    """The name in messages, such as "agent RPC"."""
 
     name: str
     requests: dict[str, int]
@@ -140,7 +130,10 @@ class ClientsService(ListeningService, ServerFactory):
         self._emptied: Deferred[None] | None = None
 
     def stopService(self) -> Deferred[None]:
-        """Close the port, then each connection after its last answer. Fire when they are gone, within `stop_time_s`."""
+        """Close the port, then each connection after its last response.
+
+        Fire when all are closed, within `stop_time_s`.
+        """
         super().stopService()
         return Deferred.fromCoroutine(self._stop())
 
@@ -154,19 +147,19 @@ class ClientsService(ListeningService, ServerFactory):
         return ClientFigures(self.name, f"the {self.meaning}", self._at, *counts)
 
     def forget(self, client: object) -> None:
-        """Make room for another client: this one is gone."""
+        """Unregister a lost connection."""
         self.connections.pop(client, None)
         if not self.connections and self._emptied is not None:
             emptied, self._emptied = self._emptied, None
             emptied.callback(None)
 
     def cut_all_off(self) -> None:
-        """Close all connections at once."""
+        """Abort all connections."""
         for connection in list(self.connections.values()):
             connection.cut_off()
 
     async def _finish_up(self) -> None:
-        """Close each connection when its client has read all. Cut those off that are left after STOP_GRACE_S."""
+        """Close each connection once it is flushed, and abort the rest after STOP_GRACE_S."""
         for connection in list(self.connections.values()):
             connection.finish_up()
         if self.connections:
@@ -217,7 +210,7 @@ class RepeatingService(Service):
         try:
             self._tick()
         except Exception:  # noqa: BLE001  # the next tick must run
-            self._log.failure("the {name} failed, and goes on", Failure(), name=self.name)
+            self._log.failure("the {name} failed, and will run again", Failure(), name=self.name)
         self._wait()
 
     def _wait(self) -> None:

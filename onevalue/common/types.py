@@ -25,7 +25,7 @@ _T = TypeVar("_T")
 
 
 def port_number(text: str) -> int | None:
-    """Return the port from 0 to 65535 that a text of ASCII digits names; None for any other text."""
+    """Parse a port from 0 to 65535 in ASCII digits. Return None for anything else."""
     if not (text.isascii() and text.isdecimal() and len(text) <= PORT_DIGITS_MAX):
         return None
     port = int(text)
@@ -33,7 +33,7 @@ def port_number(text: str) -> int | None:
 
 
 def host_port(host: str, port: int) -> str:
-    """Join host and port to one text, with brackets around IPv6."""
+    """Format HOST:PORT, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

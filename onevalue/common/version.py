@@ -20,10 +20,10 @@ SAME_TIME_COMMITS_MAX = 1000
 """How many commits are examined to number those that have the same commit time."""
 
 ARCHIVED_AT = "$Format:%ct$"
-"""The time of the commit in seconds, where `git archive` has made this copy: it fills this in (.gitattributes)."""
+"""The commit's Unix time, which `git archive` fills in (.gitattributes)."""
 
 RECORD = "VERSION"
-"""File in an installed package that says its version."""
+"""The file that holds the version in an installed package."""
 
 
 @cache
@@ -37,21 +37,21 @@ def own_version() -> str:
 
 
 def version_of(source: Path) -> str:
-    """Return the version of the source in a folder: a clone, what was unpacked of an sdist or archive, or a copy."""
+    """Return the version of a source tree: a clone, an unpacked sdist or archive, or a plain copy."""
     if (source / "PKG-INFO").exists():  # an sdist
         lines = (source / "PKG-INFO").read_text(encoding="utf-8").splitlines()
         return next(line.partition(": ")[2] for line in lines if line.startswith("Version: "))
-    if not (source / ".git").exists():  # else git would look for a clone in the folders above
+    if not (source / ".git").exists():  # git would otherwise search the parent directories
         return _version_at(ARCHIVED_AT)
-    # Who installs may be another user than the owner of the clone, as with sudo: git would refuse to answer.
-    ask = ["git", "-c", "safe.directory=*", "log", "--no-show-signature", "--format=%ct"]
-    ask.append(f"--max-count={SAME_TIME_COMMITS_MAX}")
+    # With sudo, the installing user does not own the clone, and git would refuse to read it.
+    command = ["git", "-c", "safe.directory=*", "log", "--no-show-signature", "--format=%ct"]
+    command.append(f"--max-count={SAME_TIME_COMMITS_MAX}")
     clone = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     try:
-        told = subprocess.run(ask, cwd=source, env=clone, capture_output=True, check=True, text=True).stdout  # noqa: S603
+        output = subprocess.run(command, cwd=source, env=clone, capture_output=True, check=True, text=True).stdout  # noqa: S603
     except (OSError, subprocess.CalledProcessError):  # no git, or no commit yet
         return RELEASE
-    commit_time, *earlier = told.split()
+    commit_time, *earlier = output.split()
     ties = earlier.count(commit_time)
     return _version_at(commit_time) + (f"+{ties}" if ties else "")
 

@@ -61,7 +61,7 @@ def write_lines(log: LimitedLog, event: events.SerfEvent, lines: Sequence[Line])
         write(line, **fields)
 
 
-def happenings(event: events.SerfEvent, lines: Sequence[Line], local_name: str) -> Iterator[MemberEvent]:
+def member_events(event: events.SerfEvent, lines: Sequence[Line], local_name: str) -> Iterator[MemberEvent]:
     """Yield the lines of an event for the live page, each with its kind and the name of the member concerned."""
     kind = _KINDS.get(type(event))
     if kind is None:

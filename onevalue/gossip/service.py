@@ -36,7 +36,7 @@ from onevalue.gossip.absence import absent, short
 from onevalue.gossip.driver import Driver
 from onevalue.gossip.joining import Joiner
 from onevalue.gossip.queries import Keep, QueryManager
-from onevalue.gossip.reports import figures_of, happenings, lines_of, status_of, unreached, write_lines
+from onevalue.gossip.reports import figures_of, lines_of, member_events, status_of, unreached, write_lines
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.join_addresses import Dialler
@@ -345,7 +345,7 @@ class GossipService(Observable, Service):
         lines = lines_of(event, self.local_name)
         if lines:
             write_lines(self._lines, event, lines)
-            self._observers.report(partial(happenings, event, lines, self.local_name))
+            self._observers.report(partial(member_events, event, lines, self.local_name))
 
     def _update_dialler(self) -> None:
         alive = [m for m in self.members() if m.status is Status.ALIVE and m.name != self.local_name]

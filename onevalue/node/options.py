@@ -18,7 +18,7 @@ from twisted.python import usage
 
 import twisted
 from onevalue import __version__
-from onevalue.common.addresses import http_at, is_numeric, place
+from onevalue.common.addresses import choose_addresses, http_at, is_numeric
 from onevalue.common.errors import ConfigError, LocalProtocolError
 from onevalue.common.members import CALLS_AT_GOSSIP, HTTP_TAG, MERGES_BY_KEY, VERSION_TAG
 from onevalue.common.types import GOSSIP_PORT_DEFAULT
@@ -172,7 +172,7 @@ def _without_meaning(variables: Iterable[str]) -> tuple[str, ...]:
 
 def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     """Return the options with what follows from several of them together."""
-    bind, advertise, finds_address = place(given.bind, given.advertise, given.join)
+    bind, advertise, finds_address = choose_addresses(given.bind, given.advertise, given.join)
     name = given.name or OPTIONS["name"].value_of(default_name(advertise[1]))
     data_dir = None if given.no_journal else given.data_dir or _default_data_dir(name, environ)
     check_copies(given.value_file, given.value_dir, data_dir)

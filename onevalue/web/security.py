@@ -25,7 +25,7 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IRequest
 from twisted.web.resource import IResource, Resource
 
-from onevalue.common.addresses import ADDRESSES_JUDGED_MAX, HttpAddress, is_loopback
+from onevalue.common.addresses import LOOPBACK_CACHE_MAX, HttpAddress, is_loopback
 from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right, Tokens, agree, digest_of
 from onevalue.web.counters import Traffic
@@ -318,7 +318,7 @@ def _bare(name: str) -> str:
     return name.lower().removesuffix(".")
 
 
-@lru_cache(ADDRESSES_JUDGED_MAX)
+@lru_cache(LOOPBACK_CACHE_MAX)
 def _is_address(host: str) -> bool:
     try:
         ip_address(host)

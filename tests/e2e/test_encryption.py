@@ -120,7 +120,7 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(house: House) -> N
     await n1.start()  # with the same, now outdated, --key-file
     await all_see(everybody, {each.name: "alive" for each in everybody})
     await a_value_passes()
-    assert "is not in the kept keyring" in n1.output
+    assert "is not in the saved keyring" in n1.output
     for each in nodes:
         log = each.output + (await each.call("GET", "/v1/status")).text + (await each.call("GET", "/v1/keys")).text
         assert not any(key in log for key in (first, second, third)), "a key is shown"

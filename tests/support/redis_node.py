@@ -5,7 +5,7 @@ from collections.abc import Callable
 from twisted.internet.testing import MemoryReactorClock
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.scheduler import TELL_PAUSE_PER_WATCHER_S, Scheduler
+from onevalue.common.scheduler import PAUSE_PER_WATCHER_S, Scheduler
 from onevalue.common.secret_files import Tokens
 from onevalue.common.types import Generation
 from onevalue.features.redis.database import Database
@@ -117,4 +117,4 @@ class RedisTestCase(SynchronousTestCase):
         state = State(Generation(self.node.store.current.generation + 1), value, "n2", 12.5)
         assert self.node.store.merge(state, Source.EVENT)
         self.reactor.turn(2)
-        self.reactor.advance(TELL_PAUSE_PER_WATCHER_S * len(self.service.connections))
+        self.reactor.advance(PAUSE_PER_WATCHER_S * len(self.service.connections))

@@ -19,7 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from werkzeug.routing import Rule
 
 from onevalue.common.metrics import Histogram, LagFigures
-from onevalue.common.scheduler import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
+from onevalue.common.scheduler import DONE_PER_TURN, PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.gossip.settings import SpreadSettings
@@ -429,7 +429,7 @@ class WatchTestCase(SynchronousTestCase):
         """Let enough turns pass for all watchers."""
         turns = self.node.site.traffic.watchers // DONE_PER_TURN + 3
         self.clock.turn(turns)
-        self.clock.advance(TELL_PAUSE_PER_WATCHER_S * self.node.site.traffic.watchers)
+        self.clock.advance(PAUSE_PER_WATCHER_S * self.node.site.traffic.watchers)
         self.clock.turn(turns)
 
     def watch(self, request: bytes = WATCH, *, taken: bool = True) -> Wire:

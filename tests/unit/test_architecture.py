@@ -226,7 +226,7 @@ class ReactorTests(SynchronousTestCase):
             top = [each for node in when_imported(tree) for each in _imported_by(node)]
             assert [each for each in top if each.startswith("twisted.internet.reactor")] == [], name
 
-    def test_no_module_uses_global_chance(self) -> None:
+    def test_no_module_uses_global_randomness(self) -> None:
         """A run could not be repeated; `node/host.py` makes the one random source, and the simulator has its seeds."""
         for name, tree in modules().items():
             if not is_within(name, ("node.host", "simulation")):
@@ -256,7 +256,7 @@ class FormTests(SynchronousTestCase):
                 if isinstance(node, ast.For | ast.comprehension):
                     assert not _is_set(node.iter), f"{name}, line {node.iter.lineno}"
 
-    def test_every_unit_test_stands_in_a_class(self) -> None:
+    def test_every_unit_test_is_in_a_class(self) -> None:
         """Trial runs no others, and pytest would start a reactor for them, which breaks those that follow."""
         for path in sorted(Path(__file__).parent.rglob("test_*.py")):
             found = [each.name for each in ast.parse(path.read_text("utf-8")).body if isinstance(each, ast.FunctionDef)]

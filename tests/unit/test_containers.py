@@ -53,7 +53,7 @@ class ContainerTests(SynchronousTestCase):
         assert ports(self.container["ports"], "containerPort") == PORTS
         assert ports(self.programs["spec"]["ports"] + self.members["spec"]["ports"], "port") == PORTS
 
-    def test_probes_ask_for_routes_that_there_are(self) -> None:
+    def test_probes_use_existing_routes(self) -> None:
         """Of the image and the pods."""
         resource = cast("KleinResource", cast("Guard", WebNode().site.resource).resource)
         routes = {rule.rule for rule in resource._app.url_map.iter_rules()}
@@ -61,7 +61,7 @@ class ContainerTests(SynchronousTestCase):
         assert {each["port"] for each in asked} == {"http"}
         assert {*(each["path"] for each in asked), *re.findall(r":8080(/\w+)", DOCKERFILE)} <= routes
 
-    def test_the_folder_and_the_secret_are_for_the_user_of_the_image(self) -> None:
+    def test_the_image_user_owns_the_volume_and_the_secret(self) -> None:
         """Whom it names by number, as Kubernetes would not start it otherwise."""
         [user] = re.findall(r"^USER (\d+):\1$", DOCKERFILE, re.MULTILINE)
         assert self.pod["securityContext"]["fsGroup"] == int(user)

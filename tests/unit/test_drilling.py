@@ -165,7 +165,7 @@ class ReaderTests(SynchronousTestCase):
 class WritesTests(SynchronousTestCase):
     """What came of writes."""
 
-    def test_a_write_that_nobody_answers_is_not_acknowledged(self) -> None:
+    def test_a_write_without_a_response_is_not_acknowledged(self) -> None:
         """Nor refused: it is open."""
         writes = Writes()
         assert not writes.write(Node("n1", free_address(), Path()), 5)
@@ -180,7 +180,7 @@ class ProgramTests(SynchronousTestCase):
         with mock.patch.object(program, "DRILLS", drills), mock.patch("sys.stdout", StringIO()) as output:
             return program.main([drill.name for drill in drills]), output.getvalue()
 
-    def test_a_drill_that_does_not_hold_is_status_1(self) -> None:
+    def test_a_failed_drill_exits_with_1(self) -> None:
         """And the fault is told."""
 
         def broken(exercise: Exercise) -> None:
@@ -191,7 +191,7 @@ class ProgramTests(SynchronousTestCase):
         assert "FAULT  there is nothing" in output
         assert "broken: DOES NOT HOLD" in output
 
-    def test_a_drill_that_cannot_go_on_does_not_hold(self) -> None:
+    def test_an_aborted_drill_fails(self) -> None:
         """What was waited for is told."""
 
         def stuck(exercise: Exercise) -> None:
@@ -201,7 +201,7 @@ class ProgramTests(SynchronousTestCase):
         assert status == 1
         assert "not within 0 s: there are nodes" in output
 
-    def test_a_drill_whose_needs_are_not_there_is_skipped(self) -> None:
+    def test_a_drill_with_missing_requirements_is_skipped(self) -> None:
         """With the reason; that is no failure where others ran, but by itself it shows nothing."""
         absent = Drill("absent", "nothing", lambda _: None, lambda: "it needs the moon")
         status, output = self.run_drill(absent)
@@ -222,7 +222,7 @@ class ProgramTests(SynchronousTestCase):
 class WaitingTests(SynchronousTestCase):
     """Waiting."""
 
-    def test_what_does_not_come_is_named(self) -> None:
+    def test_a_timeout_names_what_was_awaited(self) -> None:
         """With what came last, also if that is an error."""
 
         def fails() -> bool:
@@ -231,7 +231,7 @@ class WaitingTests(SynchronousTestCase):
         with pytest.raises(DrillError, match=r"not within 0 s: peace .*refused"):
             until(fails, 0.0, "peace")
 
-    def test_an_excerpt_is_bounded_and_names_no_folder(self) -> None:
+    def test_an_excerpt_is_bounded_and_hides_paths(self) -> None:
         """Of a drill, which is another each time."""
         lines: list[str] = []
         story = Story(lines.append, Path("/somewhere"))

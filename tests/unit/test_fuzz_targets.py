@@ -60,7 +60,7 @@ class TargetTests(SynchronousTestCase):
             for _ in range(MUTATIONS[name]):
                 target.run(mutated(chance.choice(seeds), chance.choice(seeds), chance)[: target.size_max])
 
-    def test_nothing_is_an_input_too(self) -> None:
+    def test_empty_input(self) -> None:
         """Fuzzers begin with it."""
         for name in NAMES:
             load(name).run(b"")

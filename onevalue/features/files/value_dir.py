@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from onevalue.common.data_directory import sync_folder
+from onevalue.common.data_directory import sync_directory
 from onevalue.document.values import bare_text
 from onevalue.features.files.value_file import (
     InTheWayError,
@@ -147,7 +147,7 @@ def _make_dated(folder: Path, files: Mapping[str, bytes], present: Mapping[str, 
             (dated / name).hardlink_to(folder / DATA / name)
         else:
             write_synced(dated / name, content, status_of(folder / DATA / name))
-    sync_folder(dated)
+    sync_directory(dated)
     return dated.name
 
 

@@ -172,16 +172,16 @@ class LiveTopics:
     Args:
         context: the node.
         recent: the newest states.
-        happenings: the last events.
+        member_events: the last events.
         left_off: knows which switches were left off.
     """
 
     def __init__(
-        self, context: Context, recent: RecentStates, happenings: RecentEvents, left_off: StaleSwitches
+        self, context: Context, recent: RecentStates, member_events: RecentEvents, left_off: StaleSwitches
     ) -> None:
         self._context = context
         self._recent = recent
-        self._happenings = happenings
+        self._happenings = member_events
         self._left_off = left_off
 
     async def state(self) -> dict[str, object]:

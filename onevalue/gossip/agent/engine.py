@@ -358,10 +358,10 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._notifier.notify_now()  # first the members themselves
             self._observers.addresses_tried(nobody_else=False)
 
-    def _emit_member_events(self, happenings: Iterable[MemberEvent], *, log: bool = False) -> None:
+    def _emit_member_events(self, member_events: Iterable[MemberEvent], *, log: bool = False) -> None:
         """Tell observers in words, at most MEMBER_EVENTS_PER_TURN; with `log` write the words to the log too."""
         self._observers.begin_turn()
-        for happening in happenings:
+        for happening in member_events:
             if log:
                 self._lines.info("{what}", what=happening.text)
             self._observers.report(partial(list, [happening]))

@@ -4,7 +4,7 @@ import os
 from functools import partial
 from pathlib import Path
 
-from onevalue.common.data_directory import lock_folder
+from onevalue.common.data_directory import lock_directory
 from onevalue.common.types import Reactor
 from onevalue.store.journal import sqlite_file
 from onevalue.store.journal.journal import Journal
@@ -31,7 +31,7 @@ def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_M
         JournalError: the directory or file is unusable. The message says what to do, and the file is unchanged.
     """
     directory = directory.absolute()  # a daemon changes its working directory
-    lock = lock_folder(directory)
+    lock = lock_directory(directory)
     path = directory / sqlite_file.FILE_NAME
     try:
         contents = sqlite_file.open_file(path)

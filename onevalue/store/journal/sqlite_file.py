@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from onevalue.common.data_directory import FILE_MODE, USABLE, sync_folder
+from onevalue.common.data_directory import FILE_MODE, USABLE, sync_directory
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import reason
 from onevalue.store.journal.records import (
@@ -284,7 +284,7 @@ def _create(path: Path) -> None:
         _migrate(connection, 0)
         connection.execute("PRAGMA journal_mode=WAL")  # last: a log could not be renamed together with the file
     new.rename(path)
-    sync_folder(path.parent)
+    sync_directory(path.parent)
 
 
 def _check_header(path: Path) -> None:

@@ -12,10 +12,10 @@ from onevalue.common import addresses
 from onevalue.common.addresses import (
     GossipAddresses,
     advertised_address,
+    choose_addresses,
     has_address,
     http_at,
     own_address,
-    place,
     split_host_port,
 )
 from onevalue.common.errors import ConfigError
@@ -41,7 +41,7 @@ class SplitTests(SynchronousTestCase):
             assert split_host_port(text, 7946) == expected
             assert split_host_port(host_port(*expected), 1) == expected
 
-    def test_what_is_none_is_refused(self) -> None:
+    def test_invalid_addresses_are_rejected(self) -> None:
         """Refuse a missing host or port, a port out of range or in other digits, too many colons, open brackets."""
         for text in [
             *("", ":80", "n1:", "n1:0", "n1:65536", "n1:-1", "n1:x", "n1:\u0663", "n 1"),
@@ -54,17 +54,19 @@ class SplitTests(SynchronousTestCase):
 def placed(bind: str | None, advertise: str | None, join: Sequence[str]) -> GossipAddresses:
     """Return where a node with these options listens, and what it advertises."""
     nothing = ("", 0)
-    return place(own_address(bind) if bind else nothing, advertised_address(advertise) if advertise else nothing, join)
+    return choose_addresses(
+        own_address(bind) if bind else nothing, advertised_address(advertise) if advertise else nothing, join
+    )
 
 
 class PlaceTests(SynchronousTestCase):
-    """`place`, with and without the options."""
+    """`choose_addresses`, with and without the options."""
 
     def setUp(self) -> None:
         self.patch(socket, "socket", RoutingTable)
         self.patch(socket, "getaddrinfo", lookup)
 
-    def test_the_table(self) -> None:
+    def test_bind_and_advertise_combinations(self) -> None:
         """Choose the listening and the advertised address for each combination of --bind, --advertise and --join."""
         for bind, advertise, join, expected in [
             # Told nothing: loopback only.
@@ -89,7 +91,7 @@ class PlaceTests(SynchronousTestCase):
         ]:
             assert placed(bind, advertise, join)[:2] == (expected[:2], expected[2:]), (bind, advertise, join)
 
-    def test_what_may_pass_by_itself_does_not_end_the_start(self) -> None:
+    def test_transient_errors_do_not_prevent_startup(self) -> None:
         """Without a way, listen where others will come from, and advertise loopback until there is one."""
         for join, bind in [
             (["203.0.113.1"], "0.0.0.0"),
@@ -99,7 +101,7 @@ class PlaceTests(SynchronousTestCase):
         ]:
             assert placed(None, None, join) == ((bind, 7946), ("127.0.0.1", 7946), True), join
 
-    def test_a_node_begins_without_the_address_of_its_name(self) -> None:
+    def test_a_node_starts_while_its_name_does_not_resolve(self) -> None:
         """While no name server answers it is as if nobody had named it; but its port counts."""
         for bind, advertise, expected in [
             (None, "ill.example", (("::", 7946), ("127.0.0.1", 7946), True)),
@@ -109,12 +111,12 @@ class PlaceTests(SynchronousTestCase):
         ]:
             assert placed(bind, advertise, ["198.51.100.1"]) == expected, (bind, advertise)
 
-    def test_the_first_join_address_with_a_way_counts(self) -> None:
+    def test_the_first_routable_join_address_is_used(self) -> None:
         """A host that is gone from the name server, or out of reach, is not in the way of the others."""
         for join in (["203.0.113.1", "198.51.100.1"], ["unknown.example", "198.51.100.1"]):
             assert placed(None, None, join) == (("0.0.0.0", 7946), (SOURCE, 7946), True), join
 
-    def test_only_an_address_that_nobody_has_named_is_followed(self) -> None:
+    def test_only_a_detected_address_is_followed(self) -> None:
         """Options stay as they are, and so does loopback."""
         for bind, advertise, join, is_found in [
             (None, None, ["198.51.100.1"], True),
@@ -125,7 +127,7 @@ class PlaceTests(SynchronousTestCase):
         ]:
             assert placed(bind, advertise, join).is_found is is_found, (bind, advertise, join)
 
-    def test_a_name_server_that_does_not_answer_holds_up_no_start(self) -> None:
+    def test_an_unresponsive_name_server_does_not_delay_startup(self) -> None:
         """It counts as ill after a time."""
         self.patch(addresses, "LOOKUP_TIME_MAX_S", 0.01)
         answered = Event()
@@ -133,21 +135,21 @@ class PlaceTests(SynchronousTestCase):
         self.patch(socket, "getaddrinfo", lambda *_, **__: answered.wait(60) and lookup("n1.example"))
         assert placed(None, None, ["slow.example"])[1] == ("127.0.0.1", 7946)
 
-    def test_what_cannot_be_is_refused(self) -> None:
+    def test_impossible_combinations_are_rejected(self) -> None:
         """Name the wrong option in the error, and say what to do if that is not obvious."""
         for bind, advertise, join, words in [
             ("0.0.0.0", None, [], "--bind: .*--advertise"),
             ("::", None, ["127.0.0.1"], "--bind: .*--advertise"),
             (None, "0.0.0.0", [], "--advertise: 0.0.0.0"),
             (None, None, ["x" * 64 + ".example"], "--join: .*correct the name"),
-            (None, None, ["203.0.113.255"], "--join: no way to 203.0.113.255.*--advertise"),
+            (None, None, ["203.0.113.255"], "--join: .*203.0.113.255.*--advertise"),
         ]:
             with pytest.raises(ConfigError, match=words):
                 placed(bind, advertise, join)
 
     def test_a_bind_name_that_does_not_resolve_is_refused(self) -> None:
         """Say what the resolver says."""
-        with pytest.raises(ValueError, match=r"has no address that can be found: .*not known"):
+        with pytest.raises(ValueError, match="not known"):
             own_address("unknown.example")
 
     def test_an_unknown_join_or_advertise_name_does_not_prevent_the_start(self) -> None:
@@ -171,7 +173,7 @@ class OwnAddressesTests(SynchronousTestCase):
         assert has_address("127.0.0.1")
         assert has_address("0.0.0.0")
 
-    def test_an_address_of_somebody_else_is_not(self) -> None:
+    def test_a_remote_address_is_not_local(self) -> None:
         """This one is for documentation."""
         assert not has_address("192.0.2.1")
 

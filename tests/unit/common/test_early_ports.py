@@ -44,7 +44,7 @@ class EarlyPortsTests(SynchronousTestCase):
             lambda: reactor.listenUDP(0, DatagramProtocol(), interface=HOST),
         ]
 
-    def test_a_port_whose_address_is_missing_opens_all_the_same(self) -> None:
+    def test_a_port_opens_although_its_address_is_missing(self) -> None:
         """The log says that it waits."""
         for listen in self.listeners():
             with capturedLogs() as written:

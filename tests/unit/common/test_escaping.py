@@ -10,12 +10,12 @@ from onevalue.common.escaping import blanked, escape_controls
 class LetterTests(SynchronousTestCase):
     """`escape_controls`."""
 
-    def test_letters_of_all_languages_stay(self) -> None:
+    def test_all_scripts_are_kept(self) -> None:
         """Also a space that does not break (French), a joiner (Hindi), and joined emoji."""
         for text in ("Обслуживание в\xa010 часов", "नमस्\u200dते", "Wartung 👩\u200d🎨", "25\u202f%", 'a "b" \\ c'):
             assert escape_controls(text) == text
 
-    def test_what_steers_a_terminal_or_turns_the_line_is_shown_as_a_code(self) -> None:
+    def test_control_and_bidirectional_characters_are_escaped(self) -> None:
         for char in "\x00\t\n\x1b\x7f\x9b\u200f\u2028\u202e\u2066\u2069\udcff":
             assert escape_controls(f"a{char}b").isascii()
             assert json.loads(f'"{escape_controls(char)}"') == char

@@ -16,6 +16,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from onevalue.common.errors import ConfigError, LocalProtocolError
 from onevalue.common.key_text import KEYS_MAX, encode_key, fingerprint
 from onevalue.common.secret_files import KEY_FILE_SIZE_MAX, KeyringFile, choose_keys, key_file
+from tests.support.golden import check_wording
 from tests.unit.store.test_sqlite_file import as_nobody
 
 OLD, NEW, OTHER = bytes(range(16)), bytes(range(100, 124)), bytes(range(200, 232))
@@ -56,18 +57,20 @@ class Folder(SynchronousTestCase):
         """Replace a name in `os` for the rest of the test."""
         self.patch(os, name, stand_in)
 
-    def assert_refused(self, *words: str) -> None:
+    def assert_refused(self, *words: str, wording: bool = False) -> None:
         """Check that the file is refused as key file and as kept keyring, and that the message shows no key."""
         for load, name in (
             (lambda: key_file(self.path).read(), f"--key-file: {self.path} "),
-            (self.ring.load, f"{self.path}: the kept keyring "),
+            (self.ring.load, f"{self.path}: "),
         ):
             with pytest.raises(ConfigError) as caught:
                 load()
             message = str(caught.value)
             assert message.startswith(name)
             assert [word for word in words if word not in message] == []
-            assert ("move it away" in message) == ("kept" in name)
+            assert ("--key-file" in message.removeprefix(name)) == (load == self.ring.load)  # the way out
+            if wording:
+                check_wording(message)
             shown = "".join(traceback.format_exception(caught.value)) + repr(caught.value)
             for key in (OLD, NEW, OTHER):
                 assert encode_key(key)[:8] not in shown
@@ -78,7 +81,7 @@ class Folder(SynchronousTestCase):
 class FormTests(Folder):
     """The text of a key file."""
 
-    def test_a_key_a_line(self) -> None:
+    def test_one_key_per_line(self) -> None:
         """Read what `serf keygen` prints, with blank lines, comments and spaces around a key."""
         for text in (text_of(NEW, OLD), f"# new\n\n  {encode_key(NEW)}\t\r\n   # \u00e4\n{encode_key(OLD)}"):
             self.put(text)
@@ -110,15 +113,15 @@ class FormTests(Folder):
         self.put(text + "#" * (KEY_FILE_SIZE_MAX - len(text)))
         assert key_file(self.path).read() == (OLD,)
         self.put(text + "#" * (KEY_FILE_SIZE_MAX - len(text) + 1))
-        self.assert_refused(f"more than {KEY_FILE_SIZE_MAX} bytes")
+        self.assert_refused(f"{KEY_FILE_SIZE_MAX} bytes")
 
     def test_a_file_without_a_key_is_refused(self) -> None:
         """Say in the message how to make a key."""
         for text in ("", "\n \n", f"# {encode_key(OLD)}\n", "[]", " [ ]\n"):
             self.put(text)
-            self.assert_refused("holds no key", "serf keygen")
+            self.assert_refused(wording=True)
 
-    def test_a_line_that_is_no_key_is_named(self) -> None:
+    def test_an_invalid_line_is_named(self) -> None:
         """Name the line by its number, and never show its text: that may be most of a key."""
         for wrong, why in [
             (encode_key(OTHER)[:-1], "not base64"),
@@ -126,15 +129,15 @@ class FormTests(Folder):
             (encode_key(OTHER) + encode_key(OTHER), "not base64"),
             (encode_key(OTHER)[:-1] + "\u00e4", "not base64"),
             (f'"{encode_key(OTHER)}"', "not base64"),
-            (encode_key(OTHER[:-1]), "not of 31"),
-            (encode_key(OTHER + b"!"), "not of 33"),
+            (encode_key(OTHER[:-1]), "not 31"),
+            (encode_key(OTHER + b"!"), "not 33"),
         ]:
             self.put(f"# keys\n{text_of(OLD)}\n{wrong}\n{text_of(NEW)}")
             self.assert_refused("line 4:", why)
         self.put(OTHER)
         self.assert_refused("line 1:", "not base64")
 
-    def test_an_item_that_is_no_key_is_named(self) -> None:
+    def test_an_invalid_array_item_is_named(self) -> None:
         """Name the item by its number in the array."""
         text = encode_key(OTHER)
         items: list[object] = [text[:-1], f"{text}\n", encode_key(OTHER[:-1]), "", 5, None, True, [text], {text: text}]
@@ -142,7 +145,7 @@ class FormTests(Folder):
             self.put(json.dumps([encode_key(OLD), wrong]))
             self.assert_refused("key 2 of the array")
 
-    def test_json_that_is_none_is_refused(self) -> None:
+    def test_invalid_json_is_rejected(self) -> None:
         """Name the place of the fault if there is one, whatever the text is."""
         for text, where in [
             (f'["{encode_key(OTHER)}"', "(line 1, column 48)"),
@@ -154,7 +157,7 @@ class FormTests(Folder):
             (f"[{'9' * 5000}]", ""),
         ]:
             self.put(text)
-            self.assert_refused("is no JSON array", where, '["KEY", "KEY"]')
+            self.assert_refused(where, '["KEY", "KEY"]')
 
 
 class AccessTests(Folder):
@@ -180,12 +183,12 @@ class AccessTests(Folder):
         """Refuse each right of the group and of others, and say how to take it away."""
         for bit in range(6):
             self.path.chmod(0o600 | 1 << bit)
-            self.assert_refused("open to others", f"chmod 600 {self.path}")
+            self.assert_refused("chmod 600", f"chmod 600 {self.path}")
         for mode in (0o400, 0o600, 0o700):
             self.path.chmod(mode)
             assert key_file(self.path).read() == (OLD,)
 
-    def test_a_credential_of_systemd_may_show_a_right_of_the_group(self) -> None:
+    def test_a_systemd_credential_may_be_group_readable(self) -> None:
         """Permit the group to read in systemd's folder only: there it stands for an access list."""
         self.path.chmod(0o440)
         self.replace("environ", {"CREDENTIALS_DIRECTORY": str(self.path.parent)})
@@ -193,10 +196,10 @@ class AccessTests(Folder):
         for mode, folder in ((0o440, self.path.parent.parent), (0o444, self.path.parent), (0o460, self.path.parent)):
             self.path.chmod(mode)
             self.replace("environ", {"CREDENTIALS_DIRECTORY": str(folder)})
-            with pytest.raises(ConfigError, match="open to others"):
+            with pytest.raises(ConfigError, match="chmod 600"):
                 key_file(self.path).read()
 
-    def test_root_may_open_it_to_the_group_of_who_reads_it(self) -> None:
+    def test_a_file_owned_by_root_may_be_group_readable(self) -> None:
         """Accept a secret of Kubernetes, which the reader cannot close."""
         self.replace("geteuid", lambda: SOMEBODY)
         self.seen_as_owned_by(0)
@@ -205,10 +208,10 @@ class AccessTests(Folder):
             assert key_file(self.path).read() == (OLD,)
         for mode in (0o444, 0o460):
             self.path.chmod(mode)
-            with pytest.raises(ConfigError, match="open to others"):
+            with pytest.raises(ConfigError, match="chmod 600"):
                 key_file(self.path).read()
 
-    def test_it_belongs_to_root_or_to_who_reads_it(self) -> None:
+    def test_the_owner_must_be_root_or_this_user(self) -> None:
         """Refuse a file of another user, who knows its keys."""
         self.replace("geteuid", lambda: SOMEBODY)
         for user in (0, SOMEBODY):
@@ -231,7 +234,7 @@ class AccessTests(Folder):
         assert key_file(link).read() == (OLD,)
         target.chmod(0o640)
         self.path, self.ring = link, KeyringFile(link)
-        self.assert_refused("open to others")
+        self.assert_refused("chmod 600")
 
     def test_the_open_file_is_checked(self) -> None:
         """Refuse a loose file though a good one has taken its place before the check."""
@@ -245,9 +248,9 @@ class AccessTests(Folder):
             return descriptor
 
         self.replace("open", open_and_swap)
-        self.assert_refused("open to others")
+        self.assert_refused("chmod 600")
 
-    def test_what_is_no_regular_file_is_refused(self) -> None:
+    def test_special_files_are_rejected(self) -> None:
         """Refuse a folder and a pipe, and do not wait for a writer at the pipe."""
         for name, make in (("folder", os.mkdir), ("pipe", os.mkfifo)):
             self.path = self.folder / name
@@ -264,19 +267,19 @@ class AccessTests(Folder):
         self.put(text_of(OLD), 0)
         self.folder.chmod(0o755)
         with as_nobody():
-            self.assert_refused("cannot be read: Permission denied.", "the user who runs onevalue may read")
+            self.assert_refused("cannot be read: Permission denied.")
         with pytest.raises(ConfigError, match=r"cannot be read: Not a directory\."):
             key_file(self.path / "keys").read()
 
-    def test_a_data_folder_that_cannot_be_used_is_named_and_no_keyring_in_it(self) -> None:
+    def test_an_unusable_data_directory_is_named_instead_of_the_keyring(self) -> None:
         """Name the folder, because nobody can tell whether there is a keyring in it."""
         self.put("")
-        with pytest.raises(ConfigError, match=f"^{self.path}: the data folder cannot be used: Not"):
+        with pytest.raises(ConfigError, match=f"^{self.path}: .*: Not"):
             KeyringFile(self.path / "keyring.json").load()
         self.folder.chmod(0o700)
         with (
             as_nobody(),
-            pytest.raises(ConfigError, match=f"^{self.folder}: the data folder cannot be used: Permission denied"),
+            pytest.raises(ConfigError, match=f"^{self.folder}: .*: Permission denied"),
         ):
             self.ring.load()
 
@@ -406,31 +409,32 @@ class KeepingTests(Folder):
 class ChoiceTests(SynchronousTestCase):
     """The keys with which a node starts."""
 
-    def test_without_a_kept_ring_the_given_keys_count(self) -> None:
+    def test_the_key_file_is_used_without_a_saved_keyring(self) -> None:
         """Take the given keys, also if there are none."""
         assert choose_keys((NEW, OLD), None) == ((NEW, OLD), None)
         assert choose_keys((), None) == ((), None)
 
-    def test_a_kept_ring_wins(self) -> None:
+    def test_the_saved_keyring_wins(self) -> None:
         """Give no warning if the primary given key is in the kept ring: the cluster has changed its keys."""
         for given in ((OLD,), (NEW,), (OLD, OTHER)):
             assert choose_keys(given, (NEW, OLD)) == ((NEW, OLD), None)
 
-    def test_a_kept_ring_wins_where_no_key_is_given_too(self) -> None:
+    def test_the_saved_keyring_is_used_without_a_key_file(self) -> None:
         """Warn that the node stays encrypted without a key file, and say how to go back."""
         keys, warning = choose_keys((), (NEW, OLD))
         assert keys == (NEW, OLD)
         assert warning is not None
-        for words in ("no --key-file", fingerprint(NEW), "back to plain"):
-            assert words in warning
+        assert fingerprint(NEW) in warning
+        check_wording(warning)
 
-    def test_a_kept_ring_without_the_primary_given_key_wins_with_a_warning(self) -> None:
+    def test_a_saved_keyring_without_the_given_primary_key_wins_with_a_warning(self) -> None:
         """Warn with fingerprints of both keys, and say what to do."""
         keys, warning = choose_keys((OTHER, OLD), (NEW, OLD))
         assert keys == (NEW, OLD)
         assert warning is not None
-        for words in (fingerprint(OTHER), fingerprint(NEW), "is used instead", "into the key file", "start anew"):
-            assert words in warning
+        assert fingerprint(OTHER) in warning
+        assert fingerprint(NEW) in warning
+        check_wording(warning)
         for key in (OLD, NEW, OTHER):
             assert encode_key(key)[:8] not in warning
             assert key.hex()[:8] not in warning

@@ -17,14 +17,14 @@ class LogLinesTests(SynchronousTestCase):
         log = Logger("test", observer=self.events.append)
         self.log = LimitedLog(log, self.clock.seconds)
 
-    def test_texts_of_others_are_printable_and_short(self) -> None:
+    def test_untrusted_strings_are_escaped_and_truncated(self) -> None:
         """Show a question mark for what a terminal would obey or a file could not hold."""
         assert shown("a\x1b[31m\nb\udcffc") == r"a\u001b[31m\nb\udcffc"
         assert len(shown("x" * 1000)) == SHOWN_MAX
         self.log.info("{name} {number}", name="n\n1", number=5)
         assert (self.events[0]["name"], self.events[0]["number"]) == (r"n\n1", 5)
 
-    def test_a_flood_is_cut_and_counted(self) -> None:
+    def test_a_flood_is_suppressed_and_counted(self) -> None:
         """Write LINES_MAX lines in a period, and begin the next one with the number of those left out."""
         for _ in range(LINES_MAX + 7):
             self.log.info("a line")

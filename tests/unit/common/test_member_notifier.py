@@ -23,7 +23,7 @@ class MemberNotifierTests(SynchronousTestCase):
             changed.connect(partial(self.told.append, name))
         self.notifier = MemberNotifier(self.clock, lambda: self.count, changed)
 
-    def test_few_members_are_told_of_in_one_turn(self) -> None:
+    def test_with_few_members_all_observers_are_notified_in_one_turn(self) -> None:
         """Call all observers in one turn, for all changes before it."""
         self.count = SINGLE_TURN_MEMBERS_MAX
         for _ in range(2):
@@ -52,7 +52,7 @@ class MemberNotifierTests(SynchronousTestCase):
         assert self.told == [*"abcabc"]
         assert not self.clock.getDelayedCalls()
 
-    def test_it_can_be_told_now(self) -> None:
+    def test_notifying_immediately(self) -> None:
         """Call all observers now, and not again for the same changes."""
         self.notifier.notify_soon()
         self.notifier.notify_now()
@@ -60,7 +60,7 @@ class MemberNotifierTests(SynchronousTestCase):
         assert self.told == [*"abc"]
         assert not self.clock.getDelayedCalls()
 
-    def test_nothing_is_told_after_a_stop(self) -> None:
+    def test_nothing_is_sent_after_a_stop(self) -> None:
         """Call no further observer, and leave no delayed call."""
         self.notifier.notify_soon()
         self.clock.turn()

@@ -44,7 +44,7 @@ class MeasuredTests(SynchronousTestCase):
         assert self.measured.merges[Source.EVENT] == self.measured.merges[Source.ANTI_ENTROPY] == 1
         assert (self.measured.replicator.cumulative[-1], self.measured.replicator.sum) == (2, 0.5)
 
-    def test_what_took_no_way_or_has_no_time_has_no_age(self) -> None:
+    def test_local_and_undated_states_have_no_age(self) -> None:
         """Measure no age of own writes, of states learnt at a join, and of those without a time."""
         self.take(1, 99.0, Source.SET)
         self.take(2, 1.0, Source.JOIN)
@@ -52,7 +52,7 @@ class MeasuredTests(SynchronousTestCase):
         assert self.measured.replicator.cumulative[-1] == 0
         assert sum(self.measured.merges.values()) == 3
 
-    def test_what_is_no_news_does_not_count(self) -> None:
+    def test_a_known_state_is_not_counted(self) -> None:
         """Ignore a state that the node has already."""
         self.take(0, 99.0, Source.EVENT)
         assert sum(self.measured.merges.values()) == 0

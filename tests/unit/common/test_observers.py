@@ -23,7 +23,7 @@ class ObserversTests(SynchronousTestCase):
     def _fail(self, _: object = None) -> None:
         raise ValueError
 
-    def test_who_fails_harms_nobody_else(self) -> None:
+    def test_a_failing_observer_does_not_affect_others(self) -> None:
         """Call the other observers of members, events and happenings, and log the fault."""
         self.engine.observe_members(self._fail)
         self.engine.observe_members(lambda: self.heard.append("members"))
@@ -38,7 +38,7 @@ class ObserversTests(SynchronousTestCase):
         assert self.heard == ["members", [EVENT], happening]
         assert len(self.faults) == 3
 
-    def test_that_addresses_were_tried_is_told_once_and_to_who_asks_later(self) -> None:
+    def test_addresses_tried_is_reported_once_and_to_late_observers(self) -> None:
         """Call each observer once, also one that comes later."""
         self.engine.observe_addresses_tried(self._fail)
         self.engine.observe_addresses_tried(self.heard.append)
@@ -48,7 +48,7 @@ class ObserversTests(SynchronousTestCase):
         assert (self.heard, self.observers.nobody_else) == ([True, True], True)
         assert len(self.faults) == 1
 
-    def test_who_comes_while_events_are_told_hears_the_next_ones(self) -> None:
+    def test_an_observer_added_during_an_event_gets_the_next_ones(self) -> None:
         """Do not call an observer with events that were under way when it came."""
 
         def first(_: Sequence[UserEvent]) -> None:
@@ -58,7 +58,7 @@ class ObserversTests(SynchronousTestCase):
         self.observers.events.send([EVENT])
         assert self.heard == []
 
-    def test_in_one_turn_no_more_is_put_into_words_than_people_read(self) -> None:
+    def test_events_per_turn_are_bounded(self) -> None:
         """Make MEMBER_EVENTS_PER_TURN happenings a turn, and none without observers."""
         asked: list[None] = []
 

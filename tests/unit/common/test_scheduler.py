@@ -27,7 +27,7 @@ class TurnsTests(SynchronousTestCase):
 
         return step
 
-    def test_works_take_turns(self) -> None:
+    def test_tasks_run_round_robin(self) -> None:
         """Do nothing at once, and give each work a step before another has its next."""
         self.turns.begin(self.work("a", 3))
         self.turns.begin(self.work("b", 1))
@@ -36,7 +36,7 @@ class TurnsTests(SynchronousTestCase):
         assert self.done == ["a", "b", "a", "a"]
         assert not self.clock.getDelayedCalls()
 
-    def test_a_step_may_begin_another_work(self) -> None:
+    def test_a_step_may_start_another_task(self) -> None:
         """Do the new work after those that wait."""
 
         def begin() -> bool:
@@ -48,7 +48,7 @@ class TurnsTests(SynchronousTestCase):
         self.clock.turn()
         assert self.done == ["a", "b", "a", "b"]
 
-    def test_what_took_time_is_followed_by_as_much_rest(self) -> None:
+    def test_work_is_followed_by_an_equal_pause(self) -> None:
         """End a turn after about TURN_TIME_S, and leave as much time to everything else."""
         for name in "abcd":
             self.turns.begin(self.work(name, 1, TURN_TIME_S / 2))
@@ -59,7 +59,7 @@ class TurnsTests(SynchronousTestCase):
         self.clock.advance(3 * TURN_S)
         assert self.done == ["a", "b", "c", "d"]
 
-    def test_a_work_that_begins_soon_after_another_waits_for_the_rest(self) -> None:
+    def test_a_new_task_waits_for_the_pause(self) -> None:
         """Rest after a work even if no other waits at its end."""
         self.turns.begin(self.work("a", 1, 2 * TURN_TIME_S))
         self.clock.turn()
@@ -69,7 +69,7 @@ class TurnsTests(SynchronousTestCase):
         self.clock.advance(TURN_TIME_S)
         assert self.done == ["a", "b"]
 
-    def test_a_step_that_raises_ends_its_work_only(self) -> None:
+    def test_a_step_that_raises_ends_only_its_task(self) -> None:
         """Log the error."""
 
         def fail() -> bool:

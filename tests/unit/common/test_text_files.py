@@ -11,7 +11,7 @@ TEXT = '{"notice": "Café"}\n'
 class TextTests(SynchronousTestCase):
     """`text_of` and `utf8_of`."""
 
-    def test_the_encoding_does_not_count(self) -> None:
+    def test_all_encodings_give_the_same_result(self) -> None:
         """Notepad and Excel write a mark, and PowerShell 5 writes UTF-16."""
         names = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32")
         for data in (*map(TEXT.encode, names), ("\ufeff\ufeff" + TEXT).encode()):
@@ -19,10 +19,10 @@ class TextTests(SynchronousTestCase):
         assert utf8_of(b"1") == b"1"
         assert utf8_of("1".encode("utf-16-le")) == b"1"
 
-    def test_the_end_of_a_line_does_not_count(self) -> None:
+    def test_line_endings_are_normalized(self) -> None:
         assert text_of(b"a\r\nb\rc\n") == "a\nb\nc\n"
 
-    def test_what_is_no_text_is_refused_or_replaced(self) -> None:
+    def test_invalid_bytes_are_rejected_or_replaced(self) -> None:
         for data in ("Café".encode("latin-1"), "a".encode("utf-16") + b"\xff"):
             with pytest.raises(UnicodeDecodeError):
                 text_of(data)

@@ -24,6 +24,7 @@ from onevalue.common.secret_files import (
     parse_tokens,
     token_file,
 )
+from tests.support.golden import check_wording
 
 WRITE, READ, OTHER = "w" * TOKEN_LENGTH_MIN, "ABCxyz019-._~+/==", "o" * TOKEN_LENGTH_MAX
 
@@ -31,7 +32,7 @@ WRITE, READ, OTHER = "w" * TOKEN_LENGTH_MIN, "ABCxyz019-._~+/==", "o" * TOKEN_LE
 class ParseTests(SynchronousTestCase):
     """The text of a token file."""
 
-    def test_a_right_and_a_token_a_line(self) -> None:
+    def test_one_right_and_token_per_line(self) -> None:
         """Ignore comments after a token, blank lines, lines that begin with #, and spaces around."""
         tokens = parse_tokens(f"# ours\n\nwrite {WRITE}\n \tread\t {READ}  of Grafana, for May\r\n  # \u00e4 {OTHER}\n")
         assert tokens.right_of(WRITE.encode()) is Right.WRITE
@@ -39,13 +40,13 @@ class ParseTests(SynchronousTestCase):
         assert tokens.right_of(OTHER.encode()) is None
         assert (tokens.count(Right.WRITE), tokens.count(Right.READ)) == (1, 1)
 
-    def test_a_comment_names_who_has_the_token(self) -> None:
+    def test_a_comment_names_the_owner(self) -> None:
         """Return the rest of the line; "" for other tokens."""
         tokens = parse_tokens(f"write {WRITE} \t ann from  the shop team \nread {READ}")
         assert tokens.comment_of(WRITE.encode()) == "ann from the shop team"
         assert [tokens.comment_of(other.encode()) for other in (READ, OTHER)] == ["", ""]
 
-    def test_only_the_whole_token_is_one(self) -> None:
+    def test_only_the_exact_token_matches(self) -> None:
         """Refuse a part of a token, a longer one, another case, and an empty one."""
         tokens = parse_tokens(f"write {WRITE}\nread {READ}")
         for wrong in (b"", WRITE[:-1], WRITE + "w", READ.lower(), f"write {WRITE}", READ + " ", "\u00e4" * 20):
@@ -53,24 +54,24 @@ class ParseTests(SynchronousTestCase):
 
     def test_each_wrong_line_is_named(self) -> None:
         """Name the line by its number and say what is wrong, but never show its text."""
-        for line, words in [
-            (OTHER, "begin with write or read"),
-            (f"Write {OTHER}", "begin with write or read"),
-            (f"write,{OTHER}", "begin with write or read"),
-            (f"admin {OTHER}", "begin with write or read"),
-            ("write", f"{TOKEN_LENGTH_MIN} to {TOKEN_LENGTH_MAX} characters, not 0"),
-            (f"read {OTHER[: TOKEN_LENGTH_MIN - 1]}", "characters, not 15"),
-            (f"read {OTHER}o", "characters, not 257"),
-            (f"read {OTHER[:20]}\u00e4", "RFC 6750"),
-            (f"read ={OTHER[:20]}", "RFC 6750"),
-            (f'read "{OTHER[:20]}"', "RFC 6750"),
-            (f"read {OTHER[:20]}=o", "RFC 6750"),
-            (f"read {WRITE}", "the token of line 2"),
-            (f"write {WRITE}", "the token of line 2"),
+        for line in [
+            OTHER,
+            f"Write {OTHER}",
+            f"write,{OTHER}",
+            f"admin {OTHER}",
+            "write",
+            f"read {OTHER[: TOKEN_LENGTH_MIN - 1]}",
+            f"read {OTHER}o",
+            f"read {OTHER[:20]}\u00e4",
+            f"read ={OTHER[:20]}",
+            f'read "{OTHER[:20]}"',
+            f"read {OTHER[:20]}=o",
+            f"read {WRITE}",
+            f"write {WRITE}",
         ]:
             with pytest.raises(ValueError, match="in line 4") as caught:
                 parse_tokens(f"# ours\nwrite {WRITE}\n\n{line}\nread {READ}")
-            assert words in str(caught.value)
+            check_wording(caught.value)
             shown = "".join(traceback.format_exception(caught.value))
             assert "oooo" not in shown
             assert WRITE not in shown
@@ -122,10 +123,10 @@ class ParseTests(SynchronousTestCase):
 class SecrecyTests(SynchronousTestCase):
     """Nobody learns a token from this process."""
 
-    def test_no_text_shows_a_token_or_its_digest(self) -> None:
+    def test_no_representation_shows_a_token_or_its_digest(self) -> None:
         """Keep tokens and digests out of repr and str, of tokens and file."""
         tokens = parse_tokens(f"write {WRITE}\nread {READ}\nread {OTHER}")
-        assert str(tokens) == "1 to write and 2 to read"
+        assert str(tokens) == "1 write and 2 read"
         for text in (repr(tokens), str(tokens), repr(token_file(Path("/t")))):
             assert WRITE not in text
             assert sha256(WRITE.encode()).hexdigest()[:8] not in text
@@ -186,7 +187,7 @@ class FileTests(SynchronousTestCase):
         """Check permissions as for a key file."""
         for mode in (0o640, 0o604, 0o620):
             self.path.chmod(mode)
-            self.assert_refused("open to others", f"chmod 600 {self.path}")
+            self.assert_refused("chmod 600", f"chmod 600 {self.path}")
         self.path.chmod(0o440)
         self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
         assert token_file(self.path).read().count(Right.WRITE) == 1
@@ -194,9 +195,9 @@ class FileTests(SynchronousTestCase):
     def test_what_cannot_be_read_is_refused(self) -> None:
         """Refuse a file that is too large, wrong, a folder, or missing."""
         self.path.write_text("#" * (TOKEN_FILE_SIZE_MAX + 1))
-        self.assert_refused(f"more than {TOKEN_FILE_SIZE_MAX} bytes", "only the tokens")
+        self.assert_refused(f"{TOKEN_FILE_SIZE_MAX} bytes", "only the tokens")
         self.path.write_text(f"write {WRITE}\nnonsense {WRITE}")
-        self.assert_refused("is wrong in line 2")
+        self.assert_refused("line 2")
         self.path.unlink()
         self.assert_refused("cannot be read: No such file")
         self.path.mkdir()

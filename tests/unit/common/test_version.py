@@ -55,7 +55,7 @@ class VersionTests(SynchronousTestCase):
         (self.clone / "copy").mkdir()
         assert version_of(self.clone / "copy") == RELEASE
 
-    def test_a_call_by_git_asks_this_clone(self) -> None:
+    def test_git_variables_in_the_environment_are_ignored(self) -> None:
         """Hooks of git run with variables that name another one."""
         commit(self.clone, "2026-12-24T00:00:00Z")
         self.patch(os, "environ", {**os.environ, "GIT_DIR": "/nowhere"})

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.logs import LimitedLog
 from onevalue.common.members import EVENT_NAME, MemberEvent, Status, UserEvent
 from onevalue.common.types import Incarnation, LamportTime
-from onevalue.gossip.reports import PAYLOAD_SHOWN_MAX, happenings, lines_of, write_lines
+from onevalue.gossip.reports import PAYLOAD_SHOWN_MAX, lines_of, member_events, write_lines
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.members import SerfMember
 from onevalue.gossip.swim.events import MemberSuspected, NameConflict, PacketRefused, Refuted, SuspicionEnded
@@ -85,7 +85,7 @@ class EventLinesTests(SynchronousTestCase):
 
 def happened(each: events.SerfEvent) -> list[MemberEvent]:
     """Return what the live page of node n1 shows of an event."""
-    return list(happenings(each, lines_of(each, "n1"), "n1"))
+    return list(member_events(each, lines_of(each, "n1"), "n1"))
 
 
 class HappeningTests(SynchronousTestCase):

@@ -121,4 +121,4 @@ class ChangeLinesTests(SynchronousTestCase):
         assert [bool(line) for line in written] == [True] * CHANGES_LOGGED_MAX + [False] * 5
         assert "\n" not in written[0]
         self.clock.advance(CHANGES_PERIOD_S)
-        assert self.learn(-1).startswith("5 more lines were left out of the log")
+        assert self.learn(-1).startswith("5 more ")

@@ -162,7 +162,7 @@ class HttpAccessTests(SynchronousTestCase):
     def test_a_token_file_may_be_a_credential_of_systemd(self) -> None:
         """As the key file."""
         self.tokens.chmod(0o440)
-        with pytest.raises(usage.UsageError, match="open to others"):
+        with pytest.raises(usage.UsageError, match="chmod 600"):
             parse(f"--token-file={self.tokens}")
         self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
         assert parse(f"--token-file={self.tokens}").token_file == token_file(self.tokens)

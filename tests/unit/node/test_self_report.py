@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.data_directory import lock_folder
+from onevalue.common.data_directory import lock_directory
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 from onevalue.node import log_messages as self_report
 from onevalue.node import options
@@ -46,7 +46,7 @@ class RenamedTests(SynchronousTestCase):
         """Nor who has chosen a name or a folder, or has another node that runs there."""
         assert renamed(self.of(None)) == renamed(self.of(self.home / "chosen")) == []
         assert renamed(replace(self.of(self.home / "n1"), name="n1")) == []
-        lock = lock_folder(self.old)
+        lock = lock_directory(self.old)
         assert renamed(self.of(self.new)) == []
         os.close(lock)
         self.new.mkdir()

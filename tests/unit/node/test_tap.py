@@ -242,13 +242,13 @@ class WholeNodeTests(WholeNodeTestCase):
         node = self.start("n", f"--token-file={path}", host="127.0.0.1")
         [access] = [each for each in self.part(node, WebService)._site.resource._checks if isinstance(each, Access)]
         before = access.tokens
-        assert str(before) == "1 to write and 1 to read"
+        assert str(before) == "1 write and 1 read"
         path.write_text("write token-of-sixteen\nnonsense")
         self.part(node, Reloader).reload()
         assert access.tokens is before
         path.write_text("write another-of-sixteen\n")
         self.part(node, Reloader).reload()
-        assert str(access.tokens) == "1 to write and 0 to read"
+        assert str(access.tokens) == "1 write and 0 read"
         yield node.stopService()
 
     @inlineCallbacks
@@ -261,7 +261,7 @@ class WholeNodeTests(WholeNodeTestCase):
             with capturedLogs() as events:
                 node = self.start(name, host="127.0.0.1")
             assert stat.S_IMODE(folder.stat().st_mode) == mended
-            assert len([event for event in events if "others may write" in str(formatEvent(event))]) == warnings
+            assert len([event for event in events if "other users can write" in str(formatEvent(event))]) == warnings
             yield node.stopService()
 
     @inlineCallbacks

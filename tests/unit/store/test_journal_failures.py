@@ -362,7 +362,7 @@ class CloseTests(Filled):
 
     def test_a_second_open_is_refused(self) -> None:
         """Permit one journal a folder, in the same process too."""
-        with pytest.raises(JournalError, match=f"{self.folder}: another onevalue runs there"):
+        with pytest.raises(JournalError, match=f"{self.folder}: in use by another"):
             self.open()
 
     @inlineCallbacks

@@ -151,7 +151,7 @@ class ProcessTests(SynchronousTestCase):
         process = self.start("write_on")
         assert process.stdout is not None
         process.stdout.readline()
-        with pytest.raises(JournalError, match=f"{self.folder}: another onevalue runs there"):
+        with pytest.raises(JournalError, match=f"{self.folder}: in use by another"):
             self.open_and_close()
         process.kill()
         process.communicate(timeout=PROCESS_TIMEOUT_S)
@@ -175,7 +175,7 @@ class ProcessTests(SynchronousTestCase):
         assert process.stdin is not None
         assert process.stdout.readline() == '"written"\n'
         process.wait(timeout=PROCESS_TIMEOUT_S)
-        with pytest.raises(JournalError, match="another onevalue runs there"):
+        with pytest.raises(JournalError, match="in use by another"):
             self.open_and_close()
         process.communicate("end\n", timeout=PROCESS_TIMEOUT_S)
         assert open_file(self.path).state == state(5)

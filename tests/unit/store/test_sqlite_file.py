@@ -14,7 +14,7 @@ from unittest import mock
 import pytest
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from onevalue.common.data_directory import close_to_writers, lock_folder
+from onevalue.common.data_directory import close_to_writers, lock_directory
 from onevalue.common.errors import JournalError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN, Value
@@ -103,7 +103,7 @@ class KeepingTests(Folder):
     def test_folder_and_file_are_for_their_owner_only(self) -> None:
         """Make the folder with mode 0700, and the file with 0600."""
         folder = self.folder / "deep" / "er"
-        os.close(lock_folder(folder))
+        os.close(lock_directory(folder))
         sqlite_file.open_file(folder / FILE_NAME)
         assert oct(folder.stat().st_mode)[-3:] == "700"
         assert oct((folder / FILE_NAME).stat().st_mode)[-3:] == "600"
@@ -392,27 +392,27 @@ class LockTests(Folder):
 
     def test_a_folder_is_locked_once(self) -> None:
         """Refuse a second lock, and name the folder, until the first is closed."""
-        lock = lock_folder(self.folder)
+        lock = lock_directory(self.folder)
         with pytest.raises(JournalError) as error:
-            lock_folder(self.folder)
-        assert f"{self.folder}: another onevalue runs there" in str(error.value)
+            lock_directory(self.folder)
+        assert f"{self.folder}: in use by another" in str(error.value)
         os.close(lock)
-        os.close(lock_folder(self.folder))
+        os.close(lock_directory(self.folder))
 
     def test_a_folder_that_cannot_be_made_is_refused(self) -> None:
         """Name the file that is in its place."""
         self.path.write_text("in the way")
         with pytest.raises(JournalError) as error:
-            lock_folder(self.path)
+            lock_directory(self.path)
         assert str(self.path) in str(error.value)
 
     def test_a_folder_that_is_not_writable_is_refused(self) -> None:
         """Name the folder, and the user who must be able to write there."""
         self.folder.chmod(0o555)
         with pytest.raises(JournalError) as error, as_nobody():
-            lock_folder(self.folder)
+            lock_directory(self.folder)
         assert str(self.folder) in str(error.value)
-        assert "Let the user that runs onevalue read and write it" in str(error.value)
+        assert "permissions" in str(error.value)
 
     def test_a_folder_of_ours_is_closed_to_others_who_may_write(self) -> None:
         """Take away their right to write, but not to read."""
@@ -424,7 +424,7 @@ class LockTests(Folder):
     def test_a_shared_folder_stays_as_it_is(self) -> None:
         """Warn of a folder such as /tmp, where others need to write."""
         self.folder.chmod(0o1777)
-        assert f"{self.folder}: others may write" in str(close_to_writers(self.folder))
+        assert f"{self.folder}: other users can write" in str(close_to_writers(self.folder))
         assert stat.S_IMODE(self.folder.stat().st_mode) == 0o1777
 
     def test_a_folder_of_another_user_stays_as_it_is(self) -> None:

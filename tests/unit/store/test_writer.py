@@ -159,7 +159,7 @@ class WriterTests(WriterRig):
         for done in behind:
             error = str(self.refused(done, InDoubtError))
             assert "the disk failed" in error
-            assert "Whether this write was made is open" in error
+            assert "outcome of this write is unknown" in error
         self.refused(later, NotDurableError)
         assert self.store.current == state(6, 60)
 

@@ -5,7 +5,7 @@ import json
 import jsonschema_rs
 from twisted.internet.defer import Deferred, FirstError
 
-from onevalue.common.scheduler import DONE_PER_TURN, TELL_PAUSE_PER_WATCHER_S
+from onevalue.common.scheduler import DONE_PER_TURN, PAUSE_PER_WATCHER_S
 from onevalue.common.types import Generation
 from onevalue.node.feature import Feature
 from onevalue.store.state import State
@@ -250,7 +250,7 @@ class SliceTests(WatchTestCase):
             self.change(value)
             self.clock.turn(5)
             assert {tuple(self.heard(wire)) for wire in wires} == {(1,) if value == 2 else ()}
-        self.node.clock.advance(TELL_PAUSE_PER_WATCHER_S * len(wires))
+        self.node.clock.advance(PAUSE_PER_WATCHER_S * len(wires))
         self.settle()
         assert {tuple(self.heard(wire)) for wire in wires} == {(3,)}
 

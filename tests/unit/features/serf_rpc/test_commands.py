@@ -310,7 +310,7 @@ class KeyTests(RpcTestCase):
         """Ask no member, and do not repeat the text in the error."""
         for text in ("", "xx", "c2hvcnQ=", os.urandom(5).hex()):
             header, body = self.client().ask("use-key", 1, rpc.Key(text))
-            assert "a key is base64" in header["Error"]
+            assert "a key must be" in header["Error"]
             assert not text or text not in header["Error"]
             assert (body["NumNodes"], body["Keys"]) == (0, None)
 

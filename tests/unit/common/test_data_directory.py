@@ -7,13 +7,13 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.common.data_directory import make_folder
+from onevalue.common.data_directory import make_directory
 
 
 class MakeTests(SynchronousTestCase):
-    """`make_folder`."""
+    """`make_directory`."""
 
-    def test_each_new_folder_is_synced_into_the_one_above_it(self) -> None:
+    def test_the_parent_of_each_new_directory_is_synced(self) -> None:
         """A power cut could take it away. Sync nothing if the folder is there."""
         place = TemporaryDirectory()
         self.addCleanup(place.cleanup)
@@ -21,5 +21,5 @@ class MakeTests(SynchronousTestCase):
         synced: list[int] = []
         with mock.patch.object(os, "fsync", lambda descriptor: synced.append(os.fstat(descriptor).st_ino)):
             for _ in range(2):
-                make_folder(top / "onevalue" / "n1")
+                make_directory(top / "onevalue" / "n1")
         assert sorted(synced) == sorted(each.stat().st_ino for each in (top, top / "onevalue"))
