@@ -264,7 +264,7 @@ class StreamTests(LiveTestCase):
         wire = self.look()
         self.settle(PAUSE_S)
         wire.take_bytes()
-        self.patch(self.node.membership, "trouble", lambda: 1 / 0)
+        self.patch(self.node.membership, "problem", lambda: 1 / 0)
         self.change(7)
         self.settle(BEAT_INTERVAL_S)
         assert len(logged_errors(self, ZeroDivisionError)) >= 1
