@@ -9,7 +9,7 @@
 `onevalue.aio` does the same for asyncio, and `onevalue.client` for Twisted. See docs/python-client.md.
 """
 
-TYPE_CHECKING = False  # `typing` would take longer to load than all of this
+TYPE_CHECKING = False  # importing `typing` would more than double the load time
 if TYPE_CHECKING:
     __version__: str
 
@@ -28,11 +28,11 @@ if TYPE_CHECKING:
     from onevalue.client.nodes import Nodes as Nodes
     from onevalue.client.nodes import here
 
-    get, set, patch, watch = here().get, here().set, here().patch, here().watch  # noqa: A001  # the verbs of the command
+    get, set, patch, watch = here().get, here().set, here().patch, here().watch  # noqa: A001  # as in the CLI
 
 
 def __getattr__(name: str) -> object:
-    """Load what programs use, at the first use: nodes and the command import this package too."""
+    """Import the client API lazily, because nodes and the CLI import this package too."""
     from importlib import import_module  # noqa: PLC0415  # see above
 
     if name in {"get", "set", "patch", "watch"}:
@@ -41,7 +41,7 @@ def __getattr__(name: str) -> object:
         return import_module("onevalue.common.version").own_version()
     if name == "aio":
         return import_module("onevalue.client.aio")
-    homes = {"Nodes": "onevalue.client.nodes", "Watched": "onevalue.client.in_memory", "Reading": "onevalue.client"}
-    if name in homes or name.endswith("Error"):
-        return getattr(import_module(homes.get(name, "onevalue.client")), name)
+    modules = {"Nodes": "onevalue.client.nodes", "Watched": "onevalue.client.in_memory", "Reading": "onevalue.client"}
+    if name in modules or name.endswith("Error"):
+        return getattr(import_module(modules.get(name, "onevalue.client")), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

@@ -1,4 +1,4 @@
-"""`onevalue run`: start a node in the foreground, with short log lines for people."""
+"""`onevalue run`: start a node in the foreground, with concise log lines."""
 
 import signal
 import sys
@@ -24,14 +24,14 @@ from onevalue.node.process import stop
 
 
 class RunOptions(Options):
-    """The options of `twistd onevalue`, with no line of members and state every 5 s."""
+    """The options of `twistd onevalue`, with the periodic members and state line turned off."""
 
     synopsis = """\
 Start a node on this host, until you press Ctrl-C.
 
-  onevalue run                                         one node, for this host alone
-  onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3       a cluster: the same line on every host
-  onevalue run --join ... --key-file K --token-file T  a closed one; `onevalue init` makes both files
+  onevalue run                                         a single, local node
+  onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3       a cluster: the same command on every host
+  onevalue run --join ... --key-file K --token-file T  a secured one; `onevalue init` creates both files
 
 Usage: onevalue run [options]"""
     help_command = "onevalue run --help"
@@ -39,10 +39,10 @@ Usage: onevalue run [options]"""
 
 
 def run(words: Sequence[str]) -> int:
-    """Run a node until SIGINT or SIGTERM; return the exit status.
+    """Run a node until SIGINT or SIGTERM, and return the exit status.
 
     Raises:
-        SystemExit: the node cannot start; standard error says why, in one line.
+        SystemExit: the node cannot start. The reason is one line on standard error.
     """
     options = RunOptions()
     try:
@@ -52,7 +52,7 @@ def run(words: Sequence[str]) -> int:
         return Exit.USAGE
     levels = LogLevelFilterPredicate(LogLevel.warn)
     levels.setLogLevelForNamespace("onevalue", LogLevel.info)
-    observer = FilteringLogObserver(FileLogObserver(sys.stderr, _line_of), [levels])
+    observer = FilteringLogObserver(FileLogObserver(sys.stderr, _format_event), [levels])
     globalLogBeginner.beginLoggingTo([observer], redirectStandardIO=False)
     node = makeService(options)
 
@@ -67,13 +67,13 @@ def run(words: Sequence[str]) -> int:
 
 
 def _stop_at_signals(reactor: Any) -> None:
-    """Stop at the first SIGINT or SIGTERM. Twisted's own handlers log a traceback at the second."""
+    """Stop on the first SIGINT or SIGTERM. Twisted's own handlers log a traceback on the second."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: reactor.callFromThread(stop, reactor))
 
 
-def _line_of(event: LogEvent) -> str:
-    """Return `12:34:56 what happened`; a level above info stands before the text, a traceback behind it."""
+def _format_event(event: LogEvent) -> str:
+    """Format an event as `12:34:56 message`, with the level if it is above info, and any traceback."""
     level = event["log_level"]
     when = datetime.fromtimestamp(event["log_time"]).astimezone()
     mark = "" if level is LogLevel.info else f"{level.name}: "

@@ -1,1 +1,1 @@
-"""The command `onevalue`. `main` finds the verb; `value`, `watch` and `cluster` have the verbs that ask a node."""
+"""The `onevalue` command. `main.SUBCOMMANDS` maps each subcommand to its module."""

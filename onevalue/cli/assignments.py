@@ -1,4 +1,4 @@
-"""Assignments such as `.flags.checkout=true`, which change parts of the value and leave the others."""
+"""Parse assignments such as `.flags.checkout=true`, and turn them into a merge patch."""
 
 import re
 import shlex
@@ -13,7 +13,7 @@ from onevalue.document.values import Value
 
 
 class Assignment(NamedTuple):
-    """A part, its new value, and how that was typed. None removes the part."""
+    """A key's path, its new value (None removes the key), and that value as typed."""
 
     path: Path
     new: Value
@@ -21,51 +21,53 @@ class Assignment(NamedTuple):
 
 
 _ASSIGNMENT = re.compile(r"\.(?!\.?/|[0-9]+$)|[^\s\"{}\[\]=]+\s*=")
-_NEXT_PART = re.compile(r"[,;&]\s*(?=\.[A-Za-z_][\w.-]*=)")
+_NEXT_ASSIGNMENT = re.compile(r"[,;&]\s*(?=\.[A-Za-z_][\w.-]*=)")
 
 
 def is_assignment(text: str) -> bool:
-    """Return whether a text changes a part, as `.flags.checkout=true` and `percent=25` do. No JSON text looks so."""
+    """Return whether an argument is an assignment, such as `.flags.checkout=true` or `percent=25`. JSON never is."""
     return _ASSIGNMENT.match(text) is not None
 
 
-def assignments_in(texts: Sequence[str], err: TextIO | None = None) -> list[Assignment]:
-    """Read texts such as `.flags.checkout=true`. `err` hears of a number in an object that loses digits.
+def assignments_in(arguments: Sequence[str], err: TextIO | None = None) -> list[Assignment]:
+    """Parse assignments. Warnings about numbers that lose digits go to `err`.
 
     Raises:
-        UsageError: a text is no assignment, a new value is no JSON, or two texts set the same part.
+        UsageError: an argument is not an assignment, a value is invalid JSON, or two assignments overlap.
     """
-    _refuse_torn(texts)
-    assignments = [_assignment(text, err) for text in texts]
+    _reject_split_arguments(arguments)
+    assignments = [_assignment(text, err) for text in arguments]
     for (one, *_), (other, *_) in combinations(assignments, 2):
         if one[: len(other)] == other[: len(one)]:
-            raise UsageError(f"{path_text(one)} and {path_text(other)} are set at once")
+            raise UsageError(f"cannot set both {path_text(one)} and {path_text(other)}: they overlap")
     return assignments
 
 
-def _refuse_torn(texts: Sequence[str]) -> None:
-    """Raise UsageError if blanks have torn a part from its value, as in `.notice=Back at 10` and `.percent 25`."""
-    parts: list[str] = []
-    for text in texts:
+def _reject_split_arguments(arguments: Sequence[str]) -> None:
+    """Raise UsageError if the shell split an assignment at a space, as in `.notice=Back at 10` or `.percent 25`."""
+    pieces: list[str] = []
+    for text in arguments:
         if is_assignment(text):
-            parts.append(text)
-        elif parts:
-            parts[-1] += f" {text}"
+            pieces.append(text)
+        elif pieces:
+            pieces[-1] += f" {text}"
         else:
-            raise UsageError(f"{printable(shortened(text))} is no part, and parts are set alone, as .percent=25")
-    if len(parts) == len(texts):
+            raise UsageError(
+                f"{printable(shortened(text))} is not an assignment such as .percent=25, and cannot be mixed with them"
+            )
+    if len(pieces) == len(arguments):
         return
-    meant = [_meant(part) for part in parts]
+    meant = [_guess_assignment(piece) for piece in pieces]
     line = ", as in .percent=25" if None in meant else f": {set_line(*filter(None, meant))}"
-    raise UsageError(f"a part and its value are one argument{line}")
+    raise UsageError(f"a key and its value must be one argument{line}")
 
 
-def _meant(part: str) -> str | None:
-    """Return what `.percent = 25` and `.notice=Back at 10` most likely mean; None if nobody can tell."""
-    path, rest = take_path(part if part.startswith(".") else f".{part}")
+def _guess_assignment(piece: str) -> str | None:
+    """Guess the assignment meant by `.percent = 25` or `.notice=Back at 10`. Return None if it is ambiguous."""
+    path, rest = take_path(piece if piece.startswith(".") else f".{piece}")
     typed = rest.strip(" =:,;")
     json = json_meant(typed) if path else None
-    is_odd = json is None or (json == "null" and typed != json)  # None may mean that a switch is off
+    is_odd = json is None or (json == "null" and typed != json)  # "None" may mean false
     return None if is_odd else f"{path_text(path)}={json}"
 
 
@@ -73,13 +75,17 @@ def _assignment(text: str, err: TextIO | None) -> Assignment:
     path, rest = take_path(text if text.startswith(".") else f".{text}")
     typed = rest.lstrip()
     if not path or not typed.startswith("="):
-        raise UsageError(f"{printable(text)!r} changes no part of the value. {_remedy(text, path, rest)}")
+        raise UsageError(f"{printable(text)!r} is not a valid assignment. {_remedy(text, path, rest)}")
     typed = typed[1:].strip()
     if typed.startswith("="):
-        raise UsageError(f"one = is enough: {_argument(path, typed.strip('= '))}")
-    parts = _NEXT_PART.split(text)
-    if len(parts) > 1 and typed[0] not in '"{[@' and None not in (meant := [_meant(part) for part in parts]):
-        raise UsageError(f"blanks separate parts: {set_line(*filter(None, meant))}")
+        raise UsageError(f"use a single =: {_argument(path, typed.strip('= '))}")
+    pieces = _NEXT_ASSIGNMENT.split(text)
+    if (
+        len(pieces) > 1
+        and typed[0] not in '"{[@'
+        and None not in (meant := [_guess_assignment(piece) for piece in pieces])
+    ):
+        raise UsageError(f"separate assignments with spaces: {set_line(*filter(None, meant))}")
     return Assignment(path, typed_value(typed, lambda json: f"{path_text(path)}={json}", err=err), typed)
 
 
@@ -88,53 +94,53 @@ def _argument(path: Path, json: str) -> str:
 
 
 def _remedy(text: str, path: Path, rest: str) -> str:
-    """Return how to write what is no assignment."""
+    """Return advice on how to fix an invalid assignment."""
     if (plain := IN_BRACKETS.sub(r".\1", rest)) != rest:
-        return f"Write it with dots: {path_text(path) if path else ''}{plain}"
+        return f"Use dots: {path_text(path) if path else ''}{plain}"
     name, _, new = text.removeprefix(".").partition("=")
     if new and " " in name.strip() and '"' not in name:  # .new checkout=true
-        return f"A name with a blank needs quotes: {_argument(tuple(name.split('.')), new)}"
+        return f"A name with a space needs quotes: {_argument(tuple(name.split('.')), new)}"
     name, _, new = text.partition(":")
     if new and not rest:  # .checkout:true
-        return f"Write it with =: {name}={new.strip()}"
-    return "Write it as .flags.checkout=true, and a name with a dot or a space as '.flags.\"a.b\"=true'"
+        return f"Use =: {name}={new.strip()}"
+    return "Use .flags.checkout=true, and quote names with a dot or a space: '.flags.\"a.b\"=true'"
 
 
 def patch_of(assignments: Sequence[Assignment], value: Value) -> Value:
-    """Return the merge patch (RFC 7396) that carries out the assignments on this value.
+    """Return the merge patch (RFC 7396) that applies the assignments to `value`.
 
     Raises:
-        CommandError: a part would be a member of something that is no object.
+        CommandError: a key's parent is not an object.
     """
     patch: Value = {}
     for path, new, _ in assignments:
-        patch = _joined(patch, patch_at(path, _replacing(_old(value, path), new)))
+        patch = _combine(patch, patch_at(path, _replacing(_old(value, path), new)))
     return patch
 
 
 def _old(value: Value, path: Path) -> Value:
-    """Return the part that an assignment replaces; an empty object if there is none yet."""
+    """Return the value that an assignment replaces, or an empty object if the key is new."""
     for count, name in enumerate(path):
         if not isinstance(value, dict):
-            holder = path_text(path[:count]) if count else "the value"
+            parent = path_text(path[:count]) if count else "the value"
             text = shortened(json_text(value))
             raise CommandError(
-                f"{path_text(path)} cannot be set, as {holder} is no object: {text}. Set all of {holder}"
+                f"cannot set {path_text(path)}: {parent} is not an object ({text}). Replace {parent} as a whole"
             )
         value = value.get(name, {})
     return value
 
 
 def _replacing(old: Value, new: Value) -> Value:
-    """Return the merge patch that makes `new` of `old`: it removes the members that `new` lacks."""
+    """Return the merge patch that turns `old` into `new`, removing the fields that `new` lacks."""
     if not (isinstance(old, dict) and isinstance(new, dict)):
         return new
     removed = dict.fromkeys(name for name in old if name not in new)
     return {**removed, **{name: _replacing(old.get(name), each) for name, each in new.items()}}
 
 
-def _joined(one: Value, other: Value) -> Value:
-    """Return one merge patch for two that change different parts."""
+def _combine(one: Value, other: Value) -> Value:
+    """Combine two merge patches that change different keys."""
     if not (isinstance(one, dict) and isinstance(other, dict)):
         return other
-    return {**one, **{name: _joined(one[name], each) if name in one else each for name, each in other.items()}}
+    return {**one, **{name: _combine(one[name], each) if name in one else each for name, each in other.items()}}

@@ -1,4 +1,4 @@
-"""What a write changed, and who made it and why, in words for people: `.flags.checkout: true -> false`."""
+"""Describe a write for display: its author, message and changes, such as `.flags.checkout: true -> false`."""
 
 import difflib
 from collections.abc import Mapping, Sequence
@@ -12,23 +12,23 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.reports import step_between
 from onevalue.store.state import State
 
-PART_SHOWN_MAX = 40
-"""Longest value in the line of a change, in characters."""
+VALUE_SHOWN_MAX = 40
+"""Maximum length of a value in a change line, in characters."""
 
 CHANGES_SHOWN_MAX = 5
-"""Changes that are listed of one write. The others are only counted."""
+"""Changes listed per write. The rest are counted."""
 
 
 def changes(old: Value, new: Value, others: Mapping[Path, str] | None = None) -> list[str]:
-    """Return a line for each part that differs: `.percent: 10 -> 25`, and `10 -> 25` if the whole value does.
+    """Return a line per changed key, such as `.percent: 10 -> 25`, or just `10 -> 25` for the whole value.
 
-    `others` says who has changed some parts, if that was not the author of the state: `by ann on web-1`.
+    `others` attributes keys that someone other than the state's author changed: `by ann on web-1`.
     """
     if is_same(old, new):
         return []
 
     def who(path: Path) -> str:
-        named = [name for part, name in (others or {}).items() if path[: len(part)] == part]
+        named = [name for prefix, name in (others or {}).items() if path[: len(prefix)] == prefix]
         return f"  {named[-1]}" if named else ""
 
     paths = changed_paths(old, new)
@@ -47,15 +47,15 @@ def _brief_at(path: Path, value: Value) -> str | None:
 
 
 def brief(value: Value) -> str:
-    """Return the start of a value's JSON."""
-    return shortened(json_text(value), PART_SHOWN_MAX)
+    """Format a value as truncated JSON."""
+    return shortened(json_text(value), VALUE_SHOWN_MAX)
 
 
 def changes_by(state: State, before: State | None, others: Mapping[Path, str] | None = None) -> list[str]:
-    """Return what a write changed, or its value if `before` is None. Of a stage of a rollout, say so in words.
+    """Describe a write's changes and its rollout step, if any. If `before` is None, show its value instead.
 
-    `before` is the newest state below it that is known. If writes are missing between the two, say so: any of them may
-    have made these changes, unless `others` says who has (see `changes`).
+    `before` is the newest known earlier state. Missing writes between the two are pointed out, because any of them may
+    have made the changes, unless `others` attributes them (see `changes`).
     """
     step = step_between(before, state)
     lines = [f"rollout: {step}"] if step else []
@@ -67,40 +67,40 @@ def changes_by(state: State, before: State | None, others: Mapping[Path, str] | 
 
 
 def others_in(reading: Reading) -> dict[Path, str]:
-    """Return who has changed which part of a state in the history, if that was not its author."""
+    """Return attributions for the keys of a history entry that someone other than its author changed."""
     found = {}
     for each in reading.document.get("changes") or ():
         origin = printable(str(each.get("origin") or "an unknown host"))
-        author = printable(str(each.get("author") or "somebody"))
+        author = printable(str(each.get("author") or "someone"))
         found[path_of(each["path"])] = f"by {author}" + ("" if author.endswith(f"@{origin}") else f" on {origin}")
     return found
 
 
 def changed_at(path: Path, state: State, before: State | None) -> bool:
-    """Return whether a write changed a part or, if it is the first that is known, whether the part was there."""
+    """Return whether a write changed a key. For the oldest known write, return whether the key exists."""
     if before is None:
         return text_at(path, state.value) is not None
     return not path or text_at(path, state.value) != text_at(path, before.value)
 
 
 def credit(state: State) -> str:
-    """Return who made a write, and why: `ann@web1: INC-412`. The node's name stands for an author that is not known."""
+    """Format a write's author and message: `ann@web1: INC-412`. The node's name stands in for an unknown author."""
     author = printable(state.author or state.origin) or "unknown"
     return f"{author}: {printable(state.message)}" if state.message else author
 
 
 def entry(reading: Reading, lines: Sequence[str]) -> str:
-    """Return a write for a terminal: tag, time, author and message, and below them these lines."""
+    """Format a write for a terminal: tag, time, author and message, followed by `lines`."""
     head = f"{reading.tag}  {utc(reading.state.time)}  {credit(reading.state)}"
     return "".join(f"{line}\n" for line in (head, *(f"    {each}" for each in lines)))
 
 
 def diff(old: Value, new: Value, out: TextIO) -> str:
-    """Return the lines that differ between two values as indented JSON, with the lines around them."""
-    looks: Mapping[str, Style] = {"-": Style.BAD, "+": Style.GOOD}
-    lines = list(difflib.unified_diff(_lines(old), _lines(new), lineterm=""))[2:]  # the first two name files
+    """Return a unified diff of two values as indented JSON."""
+    styles: Mapping[str, Style] = {"-": Style.BAD, "+": Style.GOOD}
+    lines = list(difflib.unified_diff(_lines(old), _lines(new), lineterm=""))[2:]  # skip the file names
     shown = ("  ..." if line.startswith("@@") else line for line in lines[1:])
-    return "".join((styled(line, looks[line[0]], out) if line[0] in looks else line) + "\n" for line in shown)
+    return "".join((styled(line, styles[line[0]], out) if line[0] in styles else line) + "\n" for line in shown)
 
 
 def _lines(value: Value) -> Sequence[str]:

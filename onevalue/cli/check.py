@@ -1,4 +1,4 @@
-"""The verb `check`: say whether a node would take the value in a file. It asks no node."""
+"""The `check` subcommand: validate the value in a file, offline."""
 
 import argparse
 from typing import TextIO
@@ -16,17 +16,17 @@ def add_check_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `check`."""
     parser.usage = "%(prog)s FILE [options]"
     parser.description = """\
-Say whether a node would take the value in a file: for tests, before somebody writes it. No node is asked.
+Check that a node would accept the value in a file, for example in CI. No node is contacted.
 
-  onevalue check value.json                         strict JSON, and not too large
-  onevalue check value.json --schema schema.json    and as `onevalue run --schema` wants it
+  onevalue check value.json                         valid JSON, within the size limit
+  onevalue check value.json --schema schema.json    also valid against a schema, as in `onevalue run --schema`
   jq .flags all.json | onevalue check -             from standard input"""
     parser.add_argument("file", metavar="FILE", help="the value as JSON; - reads standard input")
-    parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the value must fit")
+    parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the value must match")
 
 
 def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Check the value in a file. Raise what says why no node would take it."""
+    """Validate the value in a file, and raise the reason if a node would reject it."""
     schema = None if options.schema is None else _schema(options.schema)
     err.writelines(f"onevalue: {printable(each)}\n" for each in (schema.warnings if schema else ()))
     value = _value(options.file, err)
@@ -34,12 +34,12 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if refusal is not None:
         raise CommandError(refusal)
     out.write(f"{options.file}: a node would take this value\n")
-    tell_cautions(value, "a node would take this", err)
+    tell_cautions(value, "valid", err)
     return Exit.DONE
 
 
 def _value(source: str, err: TextIO) -> Value:
-    """Return the value in a file, or the one that was typed in place of its name."""
+    """Read the value from a file, or parse `source` itself if it looks like JSON."""
     try:
         return value_from(source.removeprefix(FILE_MARK), VALUE_SIZE_DEFAULT, err=err)
     except FileNotFoundError:

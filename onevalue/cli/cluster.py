@@ -1,4 +1,4 @@
-"""The verbs about the cluster: `members`, `query`, `event`, `force-leave` and `keys`."""
+"""The cluster subcommands: `members`, `query`, `event`, `force-leave` and `keys`."""
 
 import argparse
 import base64
@@ -32,24 +32,24 @@ from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TA
 from onevalue.common.text_files import text_of
 
 PAYLOAD_SIZE_MAX = 65536
-"""Largest payload on standard input, in bytes. Nodes take less, and say how much."""
+"""Bytes of payload read from standard input. Nodes enforce a lower limit, and report it."""
 
 KEYS_TIME_MAX_S = 25.0
-"""Seconds that all members together have to answer a request about keys."""
+"""Deadline for all members to respond to a key request."""
 
 KEY_INPUT_SIZE_MAX = 16384
-"""Largest key on standard input, in bytes, with comments. Key files have the same limit."""
+"""Bytes of key input read from standard input, including comments. Key files have the same limit."""
 
 
 def add_members_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `members`."""
     parser.description = """\
-List the members of the cluster, also those that have failed or left, and how long a message takes to each and back.
-Then say what is wrong with the hosts.
+List the members of the cluster, including those that have failed or left, with the round-trip time to each.
+Then report any problems.
 
   onevalue members
-  onevalue members --rtt-from n2     round trips from n2 instead of this node"""
-    parser.add_argument("--rtt-from", metavar="NAME", help="show the round trips from this member")
+  onevalue members --rtt-from n2     round-trip times from n2 instead of this node"""
+    parser.add_argument("--rtt-from", metavar="NAME", help="show round-trip times from this member")
     add_node_options(parser)
 
 
@@ -62,10 +62,10 @@ def members(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         write_json(document, out)
         return Exit.DONE
     out.write(_members_table(document, out))
-    out.flush()  # the hosts may take a moment to answer
-    with suppress(ClientError, RemoteProtocolError):  # the list is complete without
+    out.flush()  # the health report may take a moment
+    with suppress(ClientError, RemoteProtocolError):  # the report is optional
         problems = fleet_of(nodes, ANSWERS_TIME_S).problems
-        if not out.isatty():  # scripts would take "n3 is down" for one more member, and the table shows it
+        if not out.isatty():  # scripts would read "n3 is down" as another member, and the table shows it anyway
             names = {cell(member.get("name")) for member in document["members"]}
             problems = tuple(each for each in problems if each.text.partition(" ")[0] not in names)
         print_problems(problems, out)
@@ -73,10 +73,10 @@ def members(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def _members_table(document: Document, out: TextIO) -> str:
-    """Return a line for each member. On a terminal, the version has a column, and members that have failed are red."""
+    """Format the members table. On a terminal, it has a version column, and failed members are red."""
     members = _objects(document.get("members"))
-    named = out.isatty()  # scripts count the columns of a pipe, and find the version among the tags
-    versions = [[_version(member.get("tags"))] if named else [] for member in members]
+    is_terminal = out.isatty()  # in a pipe, columns are fixed and the version is among the tags
+    versions = [[_version(member.get("tags"))] if is_terminal else [] for member in members]
     rows = [
         (
             cell(member.get("name")),
@@ -85,11 +85,13 @@ def _members_table(document: Document, out: TextIO) -> str:
             _milliseconds(member.get("rtt_s")),
             cell(member.get("http")),
             *version,
-            _tags(member.get("tags"), without=(CALLS_TAG, KEYS_TAG, CLUSTER_TAG, *([VERSION_TAG] if named else []))),
+            _tags(
+                member.get("tags"), without=(CALLS_TAG, KEYS_TAG, CLUSTER_TAG, *([VERSION_TAG] if is_terminal else []))
+            ),
         )
         for member, version in zip(members, versions, strict=True)
     ]
-    columns = ("NAME", "ADDRESS", "STATUS", "ROUND TRIP", "HTTP", *(["VERSION"] if named else []), "TAGS")
+    columns = ("NAME", "ADDRESS", "STATUS", "ROUND TRIP", "HTTP", *(["VERSION"] if is_terminal else []), "TAGS")
     head, *lines = table(columns, rows).splitlines()
     shown = [
         styled(line, Style.BAD, out) if member.get("status") == "failed" else line
@@ -109,7 +111,7 @@ def _version(tags: object) -> str:
 def _tags(tags: object, *, without: Sequence[str]) -> str:
     if not isinstance(tags, dict):
         return "-"
-    last = sorted(tags, key=VERSION_TAG.__eq__)  # scripts count the others from the left
+    last = sorted(tags, key=VERSION_TAG.__eq__)  # so the other tags keep their positions
     return " ".join(f"{cell(name)}={cell(tags[name])}" for name in last if name not in without) or "-"
 
 
@@ -117,33 +119,33 @@ def add_query_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `query`."""
     parser.usage = "%(prog)s NAME [PAYLOAD] [options]"
     parser.description = """\
-Ask all members a question, as `serf query` does, and print their answers.
+Send a query to all members, as `serf query` does, and print their responses.
 
-  onevalue query onevalue            which member has which value (every node answers this)
-  onevalue query load --node n2      ask only n2"""
+  onevalue query onevalue            show each member's value (a built-in query)
+  onevalue query load --node n2      query only n2"""
     parser.add_argument("name", metavar="NAME", help="name of the query")
     parser.add_argument(
         "payload", nargs="?", default="", metavar="PAYLOAD", help="text to send with it; - reads it from standard input"
     )
     parser.add_argument("--ack", action="store_true", help="also list the members that have received the query")
-    parser.add_argument("--node", action="append", metavar="NAME", help="ask only this member (may be repeated)")
+    parser.add_argument("--node", action="append", metavar="NAME", help="query only this member (may be repeated)")
     parser.add_argument(
-        "--tag", action="append", metavar="NAME=REGEX", help="ask only members with such a tag (may be repeated)"
+        "--tag", action="append", metavar="NAME=REGEX", help="query only members with a matching tag (may be repeated)"
     )
     parser.add_argument(
         "--query-timeout",
         type=within(seconds, 0, QUERY_TIME_MAX_S),
         metavar="S",
-        help=f"seconds to wait for answers, at most {QUERY_TIME_MAX_S:g} (default: by the size of the cluster)",
+        help=f"seconds to wait for responses, at most {QUERY_TIME_MAX_S:g} (default: depends on the cluster size)",
     )
     parser.add_argument(
-        "--relay-factor", type=int, metavar="N", help="have each answer also sent by way of N other members"
+        "--relay-factor", type=int, metavar="N", help="also relay each response through N other members"
     )
     add_node_options(parser)
 
 
 def query(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Ask all members a question, and print their answers."""
+    """Send a query to all members, and print their responses."""
     body = {
         "name": options.name,
         **_payload(options.payload),
@@ -154,21 +156,21 @@ def query(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         "timeout_s": options.query_timeout,
     }
     document = document_of(nodes_of(options, writes=True).ask("/v1/query", body, QUERY_TIME_MAX_S))
-    out.write(json_for(document, out) if options.json else _answers_table(document, acks=options.ack))
+    out.write(json_for(document, out) if options.json else _responses_table(document, acks=options.ack))
     return Exit.DONE
 
 
 def _tag(text: str) -> tuple[str, str]:
     name, equals, pattern = text.partition("=")
     if not (name and equals):
-        raise UsageError(f"--tag {text!r} is no tag. Write NAME=REGEX")
+        raise UsageError(f"invalid --tag {text!r}: expected NAME=REGEX")
     return name, pattern
 
 
-def _answers_table(document: Document, *, acks: bool) -> str:
+def _responses_table(document: Document, *, acks: bool) -> str:
     rows = [
-        (cell(answer.get("from")), cell(answer.get("payload", answer.get("payload_base64"))))
-        for answer in _objects(document.get("answers"))
+        (cell(response.get("from")), cell(response.get("payload", response.get("payload_base64"))))
+        for response in _objects(document.get("answers"))
     ]
     return table(("FROM", "ANSWER"), rows) + (f"heard by: {cell(document.get('acks'))}\n" if acks else "")
 
@@ -199,7 +201,7 @@ def event(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def _payload(text: str) -> dict[str, str]:
-    """Return the payload as a field of a request's body; no field if it is empty."""
+    """Return the payload as a field of a request body, or no field if it is empty."""
     if text != "-":
         return {"payload": text} if text else {}
     return {"payload_base64": base64.b64encode(standard_input(PAYLOAD_SIZE_MAX)).decode()}
@@ -209,19 +211,19 @@ def add_force_leave_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `force-leave`."""
     parser.usage = "%(prog)s NAME [options]"
     parser.description = """\
-Count a failed member as one that has left, because it will not come back.
+Mark a failed member as having left, when it is not coming back.
 
   onevalue force-leave n3
-  onevalue force-leave n3 --prune    also take it off the list of members"""
+  onevalue force-leave n3 --prune    also remove it from the member list"""
     parser.add_argument("name", metavar="NAME", help="name of the member")
-    parser.add_argument("--prune", action="store_true", help="forget the member altogether")
+    parser.add_argument("--prune", action="store_true", help="also remove it from the member list")
     add_node_options(parser)
 
 
 def force_leave(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Count a failed member as one that has left."""
+    """Mark a failed member as having left."""
     body = {"name": options.name, "prune": options.prune or None}
-    document = document_of(nodes_of(options, writes=True).post("/v1/force-leave", body, "it was done"))
+    document = document_of(nodes_of(options, writes=True).post("/v1/force-leave", body, "the member was removed"))
     done = f"{cell(document.get('name'))} {'is forgotten' if options.prune else 'counts as left'}\n"
     out.write(json_for(document, out) if options.json else done)
     return Exit.DONE
@@ -235,14 +237,14 @@ List or change the encryption keys of the cluster. Run this on the host of a nod
 
   onevalue keys install --key-file new.key     all members accept the new key
   onevalue keys use --key-file new.key         all members encrypt with it
-  onevalue keys remove --key-file old.key      no member accepts the old key any more
+  onevalue keys remove --key-file old.key      all members drop the old key
   onevalue keys list                           a fingerprint of each key, and how many members have it"""
     parser.add_argument("action", choices=("list", "install", "use", "remove"), help="what to do")
     parser.add_argument(
         "--key-file", type=path_in, metavar="FILE", help="file with the key (default: read the key from standard input)"
     )
     parser.add_argument(
-        "--force", action="store_true", help="remove the key even though some members have failed, and will miss it"
+        "--force", action="store_true", help="remove the key even if some members are down and will miss the change"
     )
     add_node_options(parser)
 
@@ -250,74 +252,74 @@ List or change the encryption keys of the cluster. Run this on the host of a nod
 def keys(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """List or change the encryption keys of the cluster."""
     try:
-        document = document_of(_ask_about_keys(options))
+        document = document_of(_send_key_request(options))
     except RefusedError as error:
         err.writelines(f"{name}: {text}\n" for name, text in _messages(error.document))
-        why = str(error).replace('"force": true', "--force")  # the node's text is for users of HTTP
+        why = str(error).replace('"force": true', "--force")  # the node's message is written for HTTP clients
         raise RefusedError(why, error.status, error.document) from None
     out.write(json_for(document, out) if options.json else _keys_text(options.action, document))
     return Exit.DONE
 
 
-def _ask_about_keys(options: argparse.Namespace) -> Response:
+def _send_key_request(options: argparse.Namespace) -> Response:
     if options.action == "list":
         if options.key_file is not None:
-            raise UsageError("keys list takes no --key-file")
+            raise UsageError("`keys list` does not accept --key-file")
         return nodes_of(options).read("/v1/keys", KEYS_TIME_MAX_S)
     nodes = nodes_of(options, writes=True)
     body = {"key": _key(options.key_file), "force": options.force or None}
-    return nodes.post(f"/v1/keys/{options.action}", body, "all members did it", KEYS_TIME_MAX_S)
+    return nodes.post(f"/v1/keys/{options.action}", body, "all members applied the change", KEYS_TIME_MAX_S)
 
 
 def _key(path: Path | None) -> str:
-    """Return the key from a file or standard input. No option takes a key: other users can see the command line."""
+    """Read the key from a file or standard input, never from the command line, which other users can see."""
     if path is not None:
         from onevalue.common.secret_files import key_file  # noqa: PLC0415  # it loads Twisted
 
         found = key_file(path).read()
         if len(found) != 1:
-            raise UsageError(f"--key-file: {path} holds {len(found)} keys. Put the one that you mean into its own file")
+            raise UsageError(f"--key-file: {path} contains {len(found)} keys. Use a file with exactly one")
         return encode_key(found[0])
     try:
         return encode_key(decode_key(getpass.getpass("key: ").strip() if sys.stdin.isatty() else _key_line()))
-    except ValueError as error:  # its text never shows the key
+    except ValueError as error:  # the message never contains the key
         raise UsageError(f"standard input: {error}") from None
 
 
 def _key_line() -> str:
-    """Return the only line of standard input that is no comment. Raise ValueError if there are more."""
+    """Return the only non-comment line of standard input. Raise ValueError if there are several."""
     data = sys.stdin.buffer.read(KEY_INPUT_SIZE_MAX + 1)
     if len(data) > KEY_INPUT_SIZE_MAX:
-        raise ValueError(f"more than {KEY_INPUT_SIZE_MAX} bytes. Give the one key that you mean")
+        raise ValueError(f"more than {KEY_INPUT_SIZE_MAX} bytes. Pass exactly one key")
     lines = [line.strip() for line in text_of(data, "replace").split("\n")]
     found = [line for line in lines if line and not line.startswith("#")]
     if len(found) > 1:
-        raise ValueError(f"it holds {len(found)} keys. Give the one that you mean")
+        raise ValueError(f"found {len(found)} keys. Pass exactly one")
     return found[0] if found else ""
 
 
 def _keys_text(action: str, document: Document) -> str:
     counts, primary_counts = document.get("keys"), document.get("primary_keys")
     if not isinstance(counts, dict) or not isinstance(primary_counts, dict):
-        raise RemoteProtocolError("the answer has no keys")
+        raise RemoteProtocolError("invalid response: the keys are missing")
     if action != "list":
         return f"done by all {cell(document.get('nodes'))} members\n"
     primary = {
         key: cell(primary_counts.get(key, 0)) if primary_counts else "unknown" for key in counts
-    }  # a Serf agent may not say
+    }  # a Serf agent may not report it
     rows = [(cell(key), cell(count), primary[key]) for key, count in counts.items()]
     return table(("KEY", f"MEMBERS (OF {cell(document.get('nodes'))})", "PRIMARY OF"), rows)
 
 
 def _messages(document: Document) -> list[tuple[str, str]]:
-    """Return the members that did not do it, each with its reason."""
+    """Return the members on which the operation failed, each with its reason."""
     messages = document.get("messages")
     return [(cell(name), cell(text)) for name, text in messages.items()] if isinstance(messages, dict) else []
 
 
 def _objects(obj: Any) -> Sequence[Mapping[str, Any]]:
     if not isinstance(obj, list) or not all(isinstance(each, dict) for each in obj):
-        raise RemoteProtocolError("the answer has no list of objects where one should be")
+        raise RemoteProtocolError("invalid response: expected a list of objects")
     return obj
 
 

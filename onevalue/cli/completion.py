@@ -1,4 +1,4 @@
-"""The verb `completion`: print a script by which a shell completes verbs, options and file names."""
+"""The `completion` subcommand: print a shell completion script."""
 
 import argparse
 from importlib import import_module
@@ -14,7 +14,7 @@ def add_completion_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `completion`."""
     parser.usage = "%(prog)s {bash,zsh,fish}"
     parser.description = """\
-Print a script by which your shell completes commands and options with the Tab key.
+Print a script that adds Tab completion of commands and options to your shell.
 
   onevalue completion bash > /etc/bash_completion.d/onevalue
   onevalue completion zsh > /usr/local/share/zsh/site-functions/_onevalue
@@ -24,40 +24,40 @@ Print a script by which your shell completes commands and options with the Tab k
 
 def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     """Print the script for a shell."""
-    import shtab  # noqa: PLC0415  # only this verb needs it
+    import shtab  # noqa: PLC0415  # only needed here
 
     command = argparse.ArgumentParser("onevalue", add_help=False)
-    verbs = command.add_subparsers()
+    subparsers = command.add_subparsers()
     for name, (module, attribute, what) in VERBS.items():
-        parser = verbs.add_parser(name, help=what, add_help=False)
+        parser = subparsers.add_parser(name, help=what, add_help=False)
         if name == RUN:
             _add_run_options(parser, import_module(module).RunOptions())
         else:
             getattr(import_module(module), attribute).add_options(parser)
-        parser.add_argument("--help", action="help", help="explain this command")
-        parser.description = what  # of the full text the shells would show the first line
+        parser.add_argument("--help", action="help", help="show this help")
+        parser.description = what  # shells would show only the first line of the full text
         for action in parser._actions:  # noqa: SLF001  # argparse has no public list
             if str(action.metavar).startswith("FILE"):
-                action.complete = shtab.FILE  # type: ignore[attr-defined]  # by this name shtab looks for it
+                action.complete = shtab.FILE  # type: ignore[attr-defined]  # shtab's convention
     out.write(shtab.complete(command, options.shell) + "\n")
     return Exit.DONE
 
 
 def _add_run_options(parser: argparse.ArgumentParser, options: Any) -> None:
-    """Add the options of `onevalue run`, which Twisted reads."""
+    """Copy the options of `onevalue run` from Twisted's parser."""
     for name in options.longOpt:
         bare, what = name.rstrip("="), " ".join(options.docs[name.rstrip("=")].split())
         if bare == "help":
             continue
         if name.endswith("="):
             metavar, _, what = what.partition(": ")
-            parser.add_argument(f"--{bare}", metavar=metavar, help=_safe(what))
+            parser.add_argument(f"--{bare}", metavar=metavar, help=_first_sentence(what))
         else:
-            parser.add_argument(f"--{bare}", action="store_true", help=_safe(what))
+            parser.add_argument(f"--{bare}", action="store_true", help=_first_sentence(what))
 
 
-def _safe(text: str) -> str:
-    """Return the first sentence, with "%" as argparse wants it."""
+def _first_sentence(text: str) -> str:
+    """Return the first sentence, with "%" escaped for argparse."""
     return text.partition(". ")[0].replace("%", "%%")
 
 

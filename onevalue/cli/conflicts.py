@@ -1,6 +1,6 @@
-"""Detect whether another write has replaced the one that a command just made.
+"""Detect whether another write has overwritten the one that a command just made.
 
-The command never repeats its write: the other one may be a kill switch, thrown by someone who saw the first.
+The command never repeats its write: the other one may be a kill switch, flipped by someone who saw the first.
 """
 
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""The command `dismiss`: accept the outcome of conflicts, for the whole fleet."""
+"""The `dismiss` subcommand: accept the outcome of conflicts, fleet-wide."""
 
 import argparse
 import time
@@ -33,7 +33,9 @@ conflicts. The value does not change, and the history records who dismissed them
 def dismiss(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     """Dismiss conflicts, and print each one, including any that appeared since the user last looked."""
     query = urlencode({"author": author(), "message": options.message or ""})
-    response = nodes_of(options, writes=True).post(f"/v1/dismiss?{query}", {"names": [*options.path]}, "the dismissal")
+    response = nodes_of(options, writes=True).post(
+        f"/v1/dismiss?{query}", {"names": [*options.path]}, "the conflicts were dismissed"
+    )
     if response.status == 404:
         raise CommandError("this node's release cannot dismiss conflicts; upgrade it, or use another node with --url")
     document = document_of(response)

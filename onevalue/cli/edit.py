@@ -1,4 +1,4 @@
-"""The verb `edit`: change the value in an editor."""
+"""The `edit` subcommand: change the value in an editor."""
 
 import argparse
 import os
@@ -41,32 +41,32 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import diff as diff_of
 from onevalue.store.crdt.registers import overlay
 
-WAITS = {
+WAIT_FLAGS = {
     **dict.fromkeys(("code", "codium", "cursor", "zed", "subl", "atom", "mate", "gedit"), "--wait"),
     "gvim": "--nofork",
     "kate": "--block",
 }
-"""What tells editors with a window of their own to wait. Else they end at once, and what is typed then is lost."""
+"""Flags that make GUI editors block. Otherwise they return immediately, and the edits are lost."""
 
-SCHEMA_REFUSES = 422
-"""Status of the answer if the schema of the node does not allow the value."""
+SCHEMA_VIOLATION = 422
+"""HTTP status for a value that the node's schema rejects."""
 
 
 def add_edit_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `edit`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-Open the value in your editor, show what you changed, ask, and write it.
+Open the value in your editor, show a diff, and write it after you confirm.
 
-  onevalue edit                      all of the value
-  onevalue edit .flags -m "INC-412"  one part; -m says why, for `onevalue history`
-  EDITOR=nano onevalue edit          in another editor than usual ($VISUAL, $EDITOR, or vi)
+  onevalue edit                      the whole value
+  onevalue edit .flags -m "INC-412"  one key; -m records a reason in `onevalue history`
+  EDITOR=nano onevalue edit          choose the editor (default: $VISUAL, $EDITOR, or vi)
 
-Changes that others make meanwhile are kept. You are asked again if they wrote the same keys. An editor with a
-window of its own must wait until you close the text; `code`, `subl`, `gedit` and others are told so."""
-    add_path(parser, "the part to edit, such as .flags")
+Changes that others make meanwhile are kept. You are asked again if they changed the same keys. A GUI editor must
+block until you close the file; `code`, `subl`, `gedit` and others get the right flag automatically."""
+    add_path(parser, "the key to edit, such as .flags")
     add_message_option(parser)
-    parser.add_argument("--force", action="store_true", help="write even if the schema of the node refuses the value")
+    parser.add_argument("--force", action="store_true", help="write even if the node's schema rejects the value")
     add_node_options(parser)
 
 
@@ -74,15 +74,15 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     """Change the value in an editor."""
     path: Path = options.path
     if not sys.stdin.isatty():
-        raise UsageError("edit asks questions, so it needs a terminal. Scripts write: onevalue set .percent=25")
+        raise UsageError("edit is interactive and needs a terminal. In scripts, use: onevalue set .percent=25")
     nodes = nodes_of(options, writes=True)
     base = nodes.whole()
     part_in(base.value, path)
-    with _file(err) as file:
+    with _temporary_file(err) as file:
         value = _edited(file, base.value, path, err)
         while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
-            tell_cautions(value, "nodes take this", err, before=base.value)
+            tell_cautions(value, "valid", err, before=base.value)
             write = replacement(value, base, options.message, force=options.force)
             warn_of_rollout(write, base, err)
             answer = ask("Write this? [y]es, [n]o, [e]dit again:", err)
@@ -97,44 +97,44 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                     newer = reading_of(error.document.get("current"))
                     value, base = _merged(base.value, value, newer, err), newer
                 except RefusedError as error:
-                    if error.status != SCHEMA_REFUSES:
+                    if error.status != SCHEMA_VIOLATION:
                         raise
                     err.write(f"Nothing was written: {error}\n")
                 else:
                     return Exit.DONE
-        err.write("The value is like this already. Nothing was written.\n")
+        err.write("The value is unchanged. Nothing was written.\n")
     return Exit.DONE
 
 
 def _rebased(write: Write, base: Reading, error: ConditionFailedError) -> tuple[Write, Reading]:
-    """Return the same change on top of the state that made the write fail, and that state."""
+    """Reapply a change to the state that made the write fail. Return the new write and that state."""
     newer = reading_of(error.document.get("current"))
     value = overlay(newer.value, diff_of(base.value, write.makes))
     return replacement(value, newer, write.message, force=write.force), newer
 
 
 @contextmanager
-def _file(err: TextIO) -> Iterator[FilePath]:
-    """Yield a new file for the text. Remove the file at the end but, after an error, say where it is."""
+def _temporary_file(err: TextIO) -> Iterator[FilePath]:
+    """Yield a temporary file. It is removed on success; after an error it is kept and its path printed."""
     handle, name = tempfile.mkstemp(prefix="onevalue-", suffix=".json")
     os.close(handle)
     try:
         yield FilePath(name)
     except BaseException:
-        err.write(f"Your text is in {name}\n")
+        err.write(f"Your edits are saved in {name}\n")
         raise
     FilePath(name).unlink()
 
 
 def _edited(file: FilePath, value: Value, path: Path, err: TextIO) -> Value:
-    """Let the user edit a part of the value until the text is JSON. Return the value with the new part."""
+    """Let the user edit a key until it is valid JSON, and return the whole updated value."""
     file.write_text(indented(part_of(value, path)) + "\n", "utf-8")
     while True:
         _open_editor(file)
         try:
-            return with_part(value, path, value_from(str(file), name="your text", err=err))
+            return with_part(value, path, value_from(str(file), name="your edits", err=err))
         except RemoteProtocolError as error:
-            err.write(f"This cannot be written. In {error}\n")
+            err.write(f"Invalid value: {error}\n")
             if ask("Edit again? [Y/n]", err) == "n":
                 raise CommandError("nothing was written") from None
 
@@ -143,25 +143,25 @@ def _open_editor(file: FilePath) -> None:
     editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
     try:
         program, *arguments = shlex.split(editor)
-        flag = WAITS.get(FilePath(program).name, "")
+        flag = WAIT_FLAGS.get(FilePath(program).name, "")
         waits = [flag] if flag and not {flag, flag[1:3]} & {*arguments} else []  # -w is short for --wait
-        status = subprocess.run([program, *arguments, *waits, str(file)], check=False).returncode  # noqa: S603  # the user's
+        status = subprocess.run([program, *arguments, *waits, str(file)], check=False).returncode  # noqa: S603  # user's choice
     except (OSError, ValueError) as error:
-        raise CommandError(f"the editor {editor!r} cannot be run: {error}. Name another: EDITOR=nano") from None
+        raise CommandError(f"cannot run the editor {editor!r}: {error}. Set another, such as EDITOR=nano") from None
     if status != 0:
-        raise CommandError(f"the editor ended with status {status}. Nothing was written")
+        raise CommandError(f"the editor exited with status {status}. Nothing was written")
 
 
 def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
-    """Return `ours` with what others have changed since `base`, and tell the user. What both changed stays ours."""
-    err.write(f"Somebody was faster. The last write is by {credit(newer.state)}\n")
+    """Merge other people's changes since `base` into `ours`, and report them. Ours wins any conflict."""
+    err.write(f"The value changed while you were editing. The last write is by {credit(newer.state)}\n")
     err.writelines(f"    {each}\n" for each in changes(base, newer.value))
     theirs = newer.value
     while True:
         try:
             return merged(base, ours, theirs)
         except MergeConflictError as conflict:
-            err.write(f"Both of you changed {path_text(conflict.path)}. Below stands yours; edit again to change it.\n")
+            err.write(f"You both changed {path_text(conflict.path)}. Yours is shown below; edit again to revise it.\n")
             # If we removed the key, pretend that they left it alone.
             theirs = with_part(theirs, conflict.path, find(ours, conflict.path, find(base, conflict.path, None)))
 

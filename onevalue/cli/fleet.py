@@ -1,7 +1,4 @@
-"""Ask a node how all hosts are: `GET /v1/fleet`. The verbs that tell of the hosts ask here, and print this one report.
-
-A token that may read is enough.
-"""
+"""Fetch and print the fleet's health report (`GET /v1/fleet`). A read token is enough."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -14,18 +11,17 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 
 SETTLE_TIME_S = 1.0
-"""Seconds that the hosts have to say that they hold the value. A host that is down, and not known as failed, takes all.
-"""
+"""How long hosts get to confirm that they are in sync. A dead host that is not yet detected uses all of it."""
 
 ANSWERS_TIME_S = 0.3
-"""The same where the hosts are only an addition: nobody wants to wait for it."""
+"""A shorter wait, for commands in which the report is only supplementary."""
 
 NAMED_MAX = 100
-"""Largest fleet whose hosts are all asked, and told one by one. Of a larger one the node says how it is."""
+"""Largest fleet whose hosts are all queried and listed. For a larger one, the node provides a summary."""
 
 
 class ReportedProblem(NamedTuple):
-    """Something that is wrong: what, what mends it, whether it concerns this host, and whether it may pass soon."""
+    """A health problem, its remedy, whether it affects this host, and whether it is probably transient."""
 
     text: str
     remedy: str = ""
@@ -35,14 +31,14 @@ class ReportedProblem(NamedTuple):
 
 @dataclass(frozen=True)
 class FleetReport:
-    """How all hosts are.
+    """The health of all hosts.
 
     Attributes:
-        expected: how many hosts should be there.
-        have: how many have the value, of those that were asked; None if the node does not know.
-        asked: how many were asked.
-        problems: all that is wrong, the worst first.
-        document: the whole answer.
+        expected: the expected number of hosts.
+        have: how many of the queried hosts are in sync; None if unknown.
+        asked: how many hosts were queried.
+        problems: all problems, worst first.
+        document: the full response.
     """
 
     expected: int
@@ -53,11 +49,11 @@ class FleetReport:
 
     @property
     def count(self) -> str:
-        """How many hosts have the value: "2 of 3 hosts"; "" if that is not known, or there is only one."""
+        """The hosts in sync, as "2 of 3 hosts"; "" if that is unknown or there is only one."""
         if self.have is None or self.expected < 2:
             return ""
         if self.expected > NAMED_MAX:
-            return f"{self.have} of the {self.asked} hosts that were asked"
+            return f"{self.have} of the {self.asked} hosts queried"
         return f"{self.have} of {self.expected} hosts"
 
     @property
@@ -67,45 +63,45 @@ class FleetReport:
 
     @property
     def is_alone(self) -> bool:
-        """Whether no other host has the value of this node, though there should be others."""
+        """Whether other hosts are expected, but none is in sync with this node."""
         return self.have is not None and self.have < 2 <= self.expected
 
     @property
     def exit(self) -> Exit:
-        """The exit status that says who is in trouble."""
+        """The exit status for `status --check`."""
         return Exit.DONE if not self.problems else Exit.ERROR if any(t.here for t in self.problems) else Exit.OTHERS
 
 
 def fleet_of(nodes: Nodes, settle_time_s: float = SETTLE_TIME_S) -> FleetReport:
-    """Return how all hosts are. The node answers when all have its value, or time is up.
+    """Fetch the health report. The node responds once all hosts are in sync, or after `settle_time_s`.
 
     Raises:
-        ClientError: no node answered, or the node refused.
-        RemoteProtocolError: the answer is invalid.
+        ClientError: no node responded, or the request was rejected.
+        RemoteProtocolError: the response is invalid.
     """
-    answer = nodes.read(f"/v1/fleet?within={settle_time_s:g}", settle_time_s)
-    if answer.status == 404:
-        from onevalue.cli.older_nodes import older_fleet  # noqa: PLC0415  # hardly ever needed
+    response = nodes.read(f"/v1/fleet?within={settle_time_s:g}", settle_time_s)
+    if response.status == 404:
+        from onevalue.cli.older_nodes import older_fleet  # noqa: PLC0415  # rarely needed
 
         return fleet_in(older_fleet(nodes))
-    return fleet_in(document_of(answer))
+    return fleet_in(document_of(response))
 
 
 def fleet_in(document: Document) -> FleetReport:
-    """Read the answer of a node. Raise RemoteProtocolError if it does not say how the hosts are."""
+    """Parse a health report. Raise RemoteProtocolError if it is invalid."""
     try:
-        told = document["health"]["troubles"]
+        reported = document["health"]["troubles"]
         problems = tuple(
-            ReportedProblem(cell(t["text"]), cell(t["mend"]), t["here"] is True, t["waits"] is True) for t in told
+            ReportedProblem(cell(t["text"]), cell(t["mend"]), t["here"] is True, t["waits"] is True) for t in reported
         )
         expected, have, asked = (document[name] for name in ("expected", "have", "asked"))
     except (KeyError, TypeError):
-        raise RemoteProtocolError("the answer does not say how the hosts are") from None
+        raise RemoteProtocolError("invalid response: the health report is missing") from None
     if not isinstance(expected, int) or not isinstance(have, int | None) or not isinstance(asked, int):
-        raise RemoteProtocolError("the answer does not count the hosts")
+        raise RemoteProtocolError("invalid response: the host counts are missing")
     return FleetReport(expected, have, asked, problems, document)
 
 
 def print_problems(problems: Iterable[ReportedProblem], out: TextIO) -> None:
-    """Write a line for each trouble."""
+    """Print a line per problem."""
     out.writelines(f"{styled(t.text, Style.WARNING if t.waits else Style.BAD, out)}\n" for t in problems)

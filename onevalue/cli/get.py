@@ -1,4 +1,4 @@
-"""The verb `get`. Scripts call it often, so it imports nothing that only writes need."""
+"""The `get` subcommand. Scripts call it often, so it avoids importing code that only writes need."""
 
 import argparse
 from typing import TextIO
@@ -26,24 +26,24 @@ def add_get_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `get`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-Print the value, or a part of it.
+Print the value, or one key.
 
   onevalue get                       as JSON: 43, or "v1.2" with its quotes
-  onevalue get .flags.checkout       one part; a name with a dot in quotes: '.flags."a.b"'
-  onevalue get --raw                 a text without quotes: v1.2
+  onevalue get .flags.checkout       one key; quote names that contain a dot: '.flags."a.b"'
+  onevalue get --raw                 a string without quotes: v1.2
   onevalue get --json                with generation, tag, author and time
-  onevalue get --max-stale 10        from a node that is in touch with the others
-  onevalue get --consistent          what the voters of a strict cluster have decided last"""
-    add_path(parser, "the part to print, such as .flags")
-    parser.add_argument("--raw", action="store_true", help="print a text without quotes")
+  onevalue get --max-stale 10        from a node that was in contact with a peer in the last 10 s
+  onevalue get --consistent          the latest committed value of a strict cluster"""
+    add_path(parser, "the key to print, such as .flags")
+    parser.add_argument("--raw", action="store_true", help="print a string without quotes")
     parser.add_argument(
-        "--consistent", action="store_true", help="ask a majority of the voters; only in a strict cluster"
+        "--consistent", action="store_true", help="read from a majority of the voters (strict clusters only)"
     )
     parser.add_argument(
         "--max-stale",
         type=within(seconds, 0, STALE_MAX_S),
         metavar="S",
-        help="take the value only from a node that has heard another member within the last S seconds",
+        help="read only from a node that was in contact with another member in the last S seconds",
     )
     generation = within(int, 0, GENERATION_MAX)
     parser.add_argument(
@@ -59,7 +59,7 @@ Print the value, or a part of it.
 
 
 def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Print the value, or a part of it."""
+    """Print the value, or one key."""
     numbers = {"max_stale": options.max_stale, "min_generation": options.min_generation, "wait": options.wait}
     wanted = {
         name: f"{number:g}" if name != "min_generation" else number
@@ -70,27 +70,29 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options)
     found = nodes.place.read(reading(nodes.read("/v1/value" + (f"?{query}" if query else ""), options.wait or 0.0)))
     if found.generation == 0 and found.document.get("last_contact_s", 0) is None:
-        err.write("onevalue: this is only the value of --initial: the node has none yet, and has heard no other node\n")
-    part = part_in(found.value, options.path)
+        err.write(
+            "onevalue: this is only the value of --initial: the node has seen no write and has not reached a peer\n"
+        )
+    selected = part_in(found.value, options.path)
     if options.json:
-        write_json({**found.document, "value": part}, out)
-    elif options.raw and isinstance(part, str):
-        lines = part.split("\n")  # on a terminal, no text may steer it
+        write_json({**found.document, "value": selected}, out)
+    elif options.raw and isinstance(selected, str):
+        lines = selected.split("\n")  # escape control characters on a terminal
         out.write("\n".join(map(printable, lines) if out.isatty() else lines) + "\n")
     else:
-        write_json(part, out)
+        write_json(selected, out)
     return Exit.DONE
 
 
 def part_in(value: Value, path: Path) -> Value:
-    """Return a part of the value. Raise CommandError if the value has no such part."""
+    """Return the value at `path`. Raise CommandError, with a suggestion, if there is none."""
     try:
         return part_of(value, path)
     except PartError as error:
         from onevalue.cli.assignment_checks import part_meant  # noqa: PLC0415  # only for the error message
 
         meant = part_meant(value, path)
-        hint = "" if meant is None else f". Do you mean {path_text(meant)}?"
+        hint = "" if meant is None else f". Did you mean {path_text(meant)}?"
         raise CommandError(printable(f"{error}{hint}")) from None
 
 

@@ -1,4 +1,4 @@
-"""Send the heartbeats of `onevalue watch --exec` to its node, from a thread of their own (store/heartbeats.py)."""
+"""Send the heartbeats of `onevalue watch --exec` to its node, from a background thread."""
 
 import secrets
 import threading
@@ -12,13 +12,13 @@ from onevalue.common.errors import UnreachableError
 from onevalue.store.heartbeats import INTERVAL_S, Progress
 
 TICK_S = 1.0
-"""Pause between two checks whether the state has changed."""
+"""Interval between checks for a state change."""
 
 SIGN_OFF_TIME_MAX_S = 1.0
 
 
 class Heartbeat:
-    """Reports the state of a watcher. A node of an older release refuses that, which is harmless."""
+    """Reports a watcher's state. Older nodes reject the request, which is harmless."""
 
     def __init__(self, nodes: Nodes, program: str, progress: Progress) -> None:
         self._nodes = nodes
@@ -28,7 +28,7 @@ class Heartbeat:
         self._thread: threading.Thread | None = None
 
     def connected(self, url: str) -> None:
-        """Start reporting to the first node that responds: it is that of this host."""
+        """Start reporting to the first node that responds, which is taken to be the local one."""
         if self._thread is None:
             thread = threading.Thread(target=self._beat, args=(replace(self._nodes, urls=[url]),), daemon=True)
             thread.start()

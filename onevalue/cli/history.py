@@ -1,4 +1,4 @@
-"""The verb `history`: who wrote what, when and why."""
+"""The `history` subcommand: who wrote what, when and why."""
 
 import argparse
 from collections.abc import Sequence
@@ -28,20 +28,20 @@ from onevalue.document.paths import path_text
 from onevalue.store.state import State
 
 LIMIT_MAX = 10_000
-"""Entries that a node sends at most."""
+"""Maximum number of entries that a node returns."""
 
 
 def add_history_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `history`."""
     parser.usage = "%(prog)s [PATH] [options]"
     parser.description = """\
-List the writes that the node knows, the newest first: who wrote, when and why, and what each write changed.
+List the writes in the node's history, newest first: who wrote, when and why, and what each write changed.
 
   onevalue history                   the last hundred
-  onevalue history .flags.checkout   only those that changed this part: who turned it off, and why?
-  onevalue undo TAG                  take one of them back
-  onevalue set --from-history TAG    write the whole value of one of them again"""
-    add_path(parser, "list only writes that changed this part")
+  onevalue history .flags.checkout   only those that changed this key: who turned it off, and why?
+  onevalue undo TAG                  revert one of them
+  onevalue set --from-history TAG    restore the whole value of one of them"""
+    add_path(parser, "list only writes that changed this key")
     parser.add_argument("--limit", type=within(int, 1, LIMIT_MAX), metavar="N", help="list at most N writes")
     add_node_options(parser)
 
@@ -52,11 +52,11 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     if options.json and not path:
         write_json(_newest(nodes, limit), out)
         return Exit.DONE
-    enough = limit and min(limit + 1, LIMIT_MAX)  # one state more shows what the last one of the list changed
+    enough = limit and min(limit + 1, LIMIT_MAX)  # one extra state, to diff the last entry against
     document = _newest(nodes, LIMIT_MAX if path else enough)
     listed = [(each, before) for each, before in _with_states_before(document) if changed_at(path, each.state, before)]
     if path and not listed:
-        raise CommandError(f"the node knows no write that changed {path_text(path)}")
+        raise CommandError(f"no write in the node's history changed {path_text(path)}")
     listed = listed[:limit]
     if options.json:
         write_json({**document, "history": [each.document for each, _ in listed]}, out)
@@ -68,10 +68,10 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
 
 def _with_states_before(document: Document) -> list[tuple[Reading, State | None]]:
-    """Return each state of a history with the newest known state of a lower generation; None if there is none."""
-    # The states of a copied data folder come last, and have generations of their own.
+    """Pair each history entry with the newest known state of a lower generation, or None."""
+    # States from a copied data directory come last, and have their own generations.
     entries = [((each.document.get("source") == "copy", each.generation), each) for each in entries_in(document)]
-    largest: dict[tuple[bool, int], State] = {}  # of those of one generation, the largest won, and stands first
+    largest: dict[tuple[bool, int], State] = {}  # within a generation, the winner is listed first
     for place, each in entries:
         largest.setdefault(place, each.state)
     before = {newer: largest[older] for newer, older in pairwise(largest)}
@@ -100,55 +100,55 @@ def _table(listed: Sequence[tuple[Reading, State | None]]) -> str:
 
 
 def past(nodes: Nodes, wanted: str) -> Reading:
-    """Return the state with this tag or generation from a node's history.
+    """Return the history entry with this tag or generation.
 
-    A node lists its newest states unless it is asked for more.
+    The full history is fetched only if the default page of recent entries is not conclusive.
 
     Raises:
-        CommandError: there is none, or the number may mean another write. Then the message lists them.
+        CommandError: there is no such entry, or the generation is ambiguous. The message then lists the candidates.
     """
     newest = _newest(nodes, None)
     entries, kept = entries_in(newest), newest.get("history_max")
-    found = _named(entries, wanted)
-    is_cut = not found or found[-1] is entries[-1]  # another one may follow
-    if is_cut and type(kept) is int and kept > len(entries):
+    found = _matching(entries, wanted)
+    may_be_truncated = not found or found[-1] is entries[-1]  # another match may follow
+    if may_be_truncated and type(kept) is int and kept > len(entries):
         entries = entries_in(_newest(nodes, kept))
-        found = _named(entries, wanted)
+        found = _matching(entries, wanted)
     if not found:
         raise CommandError(f"the node's history has no state {wanted}; see `onevalue history --limit N`")
     elsewhere = _written_elsewhere(entries, found[0]) if wanted.isdigit() else {}
     if len(found) > 1 or elsewhere:
-        ways = [f"{each.tag}  {utc(each.state.time)}  {credit(each.state)}" for each in found]
-        ways += [f"the one of {host}: see `onevalue history` there" for host in sorted(elsewhere)]
-        lines = "".join(f"\n  {each}" for each in ways)
-        what = f"several writes have the number {wanted}. Nothing was written. Name one by its tag"
+        candidates = [f"{each.tag}  {utc(each.state.time)}  {credit(each.state)}" for each in found]
+        candidates += [f"a write on {host}: see `onevalue history` there" for host in sorted(elsewhere)]
+        lines = "".join(f"\n  {each}" for each in candidates)
+        what = f"several writes have generation {wanted}. Nothing was written. Specify one by its tag"
         raise CommandError(f"{what}:{lines}")
     return found[0]
 
 
-def _named(entries: Sequence[Reading], wanted: str) -> list[Reading]:
+def _matching(entries: Sequence[Reading], wanted: str) -> list[Reading]:
     return [each for each in entries if wanted in {each.tag, str(each.generation)}]
 
 
 def _written_elsewhere(entries: Sequence[Reading], found: Reading) -> set[str]:
-    """Return the hosts that have made a write with the same number while they did not hear of this one.
+    """Return the hosts that made a concurrent write with the same generation as `found`.
 
-    The node has never held their state, but the history tells who has changed which part of one that was made of two.
+    This node never held their states, but merged entries in its history attribute each changed key.
     """
     hosts: set[str] = set()
     for each in entries:
         changes = each.document.get("changes") or ()
-        numbers = [change.get("generation", 0) for change in changes]  # 0 in answers of earlier releases
+        numbers = [change.get("generation", 0) for change in changes]  # missing in older releases
         if each.generation > found.generation and numbers and min(numbers) <= found.generation <= max(numbers):
             hosts |= {printable(str(change.get("origin"))) for change in changes}
     return hosts - {found.state.origin}
 
 
 def entries_in(document: Document, name: str = "history") -> list[Reading]:
-    """Return the states in a list of a node's answer."""
+    """Parse the list of states in a field of a response."""
     entries = document.get(name)
     if not isinstance(entries, list):
-        raise RemoteProtocolError("the answer is no history")
+        raise RemoteProtocolError("invalid response: the history is missing")
     return [reading_of(each) for each in entries]
 
 

@@ -1,4 +1,4 @@
-"""The verb `init`: make the key and the tokens of a cluster, and say how to use them."""
+"""The `init` subcommand: generate a cluster's key and tokens, and print how to use them."""
 
 import argparse
 import os
@@ -21,17 +21,17 @@ KEY_SIZE = 32
 TOKEN_SIZE = 32
 """Random bytes of a new token."""
 
-SERVICE_FOLDER = Path("/etc")
-"""Where the service looks for both files (deploy/onevalue.service)."""
+SERVICE_DIRECTORY = Path("/etc")
+"""Where deploy/onevalue.service looks for both files."""
 
 TOKENS = """\
-# Who has this token may write the value, send events and remove members. A name behind it, as in "write TOKEN ann", is
-# shown as the author of each write.
+# This token allows writing the value, sending events and removing members. A name after it, as in "write TOKEN ann",
+# is recorded as the author of each write.
 write {write}
-# Everybody may read. If only those with a token may, take the mark off the next line.
+# Anonymous reads are allowed. To require a token for reading, uncomment the next line.
 #read {read}
 """
-"""Text of a new file of tokens."""
+"""Template of a new token file."""
 
 _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/default/onevalue
 
@@ -39,30 +39,30 @@ _PLAIN_NAME = re.compile(r"\w[\w. -]{0,63}")  # needs no escaping in /etc/defaul
 def add_init_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `init`."""
     parser.description = """\
-Secure a cluster: make a file with a key, without which no host can join, and a file with a token, without which \
-nobody can write. Run this on one host, and do what it prints. It changes no file that is there already.
+Secure a cluster: create a key file, which hosts need in order to join, and a token file, which clients need in \
+order to write. Run this on one host, and follow the printed steps. Existing files are never changed.
 
-  onevalue init --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: name all its hosts
-  onevalue init                                       for a node that is alone"""
+  onevalue init --join 10.0.0.1,10.0.0.2,10.0.0.3     for a cluster: list all its hosts
+  onevalue init                                       for a single node"""
     parser.add_argument(
         "--join", action="append", default=[], metavar="HOST[,HOST...]", help="the hosts, as for `onevalue run --join`"
     )
     parser.add_argument(
         "--cluster-name",
         metavar="NAME",
-        help="keeps this cluster apart from others. If it already has a name, give that "
+        help="keeps this cluster apart from others. If it already has a name, use that "
         "(default: $ONEVALUE_CLUSTER_NAME, or a name derived from the key)",
     )
     parser.add_argument(
         "--dir",
         type=path_in,
-        metavar="FOLDER",
-        help="where to make the files, on all hosts (default: /etc for root, your home folder for others)",
+        metavar="DIR",
+        help="where to put the files, on all hosts (default: /etc for root, otherwise your home directory)",
     )
 
 
 def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Make the files, and print what to do with them."""
+    """Create the files, and print the next steps."""
     from onevalue.common.secret_files import key_file, token_file  # noqa: PLC0415  # it loads Twisted
 
     name = options.cluster_name or os.environ.get("ONEVALUE_CLUSTER_NAME", "")
@@ -71,24 +71,24 @@ def init(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
             f"--cluster-name: invalid name {name!r}: use up to 64 letters, digits, spaces, '.', '-' or '_'"
         )
     hosts = [host for text in options.join for host in items(text)]
-    elsewhere = [host for host in map(_host_of, hosts) if not _is_here(host)]
+    elsewhere = [host for host in map(_host_of, hosts) if not _is_local(host)]
     is_root = hasattr(os, "geteuid") and os.geteuid() == 0  # Windows has no root
-    folder = (options.dir or (SERVICE_FOLDER if is_root else Path.home())).absolute()
-    key, tokens = folder / "onevalue.key", folder / "onevalue.tokens"
+    directory = (options.dir or (SERVICE_DIRECTORY if is_root else Path.home())).absolute()
+    key, tokens = directory / "onevalue.key", directory / "onevalue.tokens"
     made = [
-        _make(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n"),
-        _make(tokens, TOKENS.format(write=secrets.token_hex(TOKEN_SIZE), read=secrets.token_hex(TOKEN_SIZE))),
+        _create(key, encode_key(secrets.token_bytes(KEY_SIZE)) + "\n"),
+        _create(tokens, TOKENS.format(write=secrets.token_hex(TOKEN_SIZE), read=secrets.token_hex(TOKEN_SIZE))),
     ]
-    keys = key_file(key).read()  # a file that was there may be of no use
+    keys = key_file(key).read()  # validates a file that already existed
     name = name or f"cluster-{sha256(b'cluster name' + keys[0]).hexdigest()[:6]}"
     token_file(tokens).read()
     out.writelines(f"{'made' if new else 'kept'}  {path}\n" for path, new in zip((key, tokens), made, strict=True))
-    out.write(_advice(key, tokens, name, hosts, elsewhere))
+    out.write(_next_steps(key, tokens, name, hosts, elsewhere))
     return Exit.DONE
 
 
-def _make(path: Path, text: str) -> bool:
-    """Make a file that only its owner can read. Return False, and change nothing, if there is one."""
+def _create(path: Path, text: str) -> bool:
+    """Create a file that only its owner can read. If it already exists, leave it and return False."""
     from onevalue.common.data_directory import FILE_MODE, FOLDER_MODE  # noqa: PLC0415  # it loads Twisted
 
     try:
@@ -98,28 +98,28 @@ def _make(path: Path, text: str) -> bool:
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "w") as file:
             file.write(text)
     except OSError as error:
-        raise CommandError(f"{path} cannot be made: {error.strerror}. Name another folder with --dir") from None
+        raise CommandError(f"cannot create {path}: {error.strerror}. Choose another directory with --dir") from None
     return True
 
 
-def _advice(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
-    """Return the commands to copy, to start and to write with."""
-    folder = f"{key.parent}/".replace("//", "/")
-    copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{folder}"]) for host in elsewhere]
+def _next_steps(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere: Iterable[str]) -> str:
+    """Return the commands that copy the files, start the nodes and write a value."""
+    directory = f"{key.parent}/".replace("//", "/")
+    copies = [join(["scp", "-p", str(key), str(tokens), f"{host}:{directory}"]) for host in elsewhere]
     joined = ["--join", ",".join(hosts)] if hosts else []
     run = join(
         ["onevalue", "run", "--key-file", str(key), "--token-file", str(tokens), "--cluster-name", name, *joined]
     )
     settings = [f"echo ONEVALUE_JOIN={quote(','.join(hosts))} >> /etc/default/onevalue"] if hosts else []
     settings.append(f"echo {quote(f'ONEVALUE_CLUSTER_NAME={name}')} >> /etc/default/onevalue")
-    finds_both = key.parent == SERVICE_FOLDER
+    finds_both = key.parent == SERVICE_DIRECTORY
     steps = {
         "Copy both files to the other hosts:": copies,
-        "Start the node on every host with this line. Stop nodes that run without the key first:": [run],
-        "Or restart the service (docs/systemd.md) on every host. It finds both files:": (
+        "Start the node on every host with this command. First stop any nodes that run without the key:": [run],
+        "Or restart the service (docs/systemd.md) on every host. It picks up both files:": (
             [*settings, "systemctl restart onevalue"] if finds_both else []
         ),
-        "Who writes needs the token. Everybody may read, until you change that in the file of tokens:": [
+        "Writing needs the token. Anyone can read, unless you change that in the token file:": [
             f"onevalue set 43 --token-file {quote(str(tokens))}"
         ],
     }
@@ -127,8 +127,8 @@ def _advice(key: Path, tokens: Path, name: str, hosts: Iterable[str], elsewhere:
 
 
 def _host_of(text: str) -> str:
-    """Return the host of HOST or HOST:PORT, as scp wants it."""
-    from onevalue.common.addresses import split_host_port  # noqa: PLC0415  # few verbs need it
+    """Return the host of HOST or HOST:PORT, in scp's syntax."""
+    from onevalue.common.addresses import split_host_port  # noqa: PLC0415  # rarely needed
 
     try:
         host, _ = split_host_port(text, 0)
@@ -137,12 +137,12 @@ def _host_of(text: str) -> str:
     return f"[{host}]" if ":" in host else host
 
 
-def _is_here(host: str) -> bool:
-    """Return whether a host is this one: to copy a file onto itself would empty it."""
+def _is_local(host: str) -> bool:
+    """Return whether `host` is this machine. Copying a file onto itself would empty it."""
     try:
         family, kind, _, _, address = socket.getaddrinfo(host.strip("[]"), 0, type=socket.SOCK_DGRAM)[0]
         with socket.socket(family, kind) as probe:
-            probe.bind(address)  # works for own addresses only
+            probe.bind(address)  # only succeeds for local addresses
     except OSError:
         return False
     return True

@@ -1,8 +1,4 @@
-"""The command `onevalue`: `onevalue run` starts a node, the other verbs ask a node.
-
-This module finds the verb, makes its help, and turns errors into messages and exit statuses. VERBS says where each verb
-is.
-"""
+"""Entry point of the `onevalue` command: dispatch to a subcommand, and turn errors into messages and exit statuses."""
 
 import argparse
 import io
@@ -30,36 +26,35 @@ from onevalue.common.errors import (
 )
 
 RUN = "run"
-"""The verb that starts a node. It has the options of `twistd onevalue`, so Twisted reads them, not argparse."""
+"""The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them."""
 
 VERBS: dict[str, tuple[str, str, str]] = {
     RUN: ("onevalue.run", "run", "start a node on this host"),
-    "get": ("onevalue.cli.get", "GET", "print the value, or a part of it"),
-    "set": ("onevalue.cli.set", "SET", "write the value, or a part of it"),
+    "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
+    "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
     "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
-    "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "give a new value to some hosts first"),
-    "check": ("onevalue.cli.check", "CHECK", "say whether a node would take the value in a file"),
-    "undo": ("onevalue.cli.undo", "UNDO", "take a write back"),
+    "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "roll out a change to some hosts first"),
+    "check": ("onevalue.cli.check", "CHECK", "validate the value in a file"),
+    "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
     "dismiss": ("onevalue.cli.dismiss", "DISMISS", "accept the outcome of conflicting writes"),
     "watch": ("onevalue.cli.watch", "WATCH", "print each change, or run a program for each"),
     "once": ("onevalue.cli.once", "ONCE", "run a command on exactly one host"),
     "members": ("onevalue.cli.cluster", "MEMBERS", "list the hosts of the cluster"),
-    "status": ("onevalue.cli.status", "STATUS", "show whether all is well, and who has the value"),
-    "query": ("onevalue.cli.cluster", "QUERY", "ask all members a question"),
+    "status": ("onevalue.cli.status", "STATUS", "show the cluster's health, and which hosts are in sync"),
+    "query": ("onevalue.cli.cluster", "QUERY", "send a query to all members"),
     "event": ("onevalue.cli.cluster", "EVENT", "send an event to all members"),
-    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member for good"),
+    "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member permanently"),
     "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
-    "init": ("onevalue.cli.init", "INIT", "make a key and tokens, so that not everybody can write"),
-    "version": ("onevalue.cli.version", "VERSION", "print which version is installed"),
-    "completion": ("onevalue.cli.completion", "COMPLETION", "let your shell complete commands and options"),
-    "simulate": ("onevalue.simulation.command", "SIMULATE", "show how a cluster of some size would behave"),
+    "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
+    "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
+    "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),
+    "simulate": ("onevalue.simulation.command", "SIMULATE", "simulate a cluster of a given size"),
 }
-"""For each verb: its module, its name in the module, and a line for `onevalue help`. Only the chosen module is loaded.
-"""
+"""Module, attribute and summary of each subcommand. Only the chosen module is imported."""
 
 UNIX_MODULES = ("fcntl", "resource")
-"""Modules of Python that Windows lacks. Verbs need them that have to do with the program of a node."""
+"""Standard modules that Windows lacks. Subcommands that import node code need them."""
 
 HELP = """\
 OneValue: one JSON value, the same on every host.
@@ -68,169 +63,166 @@ OneValue: one JSON value, the same on every host.
   onevalue set 43       write the value
   onevalue get          read it, on any host of the cluster
 
-To make a cluster, run the same line on every host:
+To form a cluster, run the same command on every host:
 
   onevalue run --join 10.0.0.1,10.0.0.2,10.0.0.3
 
-Everybody who reaches these hosts can then write. `onevalue init` changes that.
+Anyone who can reach these hosts can then write. Use `onevalue init` to restrict access.
 
 Commands:
 {verbs}
-`onevalue COMMAND --help` explains one command.
+See `onevalue COMMAND --help` for details.
 
 {exits}"""
-"""Text of `onevalue help`."""
 
 EXITS = """\
 exit status:
-  0  done
-  1  error: no node answered, the node refused, or the output cannot be written;
-     with status --check also: this host is in trouble
-  2  wrong usage; no node was asked
-  3  the condition (--if-match) does not hold, or another write at the same moment won
-  4  written, but too few members confirmed it in time (--ack)
-  5  unknown: the connection broke after the request was sent, so the node may have carried it out or not;
-     with --ack and --if-match also: written, but perhaps by too few members
-  6  only other hosts are in trouble, or a conflict is unresolved (status --check)
+  0  success
+  1  error: no node responded, the request was rejected, or the output could not be written;
+     with status --check also: this host has a problem
+  2  usage error; no request was sent
+  3  the condition (--if-match) failed, or a concurrent write won
+  4  written, but too few members acknowledged it in time (--ack)
+  5  outcome unknown: the connection broke after the request was sent;
+     with --ack and --if-match also: written, but replication is unconfirmed
+  6  only other hosts have problems, or a conflict is unresolved (status --check)
 """
-"""Part of `onevalue help`."""
 
-EXITS_AT = "`onevalue help` explains the exit status.\n"
-"""The last line of `onevalue VERB --help`."""
+EPILOG = "See `onevalue help` for the exit statuses.\n"
+"""The last line of each subcommand's `--help`."""
 
 HELP_WIDTH = 100
-"""Characters of a line in the description of a verb."""
+"""Width to which a subcommand's description is wrapped."""
 
 _NEGATIVE_NUMBER = re.compile(r"-[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?$|-\.[0-9]+$")
 
 
 class Parser(argparse.ArgumentParser):
-    """An argparse parser whose errors have two lines, and whose help begins with examples.
+    """An argparse parser with two-line errors, whose help starts with examples.
 
     Attributes:
-        intro: what the verb does, and the examples.
+        intro: the description and the examples.
     """
 
     intro = ""
 
     def format_help(self) -> str:
-        """Return the intro, and then the usage and the options."""
+        """Return the intro, followed by the usage and the options."""
         return f"{self.intro}\n\n{super().format_help()}"
 
     def error(self, message: str) -> NoReturn:
-        """Write what is wrong and where help is, and end the process."""
-        self.exit(Exit.USAGE, f"{self.prog}: {message}\n`{self.prog} --help` explains it.\n")
+        """Print the error and a pointer to `--help`, and exit."""
+        self.exit(Exit.USAGE, f"{self.prog}: {message}\nSee `{self.prog} --help`.\n")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Carry out the command line, and return the exit status."""
+    """Run the command line, and return the exit status."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # JSON is UTF-8, whatever the locale
     match list(sys.argv[1:] if arguments is None else arguments):
         case [] | ["help" | "--help" | "-h"]:
-            sys.stdout.write(HELP.format(verbs=_verbs(), exits=EXITS))
+            sys.stdout.write(HELP.format(verbs=_subcommand_list(), exits=EXITS))
             return Exit.DONE
         case ["--version"]:
-            return _carry_out("version", [])
-        case ["help", verb, *_]:
-            return _carry_out(verb, ["--help"])
-        case [verb, *words]:
-            return _carry_out(verb, words)
-    raise AssertionError("a list is empty, or has a first word")
+            return _dispatch("version", [])
+        case ["help", subcommand, *_]:
+            return _dispatch(subcommand, ["--help"])
+        case [subcommand, *words]:
+            return _dispatch(subcommand, words)
+    raise AssertionError("unreachable")
 
 
-def _carry_out(chosen: str, words: Sequence[str]) -> int:
+def _dispatch(chosen: str, words: Sequence[str]) -> int:
     if chosen not in VERBS:
-        from onevalue.cli.suggestions import command_meant  # noqa: PLC0415  # few people need it
+        from onevalue.cli.suggestions import command_meant  # noqa: PLC0415  # only needed on errors
 
         close = (f"onevalue {each}" for each in get_close_matches(chosen, VERBS, 1))
         line = command_meant(chosen) or next(close, None)
         meant = f" Did you mean `{line}`?" if line else ""
-        return _say(f"there is no command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
+        return _fail(f"unknown command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
     module, name, _ = VERBS[chosen]
     try:
         found = getattr(import_module(module), name)
-        status = int(found(words)) if chosen == RUN else _ask(chosen, found, words)
+        status = int(found(words)) if chosen == RUN else _run_subcommand(chosen, found, words)
         sys.stdout.flush()
-    except BrokenPipeError:  # the reader of a pipe has gone, as with `| head`
-        _forget_output()
+    except BrokenPipeError:  # the reader closed the pipe, as `| head` does
+        _discard_output()
         return Exit.ERROR
     except OSError as error:
-        _forget_output()
-        return _say(f"{error.filename or 'standard output'}: {error.strerror or error}", Exit.ERROR)
+        _discard_output()
+        return _fail(f"{error.filename or 'standard output'}: {error.strerror or error}", Exit.ERROR)
     except ModuleNotFoundError as error:
         if str(error.name).startswith("onevalue"):
             raise
-        return _say(f"`onevalue {chosen}` {_remedy_of(error)}", Exit.ERROR)
+        return _fail(f"`onevalue {chosen}` {_missing_module_advice(error)}", Exit.ERROR)
     except KeyboardInterrupt:
         return Exit.INTERRUPTED
     return status
 
 
-def _ask(name: str, verb: Subcommand, words: Sequence[str]) -> int:
-    """Read the options of a verb, run it, and write its errors. Raise OSError if standard output cannot be written."""
-    parser = _parser(name, verb)
+def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> int:
+    """Parse the options, run the subcommand and print its errors. Raise OSError if writing to stdout fails."""
+    parser = _parser(name, subcommand)
     options, unknown = parser.parse_known_args(words)
     if unknown:
-        from onevalue.cli.suggestions import option_meant  # noqa: PLC0415  # few people need it
+        from onevalue.cli.suggestions import option_meant  # noqa: PLC0415  # only needed on errors
 
         parser.error(f"unrecognized arguments: {' '.join(unknown)}{option_meant(name, unknown, words)}")
     try:
-        return verb.run(options, sys.stdout, sys.stderr)
+        return subcommand.run(options, sys.stdout, sys.stderr)
     except (UsageError, ConfigError) as error:
-        return _say(error, Exit.USAGE)
+        return _fail(error, Exit.USAGE)
     except ClientError as error:
         if options.json and error.document:
             write_json(error.document, sys.stdout)
-        return _say(f"{error}{_hint_of(error, options)}", _status_of(error))
+        return _fail(f"{error}{_hint_for(error, options)}", _exit_status(error))
     except (CommandError, RemoteProtocolError) as error:
-        return _say(error, Exit.ERROR)
+        return _fail(error, Exit.ERROR)
 
 
-def _parser(name: str, verb: Subcommand) -> Parser:
+def _parser(name: str, subcommand: Subcommand) -> Parser:
     form = argparse.RawDescriptionHelpFormatter
-    parser = Parser(prog=f"onevalue {name}", epilog=EXITS_AT, formatter_class=form, add_help=False)
-    verb.add_options(parser)
-    parser.add_argument("-h", "--help", action="help", help="show this text")  # last, as nobody looks for it here
+    parser = Parser(prog=f"onevalue {name}", epilog=EPILOG, formatter_class=form, add_help=False)
+    subcommand.add_options(parser)
+    parser.add_argument("-h", "--help", action="help", help="show this help")  # listed last
     parser.usage = parser.usage or "%(prog)s [options]"
-    paragraphs = (parser.description or "").split("\n\n")  # those that are indented have examples
+    paragraphs = (parser.description or "").split("\n\n")  # indented ones are examples
     parser.description = None
     parser.intro = "\n\n".join(each if each.startswith(" ") else textwrap.fill(each, HELP_WIDTH) for each in paragraphs)
-    parser._negative_number_matcher = _NEGATIVE_NUMBER  # noqa: SLF001  # argparse takes -1e3 for an option
+    parser._negative_number_matcher = _NEGATIVE_NUMBER  # noqa: SLF001  # argparse mistakes -1e3 for an option
     return parser
 
 
-def _say(problem: object, status: Exit) -> Exit:
+def _fail(problem: object, status: Exit) -> Exit:
     sys.stderr.write(f"onevalue: {problem}\n")
     return status
 
 
-def _remedy_of(error: ModuleNotFoundError) -> str:
-    """Return what to do where a verb lacks a module of others."""
+def _missing_module_advice(error: ModuleNotFoundError) -> str:
+    """Return advice for a missing third-party or platform module."""
     if error.name in UNIX_MODULES:
-        return "needs Linux or macOS. Here you can use a node on another host: onevalue get --url HOST"
-    # `pip install --no-deps` has left the packages of a node out.
+        return "needs Linux or macOS. To use a node on another host: onevalue get --url HOST"
+    # The node's dependencies are missing after `pip install --no-deps`.
     return f"needs more packages: {error}. Install them: {sys.executable} -m pip install onevalue"
 
 
-def _hint_of(error: ClientError, options: argparse.Namespace) -> str:
-    """Return what to type after this error; "" if the error says all."""
+def _hint_for(error: ClientError, options: argparse.Namespace) -> str:
+    """Return a hint to append to an error message, or ""."""
     if error.status == 401:
         return " (here: ONEVALUE_TOKEN or --token-file)"
-    if isinstance(error, UnreachableError) and not re.search(r": 5\d\d ", str(error)):  # who says 503 is there
+    if isinstance(error, UnreachableError) and not re.search(r": 5\d\d ", str(error)):  # a 5xx means a node is there
         named = options.url or [os.environ.get("ONEVALUE_URL", "")]
         if not any(named):
-            return ". Start a node with `onevalue run`, or name another with --url"
+            return ". Start a node with `onevalue run`, or specify another with --url"
         if any(re.fullmatch(r"http://[^:/]+/?", each) for each in named):
-            return ". http:// without a port means port 80, and nodes have 8080: write the host alone"
-        if any(each.startswith("https:") for each in named) and "no answer in time" in str(error):
-            return ". If the node has no certificate, write http:// there"
+            return ". http:// without a port means port 80, but nodes listen on 8080: omit the http://"
+        if any(each.startswith("https:") for each in named) and "timed out" in str(error):
+            return ". If the node has no certificate, use http://"
     return ""
 
 
-def _status_of(error: ClientError) -> Exit:
-    """Return the exit status for this error."""
+def _exit_status(error: ClientError) -> Exit:
     match error:
         case ConditionFailedError() | OvertakenError():
             return Exit.CONDITION
@@ -242,13 +234,13 @@ def _status_of(error: ClientError) -> Exit:
             return Exit.ERROR
 
 
-def _forget_output() -> None:
-    """Send the rest of the output nowhere. Otherwise Python fails to flush it at exit, and writes one more error."""
+def _discard_output() -> None:
+    """Redirect stdout to the null device, or Python would report a second error when it flushes at exit."""
     with suppress(OSError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _verbs() -> str:
+def _subcommand_list() -> str:
     width = max(map(len, VERBS)) + 2
     return "".join(f"  {name:{width}}{what}\n" for name, (_, _, what) in VERBS.items())
 

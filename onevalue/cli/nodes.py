@@ -1,4 +1,4 @@
-"""The options that say which node a verb asks, such as `--url` and `--token-file`, and their variables."""
+"""Connection options, such as `--url` and `--token-file`, and their environment variables."""
 
 import argparse
 import ssl
@@ -9,22 +9,23 @@ from onevalue.client.http import trusted_in
 from onevalue.client.nodes import DEFAULT_URL, TIMEOUT_S, Nodes, split, url_of, variable
 
 TOKEN_FILE_SIZE_MAX = 65536
-"""Largest token file, in bytes."""
 
 
 def add_node_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options of all verbs that ask a node: `--json`, and those that say which node, and how."""
-    parser.add_argument("--json", action="store_true", help="print the node's whole answer as JSON")
-    where = parser.add_argument_group("which node to ask")
+    """Add `--json` and the connection options, which all subcommands that contact a node share."""
+    parser.add_argument("--json", action="store_true", help="print the node's full response as JSON")
+    where = parser.add_argument_group("connection options")
     where.add_argument(
         "--url",
         action="append",
         metavar="HOST[,HOST...]",
-        help="ask this node, and the next one if it fails: HOST, HOST:PORT or a URL"
-        f" (default: $ONEVALUE_URL, or {DEFAULT_URL})",
+        help=f"nodes to try, in order: HOST, HOST:PORT or a URL (default: $ONEVALUE_URL, or {DEFAULT_URL})",
     )
     where.add_argument(
-        "--token-file", type=path_in, metavar="FILE", help="file of your token (default: the token in $ONEVALUE_TOKEN)"
+        "--token-file",
+        type=path_in,
+        metavar="FILE",
+        help="file containing your token (default: the token in $ONEVALUE_TOKEN)",
     )
     where.add_argument(
         "--ca-file",
@@ -36,16 +37,16 @@ def add_node_options(parser: argparse.ArgumentParser) -> None:
         type=seconds,
         default=TIMEOUT_S,
         metavar="S",
-        help=f"seconds that each node has for its answer (default: {TIMEOUT_S:g})",
+        help=f"seconds to wait for each node (default: {TIMEOUT_S:g})",
     )
 
 
 def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
-    """Return the nodes that the options and the environment name. With `writes`, the token must be one that may write.
+    """Return a client for the nodes in the options or the environment. With `writes`, it uses a write token.
 
     Raises:
-        UsageError: a URL, the token or the file of certificates is invalid.
-        ConfigError: the token file cannot be read, or other users may read it.
+        UsageError: a URL, the token or the CA file is invalid.
+        ConfigError: the token file is unreadable, or readable by other users.
     """
     given = options.url or [variable("ONEVALUE_URL") or DEFAULT_URL]
     try:
@@ -53,7 +54,7 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
     except ValueError as error:
         raise UsageError(f"--url {error}") from None
     if not urls:
-        raise UsageError("--url names no node")
+        raise UsageError("--url is empty")
     ca_file: str | None = options.ca_file
     if ca_file is None and any(url.startswith("https:") for url in urls):
         ca_file = variable("ONEVALUE_CA_FILE")
@@ -61,9 +62,9 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
         ca_file = str(path_in(ca_file))
         _check_ca_file(ca_file)
     if options.token_file is not None:
-        token: str | None = token_in(_tokens_in(options.token_file), writes=writes)
+        token: str | None = token_in(_read_token_file(options.token_file), writes=writes)
         if token is None:
-            raise UsageError(f"--token-file {options.token_file} has no token for this. Add a line `write TOKEN`")
+            raise UsageError(f"--token-file {options.token_file} contains no suitable token. Add a line `write TOKEN`")
     else:
         token = variable("ONEVALUE_TOKEN")
     try:
@@ -73,9 +74,9 @@ def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
 
 
 def token_in(text: str, *, writes: bool) -> str | None:
-    """Return the first token in a file that may write, or that may read if `writes` is False; None if there is none.
+    """Return the first token in a token file that grants the required access, or None.
 
-    A line is `write TOKEN`, `read TOKEN`, or TOKEN alone, which counts for both.
+    A line is `write TOKEN`, `read TOKEN`, or a bare TOKEN, which counts as both.
     """
     for line in text.splitlines():
         words = line.split()
@@ -92,18 +93,18 @@ def _check_ca_file(path: str) -> None:
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=trusted_in(path))
     except ssl.SSLError:
-        raise UsageError(f"--ca-file {path} holds no certificate in PEM, or a broken one") from None
+        raise UsageError(f"--ca-file {path} does not contain a valid PEM certificate") from None
     except OSError as error:
         raise UsageError(f"--ca-file {path} cannot be read: {error.strerror}") from None
 
 
-def _tokens_in(path: Path) -> str:
-    """Return the text of a token file. Only its owner may be able to read it, as with the files of a node."""
+def _read_token_file(path: Path) -> str:
+    """Read a token file. As on a node, it must be readable only by its owner."""
     from onevalue.common.secret_files import named, read_secrets  # noqa: PLC0415  # it loads Twisted
 
     with named(f"--token-file {path}"):
         try:
             return read_secrets(path, "tokens", TOKEN_FILE_SIZE_MAX)
-        except FileNotFoundError:  # with --token, or the token in place of its file
-            what = f"--token-file {path}: there is no such file"
-            raise UsageError(f"{what}. To give the token itself, set ONEVALUE_TOKEN") from None
+        except FileNotFoundError:  # probably --token, or a token instead of a file name
+            what = f"--token-file {path}: no such file"
+            raise UsageError(f"{what}. To pass the token itself, set ONEVALUE_TOKEN") from None

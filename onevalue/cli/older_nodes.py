@@ -1,6 +1,6 @@
-"""How all hosts are, at a node that has no `GET /v1/fleet` yet: who is down, and what is wrong with the node itself.
+"""Build a health report for a node without `GET /v1/fleet`, from its own status and its list of failed members.
 
-This file can go when clusters are no longer upgraded from versions before 0.2.0.post20261224, which lack the route.
+Remove this module once upgrades from versions before 0.2.0.post20261224, which lack the route, are unsupported.
 """
 
 from collections.abc import Iterator
@@ -10,11 +10,11 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 
 SPREAD_TIME_S = 0.1
-"""Seconds in which a write of the same moment on another host reaches the node."""
+"""Time for a concurrent write on another host to reach the node."""
 
 
 def older_fleet(nodes: Nodes) -> Document:
-    """Return what `/v1/fleet` would answer, as far as the node knows. Raise as `fleet.fleet_of`."""
+    """Approximate the response of `/v1/fleet`. Raises the same errors as `fleet.fleet_of`."""
     status = document_of(nodes.read("/v1/status"))
     try:
         hosts = [
@@ -23,9 +23,11 @@ def older_fleet(nodes: Nodes) -> Document:
             if "http" in each["tags"] and each["status"] != "left"
         ]
         down = [each["name"] for each in hosts if each["condition"] == "down"]
-        problems = [_problem(text, here=True) for text in _own(status)] + [_problem(f"{name} is down") for name in down]
+        problems = [_problem(text, here=True) for text in _local_problems(status)] + [
+            _problem(f"{name} is down") for name in down
+        ]
     except (KeyError, TypeError):
-        raise RemoteProtocolError("the answer is no list of members") from None
+        raise RemoteProtocolError("invalid response: expected a list of members") from None
     up = len(hosts) - len(down)
     return {
         "expected": len(hosts),
@@ -37,11 +39,11 @@ def older_fleet(nodes: Nodes) -> Document:
     }
 
 
-def _own(status: Document) -> Iterator[str]:
-    """Yield what is wrong with the node."""
+def _local_problems(status: Document) -> Iterator[str]:
+    """Yield the node's own problems."""
     if not status.get("ready"):
-        yield f"this host takes no writes: {status.get('not_ready') or 'it is learning the value, or stopping'}"
-    for name, what in (("journal", "disk takes no writes"), ("value_file", "value file is old")):
+        yield f"this host rejects writes: {status.get('not_ready') or 'it is starting or stopping'}"
+    for name, what in (("journal", "disk is not writable"), ("value_file", "value file is stale")):
         if why := (status.get(name) or {}).get("trouble"):
             yield f"the {what}: {why}"
 
@@ -51,7 +53,7 @@ def _problem(text: str, *, here: bool = False) -> Document:
 
 
 def _newest(nodes: Nodes) -> Document:
-    """Return the state of the node after a moment."""
+    """Return the node's state, after waiting briefly for a concurrent write."""
     now = nodes.whole()
     later = nodes.read(f"/v1/value?wait={SPREAD_TIME_S}", SPREAD_TIME_S, now.tag)
     return now.document if later.status == 304 else document_of(later)

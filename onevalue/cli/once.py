@@ -1,6 +1,6 @@
-"""The verb `once`: run a command on exactly one host of the fleet.
+"""The `once` subcommand: run a command on exactly one host of the fleet.
 
-`client/task_attempt.py` decides, and `task_player.py` carries out its steps.
+`client/task_attempt.py` makes the decisions, and `task_runner.py` performs the I/O.
 """
 
 import argparse
@@ -22,7 +22,7 @@ from onevalue.common.errors import ClientError
 from onevalue.common.voters import TASK_KEEP_MAX_S
 
 PRIVILEGE_WRAPPERS = ("sudo", "doas")
-"""Refused as task names: the rest of the line would run without its privileges."""
+"""Rejected as task names: the rest of the command would run without their privileges."""
 
 WRAPPERS = (
     *("sh", "bash", "dash", "zsh", "python", "python3", "node", "ruby", "perl", "php", "java"),
@@ -36,30 +36,32 @@ def add_once_options(parser: argparse.ArgumentParser) -> None:
     forms = ("[options] NAME COMMAND...", "--list", "--forget NAME", "--forget PATTERN --older-than TIME")
     parser.usage = "\n       ".join(f"%(prog)s {form}" for form in forms)
     parser.description = f"""\
-Run COMMAND on exactly one host of the fleet. All hosts may call this at the same moment: one runs COMMAND, the others
-wait for its end. All of them end with its exit status.
+Run COMMAND on exactly one host of the fleet. All hosts may call this concurrently: one runs COMMAND, and the others
+wait for it to finish. All of them exit with its status.
 
   onevalue once migrate-v7 ./migrate.sh && ./start.sh
-  onevalue once --again migrate-v7 ./migrate.sh     once more, after it has failed or its host has died
+  onevalue once --again migrate-v7 ./migrate.sh     retry after it has failed or its host has died
   onevalue once --list                              who ran what, when, and how it ended
   onevalue once --keep 7d backup-$(date +%F) ./backup.sh
                                                     from cron: a name per run, forgotten after a week
   onevalue once --forget 'backup-*' --older-than 30d
 
-What was done stays done: a later call with the same NAME runs nothing. The nodes need --task-voters.
+A completed task never runs again: a later call with the same NAME runs nothing. The nodes need --task-voters.
 
-Status {FAILED}: it is not known how the task has ended. Status {BUSY}: another host runs it (--no-wait)."""
+Status {FAILED}: the task's outcome is unknown. Status {BUSY}: another host is running it (--no-wait)."""
     parser.add_argument("task", nargs="?", metavar="NAME", help="name of the task, such as migrate-v7")
     parser.add_argument("command", nargs=argparse.REMAINDER, metavar="COMMAND", help="what to run, with its arguments")
-    parser.add_argument("--no-wait", action="store_true", help=f"if another host runs it, end now with status {BUSY}")
-    parser.add_argument("--again", action="store_true", help="run it once more if it has failed, or its host has died")
-    parser.add_argument("--list", action="store_true", help="show all tasks, the latest first")
-    parser.add_argument("--forget", metavar="NAME", help="take a task off the list. It may then run once more")
+    parser.add_argument(
+        "--no-wait", action="store_true", help=f"if another host is running it, exit with status {BUSY}"
+    )
+    parser.add_argument("--again", action="store_true", help="run it again if it has failed, or its host has died")
+    parser.add_argument("--list", action="store_true", help="list all tasks, newest first")
+    parser.add_argument("--forget", metavar="NAME", help="remove a task from the list, so that it can run again")
     parser.add_argument(
         "--keep",
         type=within(seconds, 1, TASK_KEEP_MAX_S),
         metavar="TIME",
-        help="forget the task this long after its end, such as 7d; it may then run again (default: never)",
+        help="forget the task this long after it ends, such as 7d; it may then run again (default: never)",
     )
     parser.add_argument(
         "--older-than",
@@ -71,23 +73,23 @@ Status {FAILED}: it is not known how the task has ended. Status {BUSY}: another 
 
 
 def once(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Run a command unless another host does or has, or show or change the list of tasks."""
+    """Run a command unless another host is running it or has run it; or list or forget tasks."""
     if sum(map(bool, (options.list, options.forget, options.task))) != 1:
-        raise UsageError("once: give a NAME and a COMMAND, or --list, or --forget NAME")
+        raise UsageError("once: expected a NAME and a COMMAND, or --list, or --forget NAME")
     if options.older_than is not None and not options.forget:
         raise UsageError("once: --older-than needs a pattern: onevalue once --forget 'backup-*' --older-than 30d")
     if options.keep is not None and not options.task:
         raise UsageError("once: --keep applies to a new task: onevalue once --keep 7d NAME COMMAND")
     nodes = nodes_of(options, writes=not options.list)
     if options.list:
-        answer = _list(nodes)
-        out.write(json_for(answer, out) if options.json else _table(answer))
+        response = _list(nodes)
+        out.write(json_for(response, out) if options.json else _table(response))
         return Exit.DONE
     if options.older_than is not None:
         return _forget_old(nodes, options.forget, options.older_than, out)
     if options.forget and "*" in options.forget:
         raise UsageError(f"once: a pattern needs an age: onevalue once --forget '{options.forget}' --older-than 30d")
-    turn = TaskAttempt(
+    attempt = TaskAttempt(
         options.forget or options.task,
         secrets.token_hex(6),
         time.monotonic,
@@ -98,8 +100,8 @@ def once(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         date=utc,
     )
     if options.forget:
-        return TaskRunner(nodes, [], err).play(turn.forget())
-    return TaskRunner(nodes, _command(options.task, options.command, err), err).run(turn)
+        return TaskRunner(nodes, [], err).play(attempt.forget())
+    return TaskRunner(nodes, _command(options.task, options.command, err), err).run(attempt)
 
 
 def _command(name: str, words: list[str], err: TextIO) -> list[str]:
@@ -107,11 +109,11 @@ def _command(name: str, words: list[str], err: TextIO) -> list[str]:
     command = words[1:] if words[:1] == ["--"] else words
     name_first = f"The name comes first: onevalue once NAME {name} ..."
     if not command:
-        raise UsageError(f"once: what is to run? onevalue once {name} COMMAND")
+        raise UsageError(f"once: the command is missing: onevalue once {name} COMMAND")
     if name in PRIVILEGE_WRAPPERS or (name in WRAPPERS and command[0].startswith("-")):
         raise UsageError(f"once: {name!r} would be the name of the task, not part of the command. {name_first}")
     if command[0].startswith("-"):
-        raise UsageError(f"once: options stand before the name: onevalue once {command[0]} {name} COMMAND")
+        raise UsageError(f"once: options must come before the name: onevalue once {command[0]} {name} COMMAND")
     if name in WRAPPERS:
         err.write(f"onevalue: warning: {name!r} is the name of the task, not part of the command. {name_first}\n")
     if (missing := why_missing(command[0])) is not None:
@@ -127,26 +129,26 @@ def _list(nodes: Nodes) -> Document:
 
 
 def _forget_old(nodes: Nodes, pattern: str, age_s: float, out: TextIO) -> int:
-    """Forget the matching tasks that have been over for this long, and print their names."""
+    """Forget the matching tasks that ended at least `age_s` ago, and print their names."""
     now = time.time()
     for task in _list(nodes)["tasks"]:
-        least_s = age_s if task["status"] is not None else max(age_s, 2 * SILENCE_MAX_S)  # it may still run
+        least_s = age_s if task["status"] is not None else max(age_s, 2 * SILENCE_MAX_S)  # it may still be running
         if fnmatchcase(task["name"], pattern) and now - task["heard"] >= least_s:
             document_of(nodes.ask(ROUTE, {"do": "forget", "name": task["name"], "over": task["run"]}))
             out.write(f"{cell(task['name'])}\n")
     return Exit.DONE
 
 
-def _table(answer: Document) -> str:
-    """Return a line for each task."""
+def _table(response: Document) -> str:
+    """Format the task list as a table."""
     rows = []
-    for task in answer["tasks"]:
+    for task in response["tasks"]:
         status = task["status"]
         took, silent_s = task["heard"] - task["began"], time.time() - task["heard"]
         ended = f"status {status} after {span(took)}" if status else f"done after {span(took)}"
-        lives = f"not ended, heard of {span(max(0.0, silent_s))} ago"
+        running = f"not ended, last heartbeat {span(max(0.0, silent_s))} ago"
         kept = f", kept for {span(task['keep'])}" if task.get("keep") else ""
-        outcome = f"{lives if status is None else ended}{kept}"
+        outcome = f"{running if status is None else ended}{kept}"
         rows.append((cell(task["name"]), cell(task["host"]), utc(task["began"]), outcome))
     return table(("TASK", "HOST", "BEGAN", "ENDED"), rows) if rows else "no host has run a task\n"
 

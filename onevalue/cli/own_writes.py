@@ -1,7 +1,7 @@
-"""Run a program once for each write of a fleet: `onevalue watch --own-writes`, the same on every host.
+"""Run a program once per write across the fleet, with `onevalue watch --own-writes` on every host.
 
-Each node's history has all writes that its own clients have made. So nobody has to agree who tells what. `OwnWrites`
-finds those that are new, and `Cursor` keeps the last one that was told in a file, for the next start.
+Each host handles the writes that its own node accepted, all of which are in its history, so no coordination is needed.
+`OwnWrites` finds new ones, and `Cursor` persists the last one handled.
 """
 
 import json
@@ -28,29 +28,29 @@ from onevalue.document.values import Value, is_same
 from onevalue.store.state import State
 
 LIMIT_MIN = 8
-"""Newest entries of the history that are read at first. If all of them are new, more are read."""
+"""History entries to fetch at first. More are fetched if all of them are new."""
 
 SEEN_MAX = 2 * LIMIT_MAX
-"""Writes that are remembered as seen. The history of a node has at most half as many."""
+"""Writes remembered as seen: twice the largest history."""
 
 LINE_SHOWN_MAX = 200
-"""Characters of a line in ONEVALUE_CHANGES."""
+"""Maximum length of a line in ONEVALUE_CHANGES."""
 
-DECIDED_LOOKS_MAX = 20
+DECIDED_POLLS_MAX = 20
 DECIDED_PAUSE_S = 0.05
-"""Looks for a write that voters have decided, and the pause between them: it is heard before the history has it."""
+"""Polling for a strict write, whose event can arrive before its history entry."""
 
 Key = tuple[str, float]
-"""Tag and time of a write. After a reset of the cluster, another write may get the same tag."""
+"""Tag and time of a write. The tag alone can repeat after a cluster reset."""
 
 
 @dataclass(frozen=True)
 class LocalWrite:
-    """A write that a client has made at this node.
+    """A write that this node accepted.
 
     Attributes:
-        reading: the state that it made.
-        before: the newest state before it that the node knows; None if there is none.
+        reading: the resulting state.
+        before: the newest known earlier state, or None.
     """
 
     reading: Reading
@@ -58,7 +58,7 @@ class LocalWrite:
 
     @property
     def changes_nothing(self) -> bool:
-        """Whether the value was the same before. If the node has missed a write in between, nobody knows."""
+        """Whether the write left the value unchanged. False if the node missed a write in between."""
         state, before = self.reading.state, self.before
         if before is None or self.reading.document.get("changes"):
             return False
@@ -66,28 +66,28 @@ class LocalWrite:
 
     @property
     def document(self) -> dict[str, object]:
-        """The write for programs, with the parts that it changed."""
-        old, new = self._sides()
+        """The write and its changed keys, as the program's JSON input."""
+        old, new = self._old_and_new()
         changed = [((), {"new": new})] if self.before is None else differences(old, new, in_lists=False)
-        parts = [{"path": path_text(path), **sides} for path, sides in changed]
+        keys = [{"path": path_text(path), **sides} for path, sides in changed]
         facts = {"generation": self.reading.generation, "tag": self.reading.tag}
         state = self.reading.state
         facts |= {"origin": state.origin, "time": state.time, "author": state.author, "message": state.message}
-        return {**facts, "changes": parts, "value": new}
+        return {**facts, "changes": keys, "value": new}
 
     @property
     def lines(self) -> str:
-        """The same parts for people, one on a line: `.checkout: true -> false`."""
+        """The changed keys as text, one per line: `.checkout: true -> false`."""
         state, before, others = self.reading.state, self.before, others_in(self.reading)
         if before is not None and others:
-            old, new = self._sides()
-            # If this write seems to have changed nothing else, what the node knows is better than nothing.
+            old, new = self._old_and_new()
+            # If excluding other hosts' changes leaves nothing, show the full difference instead.
             before = State(before.generation, old) if not is_same(old, new) else before
         found = changes_by(state, before, others)
         return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in found)
 
-    def _sides(self) -> tuple[Value, Value]:
-        """Return the values before and after, without what others have changed in between. Their nodes tell that."""
+    def _old_and_new(self) -> tuple[Value, Value]:
+        """Return the old and new values, excluding other hosts' changes, which those hosts report."""
         new = self.reading.state.newest
         old = None if self.before is None else self.before.newest
         for path in others_in(self.reading):
@@ -96,13 +96,13 @@ class LocalWrite:
 
 
 class Cursor:
-    """The file that keeps which write was told last.
+    """The file that records the last write handled.
 
     Attributes:
-        last: that write; None if there is no file yet.
+        last: that write, or None if the file does not exist yet.
 
     Raises:
-        UsageError: the file has something else in it.
+        UsageError: the file has other content.
     """
 
     def __init__(self, path: Path) -> None:
@@ -110,7 +110,7 @@ class Cursor:
         self.last = _key_in(path)
 
     def save(self, key: Key) -> None:
-        """Replace the file. It is whole at every moment, also after a power cut. Raise OSError if that fails."""
+        """Replace the file atomically and durably. Raise OSError on failure."""
         new = self._path.with_name(f"{self._path.name}.new")
         with new.open("w") as file:
             json.dump({"tag": key[0], "time": key[1]}, file)
@@ -128,39 +128,39 @@ def _key_in(path: Path) -> Key | None:
         match json.loads(data):
             case {"tag": str(tag), "time": int() | float() as written}:
                 return tag, written
-    what = f"--own-writes {path}: this file was not made by `onevalue watch`, or is damaged"
-    raise UsageError(f"{what}. Name another one, or remove it to begin with the next write")
+    what = f"--own-writes {path}: this file was not created by `onevalue watch`, or is damaged"
+    raise UsageError(f"{what}. Choose another file, or remove it to start from the next write")
 
 
 class OwnWrites:
-    """Finds the writes that clients have made at a node, and that were not told yet.
+    """Finds the writes that a node accepted and that have not been handled yet.
 
     Args:
-        nodes: this one node.
-        told: what was told last. At the first start, all that is there counts as told.
-        tell: gets a sentence at the first start.
+        nodes: a client for that node only.
+        cursor: the last write handled. On the first start, all existing writes count as handled.
+        log: receives a notice on the first start.
     """
 
-    def __init__(self, nodes: Nodes, told: Cursor, tell: Callable[[str], None]) -> None:
+    def __init__(self, nodes: Nodes, cursor: Cursor, log: Callable[[str], None]) -> None:
         self._nodes = nodes
-        self._told = told
-        self._tell = tell
+        self._cursor = cursor
+        self._log = log
         self._seen: dict[Key, None] = {}
         self._begun = False
-        self._heard: Reading | None = None
+        self._received: Reading | None = None
 
-    def find(self, heard: Reading) -> Sequence[LocalWrite]:
-        """Return the new ones, the oldest first. `heard` is the newest state that the node has sent.
+    def find(self, received: Reading) -> Sequence[LocalWrite]:
+        """Return the new writes, oldest first. `received` is the newest state that the node has sent.
 
         Raises:
-            ClientError: the node does not answer, or refuses.
-            OSError: the file cannot be made.
+            ClientError: the node is unreachable, or rejected the request.
+            OSError: the cursor file cannot be created.
         """
-        name, is_new, self._heard = heard.document.get("node"), heard != self._heard, heard
+        name, is_new, self._received = received.document.get("node"), received != self._received, received
         entries = self._newest() if self._begun else self._begin()
-        if is_new and _is_decided(heard, name):
-            for _ in range(DECIDED_LOOKS_MAX):
-                if _key(heard) in self._seen or heard in entries:
+        if is_new and _is_decided(received, name):
+            for _ in range(DECIDED_POLLS_MAX):
+                if _key(received) in self._seen or received in entries:
                     break
                 time.sleep(DECIDED_PAUSE_S)
                 entries = self._newest()
@@ -171,30 +171,30 @@ class OwnWrites:
             elif _key(each) not in self._seen:
                 older = (other.state for other in entries[at + 1 :] if other.generation < each.generation)
                 found.append(LocalWrite(each, next(older, None)))
-        self._see(others)
+        self._mark_seen(others)
         return found[::-1]
 
-    def told(self, news: LocalWrite) -> None:
-        """Do not find this one again. Raise OSError if the file cannot be written."""
-        self._see([news.reading])
-        self._told.save(_key(news.reading))
+    def mark_handled(self, write: LocalWrite) -> None:
+        """Record a write as handled. Raise OSError if the cursor file cannot be written."""
+        self._mark_seen([write.reading])
+        self._cursor.save(_key(write.reading))
 
     def _begin(self) -> Sequence[Reading]:
         entries = self._read(LIMIT_MAX)
-        keys, last = [_key(each) for each in entries], self._told.last
+        keys, last = [_key(each) for each in entries], self._cursor.last
         if last is None:
-            self._told.save(keys[0] if keys else ("", 0.0))
-            self._see(entries)
-            self._tell(f"the next write at {self._nodes.urls[0]} is the first one to be told")
+            self._cursor.save(keys[0] if keys else ("", 0.0))
+            self._mark_seen(entries)
+            self._log(f"starting with the next write at {self._nodes.urls[0]}")
         elif last in keys:
-            self._see(entries[keys.index(last) :])
-        else:  # the history is shorter, or another one
-            self._see([each for each in entries if each.state.time <= last[1]])
+            self._mark_seen(entries[keys.index(last) :])
+        else:  # the history was truncated or replaced
+            self._mark_seen([each for each in entries if each.state.time <= last[1]])
         self._begun = True
         return entries
 
     def _newest(self) -> Sequence[Reading]:
-        """Return the newest entries, back to one that was seen."""
+        """Return the newest entries, back to one that was already seen."""
         limit = LIMIT_MIN
         while True:
             entries = self._read(limit)
@@ -206,8 +206,8 @@ class OwnWrites:
         entries = entries_in(document_of(self._nodes.read(f"/v1/history?limit={limit}")))
         return [each for each in entries if each.document.get("source") != "copy"]
 
-    def _see(self, entries: Sequence[Reading]) -> None:
-        """Remember these, which stand in the order of the history: the newest first."""
+    def _mark_seen(self, entries: Sequence[Reading]) -> None:
+        """Remember entries as seen. They must be in history order, newest first."""
         self._seen.update((_key(each), None) for each in reversed(entries))
         while len(self._seen) > SEEN_MAX:
             del self._seen[next(iter(self._seen))]
@@ -218,36 +218,36 @@ def _key(reading: Reading) -> Key:
 
 
 def _is_decided(reading: Reading, name: object) -> bool:
-    """Return whether voters have decided a write of this node. It may have come to the history by any way."""
+    """Return whether this is a strict write by the node `name`. Its history entry may have any source."""
     return reading.state.is_strict and reading.state.origin == name
 
 
 class WriteNotifier:
-    """Runs the program for one new write after the other. A signal ends that, but not in the middle of a run.
+    """Runs the program for each new write in turn. A signal stops it, but only between runs.
 
     Args:
-        program: runs for each write.
-        writes: finds them.
-        tell: gets a sentence when something fails. It is tried again at the next call of `go_on`.
-        all_writes: also run it for writes that changed nothing.
+        program: the program to run.
+        writes: finds the writes.
+        log: receives failures. The failed step is retried at the next `catch_up`.
+        all_writes: also run for writes that changed nothing.
     """
 
     def __init__(
-        self, program: Program, writes: OwnWrites, tell: Callable[[str], None], *, all_writes: bool = False
+        self, program: Program, writes: OwnWrites, log: Callable[[str], None], *, all_writes: bool = False
     ) -> None:
         self._program = program
         self._writes = writes
-        self._tell = tell
+        self._log = log
         self._all_writes = all_writes
         self._waiting: list[LocalWrite] = []
-        self._runs = self._ended = False
+        self._running = self._ended = False
 
-    def go_on(self, heard: Reading) -> None:
-        """Run the program for all that is new. `heard` is the newest state that the node has sent."""
-        while self._waiting or self._find(heard):
-            self._runs = True
-            done = self._is_told(self._waiting[0])
-            self._runs = False
+    def catch_up(self, received: Reading) -> None:
+        """Run the program for all new writes. `received` is the newest state that the node has sent."""
+        while self._waiting or self._find(received):
+            self._running = True
+            done = self._handle(self._waiting[0])
+            self._running = False
             if self._ended:
                 signal.alarm(0)
                 raise EndedError
@@ -256,40 +256,40 @@ class WriteNotifier:
             self._waiting.pop(0)
 
     def end(self, *_: object) -> None:
-        """End at once, or after the present run. This is a signal handler."""
+        """Signal handler: stop now, or after the current run."""
         self._ended = True
-        if not self._runs:
+        if not self._running:
             raise EndedError
         signal.alarm(STOP_TIME_MAX_S)
 
     def kill(self, *_: object) -> None:
-        """Kill the present run. This is a signal handler."""
+        """Signal handler: kill the current run."""
         self._program.kill()
 
-    def _find(self, heard: Reading) -> bool:
+    def _find(self, received: Reading) -> bool:
         try:
-            self._waiting += self._writes.find(heard)
+            self._waiting += self._writes.find(received)
         except ClientError as error:
             if error.status is not None and error.status < 500:
                 raise
-            self._tell(f"the history cannot be read, trying again: {error}")
+            self._log(f"cannot read the history, retrying: {error}")
             self._program.progress.end(ok=False)
         else:
             self._program.progress.end(ok=True)
         return bool(self._waiting)
 
-    def _is_told(self, news: LocalWrite) -> bool:
-        """Run the program for a write, unless it changed nothing. Return False if that is to be done again."""
-        if self._all_writes or not news.changes_nothing:
-            text = json_text(news.reading.state.newest)
-            variables = {**environment(news.reading, text), "ONEVALUE_CHANGES": news.lines}
-            if why := self._program.run(json_text(news.document), variables):
-                self._tell(f"{why}, with {news.reading.tag}, trying again")
+    def _handle(self, write: LocalWrite) -> bool:
+        """Run the program for a write, unless it changed nothing. Return False if it must be retried."""
+        if self._all_writes or not write.changes_nothing:
+            text = json_text(write.reading.state.newest)
+            variables = {**environment(write.reading, text), "ONEVALUE_CHANGES": write.lines}
+            if why := self._program.run(json_text(write.document), variables):
+                self._log(f"{why} (state {write.reading.tag}), retrying")
                 return False
         try:
-            self._writes.told(news)
-        except OSError as error:  # to end now would tell this write again at each start
-            self._tell(f"{error.filename}: {error.strerror}. After a restart, {news.reading.tag} is told again")
+            self._writes.mark_handled(write)
+        except OSError as error:  # exiting would repeat this write at every start
+            self._log(f"{error.filename}: {error.strerror}. A restart will repeat {write.reading.tag}")
         return True
 
 
@@ -297,40 +297,40 @@ def tell_own_writes(
     nodes: Nodes,
     program: Program,
     path: Path,
-    tell: Callable[[str], None],
+    log: Callable[[str], None],
     connected: Callable[[str], None],
     *,
     all_writes: bool,
 ) -> None:
-    """Run the program for each write that clients make at this node, until a signal comes.
+    """Run the program for each write that this node accepts, until a signal arrives.
 
     Raises:
-        UsageError: there are several nodes, or the file is of somebody else.
-        ClientError: the node refuses.
+        UsageError: several nodes are configured, or the file is not a cursor file.
+        ClientError: the node rejected the request.
     """
     if len(nodes.urls) > 1:
-        raise UsageError("--own-writes is about one node, and these are several. Name that of this host with --url")
-    teller, following = (
-        WriteNotifier(program, OwnWrites(nodes, Cursor(path), tell), tell, all_writes=all_writes),
+        raise UsageError("--own-writes needs exactly one node. Specify this host's node with --url")
+    notifier, follower = (
+        WriteNotifier(program, OwnWrites(nodes, Cursor(path), log), log, all_writes=all_writes),
         StateFollower(),
     )
     lost = False
     with (
         suppress(EndedError),
-        handling({**dict.fromkeys(stop_signals(), teller.end), signal.SIGALRM: teller.kill}),
+        handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}),
     ):
-        for event in hear(nodes, following, secrets.SystemRandom(), time.sleep):
+        for event in hear(nodes, follower, secrets.SystemRandom(), time.sleep):
             match event:
                 case Disconnected():
                     if event.refusal:
                         raise event.refusal
                     if not lost:
-                        tell(f"{event.url} is not heard, trying again and again: {event.reason}")
+                        log(f"no connection to {event.url}, retrying: {event.reason}")
                     lost = True
-                case Received():  # also a heartbeat: what has failed is tried again
+                case Received():  # including heartbeats, which trigger retries
                     if lost:
-                        tell(f"{event.url} is heard")
+                        log(f"connected to {event.url}")
                     lost = False
                     connected(event.url)
-                    if following.reading is not None:
-                        teller.go_on(following.reading)
+                    if follower.reading is not None:
+                        notifier.catch_up(follower.reading)

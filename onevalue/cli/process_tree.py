@@ -22,10 +22,10 @@ SHELL = "/bin/sh"
 PROC = Path("/proc")
 
 POLL_INTERVAL_S = 0.02
-"""Pause between two checks for a signal, or for the end of the command."""
+"""Interval between checks for a signal or for the command's exit."""
 
 SCAN_INTERVAL_S = 0.2
-"""The same while only descendants are left, as each check lists all processes."""
+"""A longer interval while only descendants remain, because each check lists all processes."""
 
 GROUP_DELAY_MAX_S = 0.2
 """How long the sentinel may take to die of a signal that was sent to the whole process group."""
@@ -85,7 +85,7 @@ class ProcessTree:
 
     @contextmanager
     def _exclusive(self) -> Iterator[None]:
-        """Have signal handlers only queue their signal: Popen's methods are not reentrant."""
+        """Make signal handlers only queue their signal, because Popen's methods are not reentrant."""
         self._busy = True
         try:
             yield
@@ -93,7 +93,7 @@ class ProcessTree:
             self._busy = False
 
     def wait(self, seconds: float) -> int | None:
-        """Return the command's exit status, or minus the signal that killed it; None if it runs longer than this."""
+        """Wait up to `seconds`. Return the exit status (negative for a signal), or None if it is still running."""
         with self._exclusive():
             return self._wait(seconds)
 
@@ -118,7 +118,7 @@ class ProcessTree:
                 time.sleep(SCAN_INTERVAL_S)
 
     def close(self) -> None:
-        """Stop the sentinel, and adopt no more orphans."""
+        """Stop the sentinel, and stop adopting orphans."""
         self._busy = True
         self._stop_sentinel()
         if self._adopts:
@@ -179,7 +179,7 @@ class ProcessTree:
 
 
 def process_table() -> Mapping[int, Entry]:
-    """Return all processes by id; none on Windows."""
+    """Return all processes by PID. The table is empty on Windows."""
     table = {}
     if (PROC / "self" / "stat").exists():
         for path in PROC.glob("[0-9]*"):
@@ -210,7 +210,7 @@ def _shares_session(pid: int) -> bool:
 
 
 def _spawn(command: Sequence[str]) -> "subprocess.Popen[bytes]":
-    """Start a command with all inherited descriptors. Like execvp, give a script without `#!` to the shell."""
+    """Start a command with all inherited descriptors. Like execvp, run a script without `#!` in the shell."""
     try:
         return subprocess.Popen(command, close_fds=False)  # noqa: S603  # the user names the program
     except OSError as error:
@@ -220,7 +220,7 @@ def _spawn(command: Sequence[str]) -> "subprocess.Popen[bytes]":
 
 
 def _sentinel() -> "subprocess.Popen[bytes] | None":
-    """Start a process that exits at any signal to our process group, which `kill` does not reveal otherwise."""
+    """Start a process that exits on any signal to our process group, to distinguish those from direct signals."""
     with suppress(OSError):
         script = "trap exit HUP INT QUIT TERM USR1 USR2; read line"
         quiet = subprocess.DEVNULL
@@ -229,7 +229,7 @@ def _sentinel() -> "subprocess.Popen[bytes] | None":
 
 
 def _set_subreaper(*, on: bool) -> bool:
-    """Have Linux reparent orphaned descendants to this process, or stop that. Return whether it worked."""
+    """Turn Linux's reparenting of orphaned descendants to this process on or off. Return whether it worked."""
     with suppress(ImportError, OSError):
         import ctypes  # noqa: PLC0415  # not every build of Python has it
 

@@ -1,4 +1,4 @@
-"""Run a program that the user names for one state after the other, and end it when a signal comes."""
+"""Run a user's program once per state, and stop it on a signal."""
 
 import os
 import signal
@@ -14,28 +14,28 @@ from onevalue.common.escaping import escape_controls
 from onevalue.store.heartbeats import Progress
 
 STOP_TIME_MAX_S = 10
-"""Seconds that a run has to end after SIGTERM. Then it is killed."""
+"""Grace period between SIGTERM and SIGKILL."""
 
-GROUP_LOOK_INTERVAL_S = 0.05
-"""Pause between two looks whether all processes of a run have ended."""
+GROUP_POLL_INTERVAL_S = 0.05
+"""Interval between checks for whether all processes of a run have exited."""
 
 ENVIRONMENT_VALUE_MAX = 64 * 1024
-"""Largest value in ONEVALUE_VALUE, in bytes. Linux takes 128 KiB; larger values are on standard input only."""
+"""Maximum size of ONEVALUE_VALUE, in bytes (Linux allows 128 KiB). Larger values are only on standard input."""
 
 STATE_VARIABLES = (
     *("ONEVALUE_VALUE", "ONEVALUE_GENERATION", "ONEVALUE_TAG", "ONEVALUE_ORIGIN", "ONEVALUE_TIME"),
     *("ONEVALUE_AUTHOR", "ONEVALUE_MESSAGE", "ONEVALUE_CHANGES"),
 )
-"""Variables that a run gets."""
+"""Environment variables that describe the state to a run."""
 
 
 class EndedError(BaseException):
-    """A signal has ended the command."""
+    """A signal has stopped the command."""
 
 
 @contextmanager
 def handling(handlers: Mapping[signal.Signals, Callable[..., Any] | signal.Handlers]) -> Iterator[None]:
-    """Set these signal handlers, and restore the old ones at the end."""
+    """Install signal handlers for the duration of the context."""
     before = {number: signal.signal(number, handler) for number, handler in handlers.items()}
     try:
         yield
@@ -45,23 +45,23 @@ def handling(handlers: Mapping[signal.Signals, Callable[..., Any] | signal.Handl
 
 
 def not_ignored(*numbers: signal.Signals) -> list[signal.Signals]:
-    """Return the signals that may get a handler. One that the caller ignores, as nohup does, must stay ignored."""
+    """Filter out the signals that the parent ignores, as nohup does. Those must stay ignored."""
     return [number for number in numbers if signal.getsignal(number) != signal.SIG_IGN]
 
 
 def stop_signals() -> list[signal.Signals]:
-    """Return the signals that stop `watch --exec`. Its runs have a session of their own, and would be orphaned."""
+    """Return the signals that stop `watch --exec`. Unhandled, they would orphan a run, which has its own session."""
     return [signal.SIGTERM, signal.SIGINT, *not_ignored(signal.SIGHUP, signal.SIGQUIT)]
 
 
 class Program:
-    """A program that runs again and again, each time in a session of its own.
+    """A program that is run repeatedly, each time in its own session.
 
-    When a run is stopped, all processes that it started are stopped too. When a run ends by itself, they may live on.
+    Stopping a run also stops every process that it started. If a run exits by itself, those may live on.
 
     Args:
         command: the program and its arguments.
-        environ: environment of the program. Each run adds variables.
+        environ: the base environment, to which each run adds variables.
         progress: records each run.
 
     Attributes:
@@ -77,10 +77,7 @@ class Program:
         self._killed = False
 
     def run(self, text: str, variables: Mapping[str, str]) -> str | None:
-        """Run the program with this text on standard input, and wait for its end.
-
-        Return why it failed; None if it has not.
-        """
+        """Run the program with `text` on standard input. Return why it failed, or None on success."""
         self.progress.begin()
         why = self._run(text, variables)
         self.progress.end(ok=why is None)
@@ -93,16 +90,16 @@ class Program:
                 stdin=subprocess.PIPE,
                 env={**self._environ, **variables},
                 close_fds=False,  # only what the caller passed is inheritable
-                start_new_session=True,  # makes a process group, so that a signal reaches all processes of the run
+                start_new_session=True,  # a new process group, so that signals reach the whole run
             )
         except OSError as error:
             return why_not_begun(self._command[0], error)
         self._child = child
-        if self.told_to_end:  # `stop` was called while the program started
+        if self.told_to_end:  # `stop` was called during startup
             self._signal(signal.SIGTERM)
         child.communicate(text.encode() + b"\n")
-        while self.told_to_end and not self._killed and self._signal(0):  # other processes of the run are still there
-            time.sleep(GROUP_LOOK_INTERVAL_S)
+        while self.told_to_end and not self._killed and self._signal(0):  # other processes of the run remain
+            time.sleep(GROUP_POLL_INTERVAL_S)
         self._child = None
         return why_failed(self._command[0], child.returncode)
 
@@ -116,18 +113,18 @@ class Program:
         self._killed = self._signal(signal.SIGKILL)
 
     def _signal(self, number: int) -> bool:
-        """Send a signal to all processes of the run; 0 sends none. Return False if there are no processes."""
+        """Signal the run's process group (0 only probes it). Return False if it has no processes."""
         if self._child is not None:
-            with suppress(ProcessLookupError, PermissionError):  # no permission: a process has changed its user
+            with suppress(ProcessLookupError, PermissionError):  # a process may have changed its user
                 os.killpg(self._child.pid, number)
                 return True
         return False
 
 
 def environment(reading: Reading, text: str) -> dict[str, str]:
-    """Return the variables that describe a state to a program. `text` is its value as JSON.
+    """Return the environment variables for a state. `text` is its value as JSON.
 
-    Programs put them into logs and chats, so control and bidirectional characters are escaped, as they are in `text`.
+    Programs pass them on to logs and chats, so control and bidirectional characters are escaped, as in `text`.
     """
     variables = {
         "ONEVALUE_GENERATION": str(reading.generation),
@@ -143,5 +140,5 @@ def environment(reading: Reading, text: str) -> dict[str, str]:
 
 
 def inherited() -> dict[str, str]:
-    """Return this process's environment without the token, and without the state of a `watch` that runs this one."""
+    """Return our environment without the token, and without the state variables of an enclosing `watch`."""
     return {name: value for name, value in os.environ.items() if name not in {*STATE_VARIABLES, "ONEVALUE_TOKEN"}}

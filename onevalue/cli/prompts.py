@@ -1,4 +1,4 @@
-"""Questions to the user at a terminal."""
+"""Interactive prompts."""
 
 import sys
 from typing import TextIO
@@ -7,16 +7,16 @@ from onevalue.cli.subcommand import CommandError
 
 
 def ask(question: str, err: TextIO) -> str:
-    """Ask, and return the first letter of the answer, in lower case; "" for an empty line.
+    """Prompt the user, and return the reply's first letter in lower case, or "" for an empty line.
 
-    Questions go to standard error, because standard output has the result.
+    The prompt goes to stderr, because stdout is for the result.
 
     Raises:
-        CommandError: nobody answers.
+        CommandError: standard input is closed.
     """
     err.write(f"{question} ")
     err.flush()
     answer = sys.stdin.readline()
     if not answer:
-        raise CommandError("nobody has answered. Nothing was written")
+        raise CommandError("no reply on standard input. Nothing was written")
     return answer.strip()[:1].lower()

@@ -1,4 +1,4 @@
-"""The verb `set`: write the value, or some of its keys."""
+"""The `set` subcommand: write the value, or some of its keys."""
 
 import argparse
 from collections.abc import Sequence
@@ -38,32 +38,32 @@ def add_set_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `set`."""
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
-Write the value, or some parts of it, and print the tag of the new state when the node has it on its disk. On a
-terminal, print how many hosts have it, and what was there before.
+Write the value, or some of its keys, and print the new state's tag once the node has stored it on disk. On a
+terminal, show what changed and how many hosts are in sync.
 
-  onevalue set 43 -m "INC-412"       VALUE is JSON: a number; -m says why, for `onevalue history`
+  onevalue set 43 -m "INC-412"       VALUE is JSON: a number; -m records a reason in `onevalue history`
   onevalue set '{"color": "blue"}'   an object, a list, true, false or null
-  onevalue set --string v1.2         a text; the same as '"v1.2"'
-  onevalue set @value.json           what is in a file; - reads standard input
-  onevalue set .percent=25 .a=true   only these parts; all others stay as they are
-  onevalue set .percent=null         remove this part
+  onevalue set --string v1.2         a string; the same as '"v1.2"'
+  onevalue set @value.json           the contents of a file; - reads standard input
+  onevalue set .percent=25 .a=true   change only these keys
+  onevalue set .percent=null         remove this key
   onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
-  onevalue set 44 --ack all          wait until all members that are alive have it on their disks
+  onevalue set 44 --ack all          wait until all alive members have stored it on disk
   onevalue set 44 --if-match TAG     only if nobody has written since you read TAG
 
-`onevalue edit` opens the value in your editor, and `onevalue undo` takes a write back."""
+`onevalue edit` opens the value in your editor, and `onevalue undo` reverts a write."""
     what = parser.add_mutually_exclusive_group()
     what.add_argument(
         "value",
         nargs="*",
         default=(),
         metavar="VALUE",
-        help="the value as JSON, @FILE for what is in a file, - for standard input; or parts as .PATH=VALUE",
+        help="the value as JSON, @FILE to read a file, - for standard input; or keys as .PATH=VALUE",
     )
-    what.add_argument("--string", metavar="TEXT", help="write this text")
+    what.add_argument("--string", metavar="TEXT", help="write this string")
     what.add_argument("--stdin", action="store_true", help="read JSON from standard input, as - does")
     what.add_argument(
-        "--from-history", type=tag_or_generation, metavar="TAG", help="write the value of an earlier state again"
+        "--from-history", type=tag_or_generation, metavar="TAG", help="restore the value of an earlier state"
     )
     add_message_option(parser)
     add_for_option(parser)
@@ -71,8 +71,8 @@ terminal, print how many hosts have it, and what was there before.
         "--ack",
         type=acks,
         metavar="N|majority|all",
-        help="wait until N members or all have the value on their disks; the node that you ask counts. majority is for"
-        " nodes that run with --cluster-size",
+        help="wait until this many members, including the contacted node, have stored the value on disk."
+        " majority needs nodes that run with --cluster-size",
     )
     parser.add_argument(
         "--ack-timeout",
@@ -81,34 +81,34 @@ terminal, print how many hosts have it, and what was there before.
         help=f"seconds to wait for --ack, at most {ACK_TIMEOUT_MAX_S:g} (default: {ACK_TIMEOUT_S:g})",
     )
     parser.add_argument(
-        "--if-match", type=tag_or_any, metavar="TAG", help="write only if the present state has this tag"
+        "--if-match", type=tag_or_any, metavar="TAG", help="write only if the current state has this tag"
     )
     parser.add_argument(
-        "--if-none-match", type=tag_or_any, metavar="TAG", help="write only if the present state has another tag"
+        "--if-none-match", type=tag_or_any, metavar="TAG", help="write only if the current state has a different tag"
     )
     parser.add_argument(
         "--force",
         action="store_true",
-        help="write even if the schema of the node refuses the value or, with --from-history, even if somebody else"
-        " writes at the same moment",
+        help="write even if the node's schema rejects the value or, with --from-history, even if someone else"
+        " writes concurrently",
     )
     add_node_options(parser)
 
 
 def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Write the value or parts of it, and print the tag of the new state."""
+    """Write the value or some keys, and print the tag of the new state."""
     if options.ack_timeout is not None and options.ack is None:
-        raise UsageError("--ack-timeout goes with --ack")
+        raise UsageError("--ack-timeout requires --ack")
     if not (options.value or options.stdin) and options.string is None and options.from_history is None:
-        raise UsageError("there is no value. Write JSON behind `set`, or @FILE for a file, or - for standard input")
+        raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
     nodes = nodes_of(options, writes=True)
     before: Reading | None = None
     assignments: list[Assignment] = []
     if any(map(is_assignment, options.value)):
         assignments = assignments_in(options.value, err)
-        write, before = _change_of_parts(nodes, assignments)
+        write, before = _patch_write(nodes, assignments)
     elif options.from_history is not None:
-        write, before = _return_to(nodes, options.from_history, force=options.force)
+        write, before = _restoring_write(nodes, options.from_history, force=options.force)
     else:
         value = _value_of(options, err)
         write = Write(value, value)
@@ -116,9 +116,9 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
             assignments, before = [Assignment((), value, number)], nodes.whole()
             reject_mistakes(assignments, before.value)
         elif out.isatty() and not options.json:
-            before = nodes.whole()  # only a terminal shows what was there
+            before = nodes.whole()  # only a terminal shows the previous value
         elif plain_flags(value):
-            with suppress(ClientError, RemoteProtocolError):  # a caution is not worth a write
+            with suppress(ClientError, RemoteProtocolError):  # a warning must not block the write
                 before = nodes.whole()
     write = replace(
         write,
@@ -128,7 +128,7 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         for_s=options.for_s,
         ack=options.ack,
         ack_s=options.ack_timeout or ACK_TIMEOUT_S,
-        force=options.force or options.from_history is not None,  # a way back must work, as with `undo`
+        force=options.force or options.from_history is not None,  # like `undo`, bypass the schema
     )
     if before is not None:
         confirm_rollout_end(write, before, err)
@@ -136,35 +136,35 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if before is not None:
         missed = tell_missed(assignments, before.value, err)
         others = [each for each in assignments if each not in missed]
-        new_parts = not out.isatty() or options.json  # else it shows all that has changed
+        new_parts = not out.isatty() or options.json  # a terminal already shows the diff
         err.writelines(
             f"onevalue: written, and {each}\n" for each in mistakes_in(others, before.value, new_parts=new_parts)
         )
     return Exit.DONE
 
 
-def _change_of_parts(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write, Reading]:
-    """Return the write that carries out assignments such as `.percent=25`, and the present state."""
+def _patch_write(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write, Reading]:
+    """Return the write for assignments such as `.percent=25`, and the current state."""
     before = nodes.whole()
     reject_mistakes(assignments, before.value)
     patch = patch_of(assignments, before.value)
     return Write(patch, patched(before.value, patch), method="PATCH"), before
 
 
-def _return_to(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
-    """Return the write that brings the value of an earlier state back, and the present state."""
+def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
+    """Return the write that restores an earlier value, and the current state."""
     before = nodes.whole()
     write = replacement(past(nodes, wanted).value, before)
     return replace(write, if_match=None) if force else write, before
 
 
 def _value_of(options: argparse.Namespace, err: TextIO) -> Value:
-    """Return the value to write. `err` hears of a number that loses digits."""
+    """Return the value to write. Warnings about numbers that lose digits go to `err`."""
     if options.string is not None:
         try:
             options.string.encode()
         except UnicodeEncodeError:  # Python turns invalid bytes of the command line into surrogates
-            raise UsageError("the value is no UTF-8") from None
+            raise UsageError("the value is not valid UTF-8") from None
         return str(options.string)
     if options.stdin or options.value == [STANDARD_INPUT]:
         return typed_value(FILE_MARK + STANDARD_INPUT, err=err)

@@ -1,4 +1,4 @@
-"""Read what users name as the source of a value: a file, or `-` for standard input."""
+"""Read a value from a file, or from standard input (`-`)."""
 
 import sys
 from typing import TextIO
@@ -11,27 +11,27 @@ from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 STANDARD_INPUT = "-"
 
 SOURCE_SIZE_MAX = 16 * VALUE_SIZE_MAX
-"""Bytes that are read of a source. Only the value in it is sent, so indentation has more room here than in HTTP."""
+"""Bytes read from a source. Only the compact value is sent, so this leaves more room for indentation than HTTP does."""
 
 
 def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err: TextIO | None = None) -> Value:
-    """Return the value in a file, or on standard input.
+    """Read and parse a value.
 
     Args:
-        source: path of the file, or `-`.
-        size_max: bytes of canonical JSON that the value may have.
-        name: what messages call the text, if that is not the source.
-        err: hears of a number that loses digits.
+        source: a file path, or `-` for standard input.
+        size_max: maximum size of the value as canonical JSON, in bytes.
+        name: what to call the source in messages, if not its path.
+        err: receives warnings about numbers that lose digits.
 
     Raises:
-        RemoteProtocolError: there is no JSON, or too much. The message names the source, and the line of a mistake.
+        RemoteProtocolError: the JSON is invalid or too large. The message names the source and the line.
         OSError: the file cannot be read.
     """
     name = name or ("standard input" if source == STANDARD_INPUT else source)
     text = content_of(source, SOURCE_SIZE_MAX)
     if len(text) > SOURCE_SIZE_MAX:
-        bound = f"a value has at most {size_max} bytes of canonical JSON"
-        raise TooLargeError(f"{name} has more than {SOURCE_SIZE_MAX} bytes, and {bound}")
+        bound = f"a value is limited to {size_max} bytes of canonical JSON"
+        raise TooLargeError(f"{name} exceeds {SOURCE_SIZE_MAX} bytes, and {bound}")
     try:
         value = parse_value(text, size_max)
     except NoJsonError as error:
@@ -41,7 +41,7 @@ def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err:
 
 
 def tell_lost_digits(text: str, name: str, err: TextIO | None) -> None:
-    """Say in which line of a JSON text a version stands without its quotes, most likely."""
+    """Warn about a number that loses digits when parsed, such as 1.10, which is probably an unquoted version."""
     if err is None:
         return
     from onevalue.document.syntax_errors import lost_digits  # noqa: PLC0415  # `onevalue get` must start quickly
@@ -52,7 +52,7 @@ def tell_lost_digits(text: str, name: str, err: TextIO | None) -> None:
 
 
 def content_of(source: str, size_max: int) -> bytes:
-    """Return the bytes of a file or of standard input, and at most one more than `size_max` of them."""
+    """Read up to `size_max` + 1 bytes from a file or standard input."""
     if source == STANDARD_INPUT:
         return sys.stdin.buffer.read(size_max + 1)
     with path_in(source).open("rb") as file:

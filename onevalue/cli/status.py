@@ -1,7 +1,7 @@
-"""The verb `status`: six lines about the fleet and this node, or with `--all` a line for each thing.
+"""The `status` subcommand: a six-line summary of the fleet and this node, or every detail with `--all`.
 
-A pipe gets both, the six lines first: scripts look for lines of either kind. How the hosts are comes from `/v1/fleet`,
-all the rest from `/v1/status`.
+A pipe gets the summary followed by the details, because scripts look for lines of both. Fleet health comes from
+`/v1/fleet`, and the rest from `/v1/status`.
 """
 
 import argparse
@@ -21,41 +21,38 @@ from onevalue.document.paths import command_for, path_text
 from onevalue.store.stage import plain
 
 CHECK_TIME_S = 5.0
-"""Seconds for which `--check` waits until all hosts have the value: nobody should be woken by a host that is slow."""
+"""How long `--check` waits for all hosts to be in sync, so that a slow host does not page anyone."""
 
-LEFT_OFF_SHOWN_MAX = 3
-"""Switches that were left off and are named. The others are only counted."""
+STALE_SWITCHES_SHOWN_MAX = 3
+"""Stale switches to list. The rest are counted."""
 
 DEPARTED_SHOWN_MAX = 5
-"""Hosts that are named as down, and as having left. The others are only counted."""
+"""Hosts to list as down, and as having left. The rest are counted."""
 
 LABEL_WIDTH = 9
-"""Characters in front of the text of each line."""
 
-STANDS_SHOWN_MAX = 256
-"""Characters of the value that won a conflict. It may be the whole document."""
+WINNER_SHOWN_MAX = 256
+"""Characters shown of the value that won a conflict, which may be the whole document."""
 
 
 def add_status_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `status`."""
     parser.description = """\
-Show whether all is well, the value and who wrote it, which hosts have it, and what is open to others.
+Show the cluster's health, the value and its author, which hosts are in sync, and what is exposed.
 
-  onevalue status                    six lines; in a pipe, all that the node knows follows
-  onevalue status --all              all that the node knows about itself
-  onevalue status --check            one line for cron or monitoring: is all well?
+  onevalue status                    a summary; in a pipe, the details follow
+  onevalue status --all              every detail of this node
+  onevalue status --check            one line for cron or monitoring
 
-With --check, the exit status is 0 if all is well, 1 if this host is in trouble or its node does not answer, and 6 if
-only other hosts are in trouble, or a conflict is unresolved (see `onevalue dismiss --help`)."""
-    parser.add_argument("--all", action="store_true", help="show a line for each thing: disk, traffic, gossip, ...")
-    parser.add_argument(
-        "--check", action="store_true", help="print one line, and say by the exit status who is in trouble"
-    )
+With --check, the exit status is 0 if healthy, 1 if this host has a problem or its node does not respond, and 6 if
+only other hosts have problems, or a conflict is unresolved (see `onevalue dismiss --help`)."""
+    parser.add_argument("--all", action="store_true", help="show every detail: disk, traffic, gossip, ...")
+    parser.add_argument("--check", action="store_true", help="print one line, and report health in the exit status")
     add_node_options(parser)
 
 
 def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Show how the fleet and the node are."""
+    """Show the health of the fleet and the node."""
     nodes = nodes_of(options)
     document = document_of(nodes.read("/v1/status"))
     fleet = fleet_of(nodes, CHECK_TIME_S if options.check else SETTLE_TIME_S)
@@ -63,18 +60,18 @@ def status(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     if options.json:
         write_json(document, out)
     elif options.all:
-        out.write(_everything(document))
+        out.write(_details(document))
     elif options.check:
         out.write(f"{_health(fleet, out)}\n")
     else:
         lines = _summary(document, fleet, out)
         out.writelines(f"{styled(name.ljust(LABEL_WIDTH), Style.FAINT, out)}{text}\n" for name, text in lines.items())
         if not out.isatty():
-            out.write(_everything({name: fact for name, fact in document.items() if name not in lines}))
+            out.write(_details({name: fact for name, fact in document.items() if name not in lines}))
     return fleet.exit if options.check else Exit.DONE
 
 
-def _everything(document: Document) -> str:
+def _details(document: Document) -> str:
     shown = dict(document)
     state = shown.get("state")
     if isinstance(state, dict) and isinstance(when := state.get("time"), int | float):
@@ -83,32 +80,32 @@ def _everything(document: Document) -> str:
 
 
 def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
-    """Return the six lines, each by its name, and one more during a rollout, and if something can be mended."""
+    """Return the summary by label: six lines, plus any for remedies, rollouts, overrides and conflicts."""
     state = document.get("state")
     if not isinstance(state, dict):
-        raise RemoteProtocolError("the answer has no state")
+        raise RemoteProtocolError("invalid response: the state is missing")
     me = f"{cell(document.get('name'))}, version {cell(document.get('version'))}"
-    # This host first: while it is cut off, say, it cannot tell whether the others need anything.
+    # Prefer this host's remedies: if it is partitioned, for example, its view of the others is unreliable.
     first = [problem for problem in fleet.problems if problem.here and problem.remedy] or fleet.problems
     remedies = "; ".join(dict.fromkeys(problem.remedy for problem in first if problem.remedy))
     return {
         "health": _health(fleet, out),
-        **({"mend": remedies} if remedies else {}),
+        **({"fix" if out.isatty() else "mend": remedies} if remedies else {}),
         "value": _value(state, get_terminal_size().columns - LABEL_WIDTH if out.isatty() else CELL_SHOWN_MAX),
         "changed": _changed(document.get("changed") or state),
         **_rollout(document, fleet),
         **_temporary(document.get("temporary") or []),
-        **_below_each_other("lost", conflict_lines(document.get("lost") or [], time.time())),
-        **_left_off(document.get("left_off") or [], time.time()),
+        **_labelled("lost", conflict_lines(document.get("lost") or [], time.time())),
+        **_stale_switches(document.get("left_off") or [], time.time()),
         "hosts": _hosts(document, fleet),
         "node": f"{me}, up for {span(document.get('uptime_s'))}",
-        "open": _open(document.get("exposure") or []),
+        "open": _exposure(document.get("exposure") or []),
         **({"cluster": fleet.cluster} if fleet.cluster else {}),  # last, so that the other lines keep their positions
     }
 
 
 def _health(fleet: FleetReport, out: TextIO) -> str:
-    """Return whether all is well, and if not, why."""
+    """Return the overall health, with the problems if there are any."""
     if not fleet.problems:
         return styled("healthy", Style.GOOD, out)
     why = "; ".join(problem.text for problem in fleet.problems)
@@ -118,7 +115,7 @@ def _health(fleet: FleetReport, out: TextIO) -> str:
 
 
 def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
-    """Return the start of the value, or the size of one that the node leaves out."""
+    """Return the truncated value, or its size if the node omitted it."""
     return (
         shortened(json_text(plain(state["value"])), length_max)
         if "value" in state
@@ -127,10 +124,10 @@ def _value(state: Document, length_max: int = CELL_SHOWN_MAX) -> str:
 
 
 def _changed(state: Document) -> str:
-    """Return who changed the value when, and why."""
+    """Describe the last change: when, by whom and why."""
     when, author, message = (state.get(name) for name in ("time", "author", "message"))
     if not state.get("generation") or not isinstance(when, int | float):
-        return "never: this is the value of the start"
+        return "never: this is the initial value"
     node = cell(state.get("origin"))
     by = cell(author) if author else node
     where = "" if by == node or by.endswith(f"@{node}") else f" on {node}"
@@ -138,19 +135,19 @@ def _changed(state: Document) -> str:
 
 
 def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
-    """Return the line about the rollout that is under way; no line without one."""
+    """Return the line for a running rollout, if any."""
     on = (document.get("rollout") or {}).get("on")
     if not on:
         return {}
-    # Without an id, the last write is the stage. The line above has its message.
+    # Without an id, the stage is the last write, whose message is already on the line above.
     since = _changed(document["rollout"].get("started") or {**document["state"], "message": None})
-    back = "To take it back: onevalue rollout --back"
-    return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {back}"}
+    command = "To roll it back: onevalue rollout --back"
+    return {"rollout": f"on {len(on)} of {fleet.expected} hosts since {since}. {command}"}
 
 
 def _temporary(temporary: Sequence[Document]) -> dict[str, str]:
     lines = lines_of(temporary, time.time())
-    return _below_each_other("for now", lines)
+    return _labelled("for now", lines)
 
 
 def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
@@ -161,32 +158,32 @@ def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
         if not isinstance(when, int | float):
             continue
         path = tuple(map(str, each.get("names") or ()))
-        change, stands = _json_of(each, "value"), _json_of(each, "stands")
+        change, winner = _json_of(each, "value"), _json_of(each, "stands")
         what = change or ("its removal" if each.get("removed") else "a long value")
         by = each.get("by") or {}
-        told = f"{cell(path_text(path))}: {cell(what)} by {_who(each)} ({ago(now - when)}), as {_who(by)} changed it to"
+        summary = f"{cell(path_text(path))}: {cell(what)} by {_who(each)} ({ago(now - when)})"
         keys = each.get("restore", [each] if change or each.get("removed") else [])  # absent before 0.3.0
-        texts = {tuple(map(str, key.get("names") or ())): _json_of(key, "value") for key in keys}
-        back = command_for(texts, each.get("for_s", 0.0)) if texts else f"onevalue history {path_text(path)}"
-        stands = f"{stands[:STANDS_SHOWN_MAX]}..." if len(stands) > STANDS_SHOWN_MAX else stands or "nothing"
-        lines += [f"{told} {cell(stands)} at the same time.", f"To bring it back: {cell(back)}"]
+        values = {tuple(map(str, key.get("names") or ())): _json_of(key, "value") for key in keys}
+        command = command_for(values, each.get("for_s", 0.0)) if values else f"onevalue history {path_text(path)}"
+        winner = f"{winner[:WINNER_SHOWN_MAX]}..." if len(winner) > WINNER_SHOWN_MAX else winner or "nothing"
+        lines += [f"{summary}; {_who(by)} concurrently set it to {cell(winner)}.", f"To restore it: {cell(command)}"]
     return lines
 
 
-def _left_off(left_off: Sequence[Document], now: float) -> dict[str, str]:
-    """Return a line for each switch that somebody turned off some days ago, with the command that turns it on."""
+def _stale_switches(switches: Sequence[Document], now: float) -> dict[str, str]:
+    """Describe each stale switch, with the command that turns it back on."""
     lines = []
-    for each in left_off[:LEFT_OFF_SHOWN_MAX]:
+    for each in switches[:STALE_SWITCHES_SHOWN_MAX]:
         path, when, message = tuple(map(str, each.get("names") or ())), each.get("time"), each.get("message")
         if isinstance(when, int | float):
-            told = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(each)}"
+            summary = f"{cell(path_text(path))} since {utc(when)} ({ago(now - when)}) by {_who(each)}"
             why = f": {cell(message)}" if message else ""
-            lines.append(f"{told}{why}. To turn it on: {cell(command_for({path: 'true'}))}")
-    more = len(left_off) - LEFT_OFF_SHOWN_MAX
-    return _below_each_other("off", [*lines, f"and {more} more"] if more > 0 else lines)
+            lines.append(f"{summary}{why}. To turn it on: {cell(command_for({path: 'true'}))}")
+    more = len(switches) - STALE_SWITCHES_SHOWN_MAX
+    return _labelled("off", [*lines, f"and {more} more"] if more > 0 else lines)
 
 
-def _below_each_other(name: str, lines: Sequence[str]) -> dict[str, str]:
+def _labelled(name: str, lines: Sequence[str]) -> dict[str, str]:
     return {name: f"\n{' ' * LABEL_WIDTH}".join(lines)} if lines else {}
 
 
@@ -198,18 +195,18 @@ def _who(document: Document) -> str:
     """Return `ann on web-1`."""
     author, origin = document.get("author"), document.get("origin")
     where = f" on {cell(origin)}" if origin and not str(author).endswith(f"@{origin}") else ""
-    return f"{cell(author or 'somebody')}{where}"
+    return f"{cell(author or 'someone')}{where}"
 
 
 def _hosts(document: Document, fleet: FleetReport) -> str:
-    """Return how many hosts have the value, and which are down or have left since when."""
+    """Return how many hosts are in sync, and which are down or have left, and since when."""
     if fleet.expected > NAMED_MAX:
         headline = fleet.document.get("headline") or {}
         return cell(f"{headline.get('text')} {headline.get('more') or ''}".strip())
     know = "know of the rollout" if document.get("rollout") else "have the value"
-    told = f"{fleet.have} of {fleet.expected} {know}"
+    summary = f"{fleet.have} of {fleet.expected} {know}"
     if fleet.have is None:
-        told = f"{fleet.asked} up, {fleet.expected - fleet.asked} down; who has the value is not known"
+        summary = f"{fleet.asked} up, {fleet.expected - fleet.asked} down; sync status unknown"
     members = sorted(fleet.document.get("members", ()), key=lambda each: -(_departure_time(each) or 0))
     down = [
         f"{cell(each.get('name'))} is down{_since(each.get('since'))}"
@@ -221,7 +218,7 @@ def _hosts(document: Document, fleet: FleetReport) -> str:
         for each in members
         if each.get("condition") == "left" and (since := _departure_time(each)) is not None
     ]
-    return "; ".join([told, *_first_few(down, "down"), *_first_few(left, "left")])
+    return "; ".join([summary, *_first_few(down, "down"), *_first_few(left, "left")])
 
 
 def _departure_time(member: Document) -> float | None:
@@ -236,15 +233,15 @@ def _first_few(clauses: Sequence[str], condition: str) -> Sequence[str]:
 
 
 def _since(when: object) -> str:
-    """Return since when a host is down; "" if the node does not know."""
+    """Format the time at which a host went down, or return "" if it is unknown."""
     return f" since {utc(when)} ({ago(time.time() - when)})" if isinstance(when, int | float) else ""
 
 
-def _open(exposure: Sequence[str]) -> str:
-    """Return what others can do without a token or a key. `--all` has the whole sentences."""
+def _exposure(exposure: Sequence[str]) -> str:
+    """Summarize what is accessible without a token or a key. `--all` shows the full text."""
     short = "; ".join(cell(sentence).partition(": ")[0] for sentence in exposure)
-    advice = ". To close it: onevalue init" if any("onevalue init" in sentence for sentence in exposure) else ""
-    return (short or "nothing to strangers") + advice
+    advice = ". To secure it: onevalue init" if any("onevalue init" in sentence for sentence in exposure) else ""
+    return (short or "nothing without authentication") + advice
 
 
 STATUS = Subcommand(add_status_options, status)

@@ -1,7 +1,7 @@
-"""What the verbs of the command `onevalue` share: exit statuses, errors, types of options, and text for people.
+"""Shared code of the subcommands: exit statuses, errors, text formatting and argparse types.
 
-Text that other people chose is printed without control characters, so that it cannot steer the terminal. The types are
-for argparse: they raise ArgumentTypeError or ValueError for a value that no node would take.
+Untrusted text is printed with its control characters escaped, so that it cannot control the terminal. The argparse
+types raise ArgumentTypeError or ValueError for input that a node would reject.
 """
 
 import json
@@ -25,7 +25,7 @@ from onevalue.document.paths import PartError, Path, path_of
 _Number = TypeVar("_Number", int, float)
 
 CELL_SHOWN_MAX = 80
-"""Longest cell of a table, in characters."""
+"""Maximum length of a table cell, in characters."""
 
 
 class Exit(IntEnum):
@@ -42,22 +42,21 @@ class Exit(IntEnum):
 
 
 class UsageError(Exception):
-    """The command line is wrong in a way that argparse cannot see. No node was asked."""
+    """A usage error that argparse cannot detect. No request was sent."""
 
 
 class CommandError(Exception):
-    """The verb cannot do what it should. The message says why."""
+    """The subcommand failed. The message says why."""
 
 
 @dataclass(frozen=True)
 class Subcommand:
-    """One verb of the command, such as `get`.
+    """A subcommand, such as `get`.
 
     Attributes:
         add_options: adds the description and the options to a parser.
-        run: carries the verb out, with standard output and standard error, and returns the exit status. May raise
-            UsageError, CommandError, an OSError of standard output, and ClientError, RemoteProtocolError and
-            ConfigError of `onevalue.common.errors`.
+        run: takes the options, stdout and stderr, and returns the exit status. May raise UsageError, CommandError,
+            OSError (from stdout), ClientError, RemoteProtocolError and ConfigError.
     """
 
     add_options: Callable[[ArgumentParser], None]
@@ -68,17 +67,17 @@ class Subcommand:
 
 
 def json_text(value: object) -> str:
-    """Return a JSON value on one line. Control and direction characters stand as escapes."""
+    """Format a JSON value on one line, escaping control and bidirectional characters."""
     return escape_controls(json.dumps(value, ensure_ascii=False))
 
 
 def printable(text: str) -> str:
-    """Return a foreign text on one line, with codes for control and direction characters."""
+    """Make untrusted text safe to print on one line, by escaping control and bidirectional characters."""
     return escape_controls(text)
 
 
 def cell(value: object) -> str:
-    """Return a JSON value for a table: a text without quotes, null as a dash, an object as `name value, name value`."""
+    """Format a JSON value for a table: strings unquoted, null as a dash, objects as `name value, name value`."""
     match value:
         case None:
             text = "-"
@@ -98,12 +97,12 @@ def cell(value: object) -> str:
 
 
 def shortened(text: str, length_max: int = CELL_SHOWN_MAX) -> str:
-    """Return the text, cut to this many characters."""
+    """Truncate text to `length_max` characters, with an ellipsis."""
     return ellipsized(text, length_max)
 
 
 def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """Return a table whose columns are as wide as their widest cells. An empty `head` makes no line."""
+    """Format a table with aligned columns. An empty `head` omits the header line."""
     lines = [head, *rows] if head else rows
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     return "".join(
@@ -112,7 +111,7 @@ def table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def pairs(document: Mapping[str, object]) -> str:
-    """Return a table with a line for each field, each element of a list, and each object in an object."""
+    """Format an object as a two-column table, with a row per field, list element and nested object."""
     return table((), list(_rows("", document)))
 
 
@@ -130,7 +129,7 @@ def _rows(indent: str, document: Mapping[str, object]) -> Iterator[tuple[str, st
 
 
 def utc(seconds: float) -> str:
-    """Return seconds since 1970 as a date and time in UTC; a dash for 0, which means unknown."""
+    """Format a Unix time in UTC, or as a dash if it is 0 (unknown)."""
     if not 0 < seconds < 2**37:  # the year 6325
         return "-"
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
@@ -140,34 +139,34 @@ def utc(seconds: float) -> str:
 
 
 def seconds(text: str) -> float:
-    """Return a time of more than 0 seconds. It may have a unit: 10s, 2m."""
+    """Parse a positive duration, in seconds or with a unit: 10s, 2m."""
     try:
         number = float(in_units(text.strip(), SECONDS))
     except ValueError:
-        raise ArgumentTypeError(f"{text!r} is no time. Write it as 30s, 2m or 1h") from None
+        raise ArgumentTypeError(f"invalid duration {text!r}: expected a form such as 30s, 2m or 1h") from None
     if not 0 < number < math.inf:
-        raise ArgumentTypeError(f"more than 0 seconds, not {text}")
+        raise ArgumentTypeError(f"must be more than 0 seconds, not {text}")
     return number
 
 
 def path_in(text: str) -> FilePath:
-    """Return the path of a file. A shell leaves the ~ in `--ca-file=~/ca.pem`, and in `@~/value.json`."""
+    """Parse a file path, expanding the ~ that shells leave in `--ca-file=~/ca.pem` and `@~/value.json`."""
     try:
         return FilePath(text).expanduser()
-    except RuntimeError:  # there is no user of this name
+    except RuntimeError:  # unknown user
         return FilePath(text)
 
 
 def within(kind: Callable[[str], _Number], low: float, high: float) -> Callable[[str], _Number]:
-    """Return the type of numbers from `low` to `high`; `kind` is the type without these bounds: `int` or `seconds`."""
+    """Return an argparse type that parses with `kind` (`int` or `seconds`) and accepts `low` to `high`."""
 
     def within_bounds(text: str) -> _Number:
         try:
             number = kind(text)
         except ValueError:
-            raise ArgumentTypeError(f"{text!r} is no whole number") from None
+            raise ArgumentTypeError(f"{text!r} is not an integer") from None
         if not low <= number <= high:
-            raise ArgumentTypeError(f"from {low} to {high}, not {text}")
+            raise ArgumentTypeError(f"must be from {low} to {high}, not {text}")
         return number
 
     within_bounds.__name__ = kind.__name__  # argparse uses it: "invalid seconds value"
@@ -175,55 +174,55 @@ def within(kind: Callable[[str], _Number], low: float, high: float) -> Callable[
 
 
 def tag(text: str) -> str:
-    """Return the tag of a state, without the quotes that an ETag header has."""
-    bare = text.strip().removeprefix("W/").strip('"').lower()  # a proxy that compresses makes weak tags
+    """Parse a state's tag, which may be quoted as in an ETag header."""
+    bare = text.strip().removeprefix("W/").strip('"').lower()  # compressing proxies weaken ETags
     if not TAG.fullmatch(bare):
-        raise ArgumentTypeError(f"{text!r} is no tag. `onevalue history` lists them, such as 12-0123456789abcdef")
+        raise ArgumentTypeError(f"invalid tag {text!r}. Tags look like 12-0123456789abcdef; see `onevalue history`")
     return bare
 
 
 def tag_or_generation(text: str) -> str:
-    """Return what names a write in the history: its tag, or only the number that the tag begins with."""
+    """Parse a reference to a write in the history: its tag, or just its generation."""
     return text if text.isascii() and text.isdigit() else tag(text)
 
 
 IN_BRACKETS = re.compile(r"""\[\s*['"]?([^]'"]+)['"]?\s*\]""")
-"""A step of a path as JavaScript and Python write it: `[0]`, `["checkout"]`."""
+"""A path segment in JavaScript or Python syntax: `[0]`, `["checkout"]`."""
 
 
 def add_path(parser: ArgumentParser, what: str) -> None:
-    """Add the argument PATH, which names a part of the value. `what` is its help."""
-    parser.add_argument("path", nargs="?", type=part_path, default=".", metavar="PATH", help=what)
+    """Add the optional PATH argument, with `what` as its help."""
+    parser.add_argument("path", nargs="?", type=key_path, default=".", metavar="PATH", help=what)
 
 
-def part_path(text: str) -> Path:
-    """Return the path of a part of the value, such as `.flags.checkout`."""
+def key_path(text: str) -> Path:
+    """Parse the path of a key, such as `.flags.checkout`."""
     text = text if text.startswith(".") else f".{text}"
     try:
         return path_of(text)
     except PartError as error:
         dotted = IN_BRACKETS.sub(r".\1", text)
-        hint = f"{text!r}: write it with dots: {dotted.replace('..', '.')}"
+        hint = f"{text!r}: use dots: {dotted.replace('..', '.')}"
         raise ArgumentTypeError(str(error) if dotted == text else hint) from None
 
 
 def tag_or_any(text: str) -> str:
-    """Return the tag of a state, or * for any state."""
+    """Parse a state's tag, or * for any state."""
     return "*" if text.strip() == "*" else tag(text)
 
 
 def acks(text: str) -> str:
-    """Return the number of nodes for `--ack`, or its word."""
+    """Parse the value of `--ack`: a number of nodes, `majority` or `all`."""
     if text.lower() in ACK_WORDS:
         return text.lower()
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= ACKS_MAX):
-        raise ArgumentTypeError(f"{' or '.join(ACK_WORDS)}, or an integer from 1 to {ACKS_MAX}, not {text!r}")
+        raise ArgumentTypeError(f"must be {', '.join(ACK_WORDS)} or an integer from 1 to {ACKS_MAX}, not {text!r}")
     return str(int(text))
 
 
 def standard_input(size_max: int) -> bytes:
-    """Return all of standard input. Raise UsageError if it has more than `size_max` bytes."""
+    """Read all of standard input. Raise UsageError if it exceeds `size_max` bytes."""
     data = sys.stdin.buffer.read(size_max + 1)
     if len(data) > size_max:
-        raise UsageError(f"standard input has more than {size_max} bytes")
+        raise UsageError(f"standard input exceeds {size_max} bytes")
     return data

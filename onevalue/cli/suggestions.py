@@ -1,6 +1,6 @@
-"""Say how this command does what people type by the habits of kubectl, etcdctl, consul, redis-cli and git.
+"""Suggest the equivalent of commands and options from kubectl, etcdctl, consul, redis-cli and git.
 
-So `onevalue set --file x.json` hears of `onevalue set @x.json`, and `onevalue del` of `onevalue set .PART=null`.
+For example, `onevalue set --file x.json` suggests `onevalue set @x.json`.
 """
 
 import re
@@ -14,7 +14,7 @@ from onevalue.cli.subcommand import printable
 _COMMANDS: Final = (
     ("put write patch update create replace assign", "onevalue set VALUE"),
     ("apply import load restore upload", "onevalue set @FILE"),
-    ("del delete rm remove unset clear drop", "onevalue set .PART=null"),
+    ("del delete rm remove unset clear drop", "onevalue set .KEY=null"),
     ("rollback revert reset", "onevalue undo"),
     ("log logs diff blame revisions versions", "onevalue history"),
     ("show read cat print dump export describe ls list keys-list", "onevalue get"),
@@ -27,33 +27,33 @@ _COMMANDS: Final = (
     ("validate lint test verify", "onevalue check FILE"),
     ("keygen token login auth acl", "onevalue init"),
 )
-"""Commands of other programs, and what does the same here."""
+"""Commands of other tools, and their equivalents."""
 
-_ANY_VERB: Final = (
+_COMMON_OPTIONS: Final = (
     ("--host --hostname -H --server -s --endpoint --endpoints --addr --address --http-addr --node", "--url {HOST}"),
     ("--port -p", "--url HOST:{PORT}"),
     ("--cacert --cert-file --tls-ca", "--ca-file {FILE}"),
-    ("--auth --password --pass -a --api-key", "--token-file FILE, or put the token into ONEVALUE_TOKEN"),
+    ("--auth --password --pass -a --api-key", "--token-file FILE, or put the token in ONEVALUE_TOKEN"),
     ("-o --output --format -F --pretty", "--json"),
-    ("-m --message", "it behind `onevalue set`, which writes"),
+    ("-m --message", "it with a command that writes, such as `onevalue set`"),
 )
 
 _OPTIONS: Final = {
     "set": (
         ("-f --file --filename --from-file --input -i", "onevalue set @{FILE}"),
         ("--value --data -d --data-raw --body -v", "onevalue set {VALUE}"),
-        ("--key -k --path --field", "onevalue set .{PART}=VALUE"),
+        ("--key -k --path --field", "onevalue set .{KEY}=VALUE"),
         ("--text --str -s --raw", "onevalue set --string {TEXT}"),
         ("--reason --comment --why --note --description", "-m {TEXT}"),
         ("--cas --modify-index --prev-rev --revision --version", "--if-match TAG"),
         ("--wait --sync --all --replicas", "--ack all"),
-        ("--merge --patch --type", "onevalue set .PART=VALUE, which leaves all other parts"),
+        ("--merge --patch --type", "onevalue set .KEY=VALUE, which keeps all other keys"),
         ("--dry-run --validate --check", "onevalue check FILE, which writes nothing"),
-        ("--delete --remove --unset", "onevalue set .{PART}=null"),
-        ("-y --yes", "nothing in its place: `set` does not ask"),
+        ("--delete --remove --unset", "onevalue set .{KEY}=null"),
+        ("-y --yes", "no option: `set` does not ask for confirmation"),
     ),
     "get": (
-        ("--key -k --path --field", "onevalue get .{PART}"),
+        ("--key -k --path --field", "onevalue get .{KEY}"),
         ("-w --watch -f --follow", "onevalue watch"),
         ("-r --print-value-only --plain --text --no-quotes", "--raw"),
         ("--rev --revision --version --all --history", "onevalue history"),
@@ -61,11 +61,11 @@ _OPTIONS: Final = {
     "history": (
         ("-n --lines --max-count --number --last --tail --count", "--limit {N}"),
         ("-f --follow -w --watch", "onevalue watch"),
-        ("-p --patch --diff", "nothing in its place: `history` shows what each write changed"),
+        ("-p --patch --diff", "no option: `history` always shows what each write changed"),
     ),
     "undo": (("--to-revision --revision --rev --version", "onevalue set --from-history {TAG}"),),
     "watch": (
-        ("-f --follow -w --watch", "nothing in its place: `watch` goes on until you stop it"),
+        ("-f --follow -w --watch", "no option: `watch` always runs until you stop it"),
         ("-c --command --cmd --run --handler -x", "--exec PROGRAM"),
     ),
     "members": (("-w --watch", "watch -n 2 onevalue members"),),
@@ -75,57 +75,57 @@ _OPTIONS: Final = {
         ("-q --quiet --silent", "--check"),
     ),
 }
-"""For each verb: options of other programs, and what to write here. The word behind the option stands for {NAME}."""
+"""Options of other tools and their equivalents, per subcommand. The option's argument replaces {NAME}."""
 
-_OF_ALL_HOSTS = ("members", "status")  # so a word behind them can only be a host
+_WITHOUT_ARGUMENTS = ("members", "status")  # an argument to these can only be a host
 
-_PLACE = re.compile(r"\{([A-Z]+)\}")
+_PLACEHOLDER = re.compile(r"\{([A-Z]+)\}")
 
 
 def command_meant(word: str) -> str | None:
-    """Return the command that does what `word` does in other programs; None if none is known."""
+    """Return the equivalent of another tool's command, or None."""
     return next((command for words, command in _COMMANDS if word.lower() in words.split()), None)
 
 
-def option_meant(verb: str, unknown: Sequence[str], words: Sequence[str]) -> str:
-    """Return ". Write ..." for the first unknown option that has another name here; "" if there is none.
+def option_meant(subcommand: str, unknown: Sequence[str], words: Sequence[str]) -> str:
+    """Return a suggestion for the first unknown option that has an equivalent, or "".
 
     Args:
-        verb: the verb, such as `set`.
-        unknown: what the verb does not know.
-        words: all that was typed behind the verb.
+        subcommand: such as `set`.
+        unknown: the unrecognized arguments.
+        words: all arguments of the subcommand.
     """
     for option in unknown:
         name, _, value = option.partition("=") if option.startswith("--") else (option[:2], "", option[2:])
-        tables = (*_OPTIONS.get(verb, ()), *_ANY_VERB)
+        tables = (*_OPTIONS.get(subcommand, ()), *_COMMON_OPTIONS)
         advice = next((advice for names, advice in tables if name in names.split()), None)
         if advice is not None:
-            return f". Write {_filled(advice, value or _word_behind(option, words))}"
-        if verb in _OF_ALL_HOSTS and not option.startswith("-"):
-            return f". To ask the node of a host: --url {shlex.quote(printable(option))}"
-    return _torn_reason(unknown, words)
+            return f". Use {_filled(advice, value or _word_after(option, words))}"
+        if subcommand in _WITHOUT_ARGUMENTS and not option.startswith("-"):
+            return f". To query another host: --url {shlex.quote(printable(option))}"
+    return _unquoted_message(unknown, words)
 
 
-def _torn_reason(unknown: Sequence[str], words: Sequence[str]) -> str:
-    """Return how to write `-m INC 412`, whose last word is unknown; "" if this is no such case."""
+def _unquoted_message(unknown: Sequence[str], words: Sequence[str]) -> str:
+    """Suggest quoting an unquoted message such as `-m INC 412`, or return ""."""
     for start in (number for number, word in enumerate(words, 1) if word in {"-m", "--message"}):
         reason = [*takewhile(lambda word: not word.startswith("-"), words[start:])]
         if reason[1:] == list(unknown):
-            return f". A reason is one argument: -m {shlex.quote(printable(' '.join(reason)))}"
+            return f". Quote the message: -m {shlex.quote(printable(' '.join(reason)))}"
     return ""
 
 
-def _word_behind(option: str, words: Sequence[str]) -> str:
-    """Return the word that follows an option; "" if there is none."""
-    behind = words[words.index(option) + 1 :] if option in words else ()
-    return behind[0] if behind and not behind[0].startswith("-") else ""
+def _word_after(option: str, words: Sequence[str]) -> str:
+    """Return the argument after an option, or ""."""
+    following = words[words.index(option) + 1 :] if option in words else ()
+    return following[0] if following and not following[0].startswith("-") else ""
 
 
 def _filled(advice: str, value: str) -> str:
-    """Return an advice with the value of the option in its place, if there is one."""
+    """Substitute the option's value, if any, into a suggestion."""
     if not value:
-        return _PLACE.sub(r"\1", advice)
+        return _PLACEHOLDER.sub(r"\1", advice)
     value = printable(value)
-    if "{PART}" in advice:
+    if "{KEY}" in advice:
         value = value.removeprefix(".")
-    return _PLACE.sub(lambda _: shlex.quote(value), advice)
+    return _PLACEHOLDER.sub(lambda _: shlex.quote(value), advice)

@@ -1,4 +1,4 @@
-"""Carry out the steps of `client/task_attempt.py` with real nodes, processes and signals."""
+"""Perform the steps of `client/task_attempt.py` with real nodes, processes and signals."""
 
 import errno
 import os
@@ -30,20 +30,14 @@ from onevalue.common.errors import ClientError, RemoteProtocolError, Unreachable
 ROUTE = "/v1/tasks"
 
 CANNOT_RUN = 126
-"""Exit status of shells if the system refuses to run a program."""
+"""Exit status of shells when a program cannot be executed."""
 
 SIGNAL_BASE = 128
 """Shells report death by a signal as this plus the signal's number."""
 
 
 class TaskRunner:
-    """Carries out the steps of a turn.
-
-    Args:
-        nodes: the nodes to ask.
-        command: to run.
-        err: for people.
-    """
+    """Performs the steps of a `TaskAttempt`, running `command` if it wins the task. Messages go to `err`."""
 
     def __init__(self, nodes: Nodes, command: Sequence[str], err: TextIO) -> None:
         self._nodes = nodes
@@ -54,7 +48,7 @@ class TaskRunner:
         self._interruptible = False  # a signal raises EndedError
         self._withdrawing = self._named_lingering = False
 
-    def run(self, turn: TaskAttempt) -> int:
+    def run(self, attempt: TaskAttempt) -> int:
         """Run the task or wait for it, and return the exit status. After Ctrl-C, die of SIGINT as the command did."""
         handlers: dict[signal.Signals, Any] = {
             **dict.fromkeys(not_ignored(*TERMINATING, *USER_DEFINED), self._on_signal),
@@ -62,12 +56,12 @@ class TaskRunner:
         }
         with handling(handlers):
             try:
-                status = self.play(turn.play())
+                status = self.play(attempt.play())
             except EndedError:
                 status = SIGNAL_BASE + self._received[0]
                 self._withdrawing = True
                 with suppress(EndedError):  # a second Ctrl-C
-                    self.play(turn.withdraw())
+                    self.play(attempt.withdraw())
             finally:
                 if self._tree is not None:
                     self._tree.close()
@@ -76,7 +70,7 @@ class TaskRunner:
         return status
 
     def play(self, steps: Generator[Step, Any, int]) -> int:
-        """Carry out all steps, and return the exit status."""
+        """Perform all steps, and return the exit status."""
         result: Any = None
         while True:
             try:
@@ -88,7 +82,7 @@ class TaskRunner:
             try:
                 if self._received and self._tree is None and not self._withdrawing:
                     raise EndedError
-                result = self._carry_out(step)
+                result = self._perform(step)
             finally:
                 self._interruptible = False
 
@@ -100,28 +94,28 @@ class TaskRunner:
             self._interruptible = False
             raise EndedError
 
-    def _carry_out(self, step: Step) -> Any:
+    def _perform(self, step: Step) -> Any:
         match step:
             case SendRequest(request):
-                return self._ask(request)
+                return self._send(request)
             case Pause(seconds):
                 time.sleep(seconds)
             case Print(sentence):
-                self._say(sentence)
+                self._print(sentence)
             case Start():
                 return self._start()
             case Wait(seconds):
                 return self._status_within(seconds)
         return None
 
-    def _say(self, sentence: str) -> None:
+    def _print(self, sentence: str) -> None:
         with suppress(OSError):  # the terminal is gone, but the end of the task must still be recorded
             self._err.write(f"onevalue: {sentence}\n")
             self._err.flush()
 
-    def _ask(self, request: Mapping[str, Any]) -> Any:
-        """Return the task in the answer of a node, or why there is none."""
-        # A report must not keep this command from hearing of the end of its own child.
+    def _send(self, request: Mapping[str, Any]) -> Any:
+        """Send a request, and return the task in the response, or a `Fault`."""
+        # A slow heartbeat request must not delay noticing that the child has exited.
         quick = self._withdrawing or request["do"] == "live"
         nodes = replace(self._nodes, timeout_s=min(self._nodes.timeout_s, LIVE_INTERVAL_S)) if quick else self._nodes
         try:
@@ -135,37 +129,37 @@ class TaskRunner:
     def _start(self) -> int | None:
         """Start the command. Return an exit status if it cannot be started."""
         if (missing := missing_env_interpreter(self._command[0])) is not None:
-            self._say(missing)
+            self._print(missing)
             return NOT_FOUND
         try:
             tree = ProcessTree(self._command)
         except OSError as error:
-            self._say(why_not_begun(self._command[0], error))
+            self._print(why_not_begun(self._command[0], error))
             return NOT_FOUND if isinstance(error, FileNotFoundError) else CANNOT_RUN
         self._tree = tree
-        for number in self._received:  # they came while the command started
+        for number in self._received:  # received while the command was starting
             tree.receive(number, before_start=True)
         return None
 
     def _status_within(self, seconds: float) -> int | None:
-        """Return the exit status of the command as shells give it; None if it still runs after this time."""
+        """Wait up to `seconds`. Return the command's exit status as a shell reports it, or None if it still runs."""
         assert self._tree is not None, "it has started"
         status = self._tree.wait(seconds)
         if self._tree.lingering and not self._named_lingering:
             self._named_lingering = True
             pids = ", ".join(map(str, self._tree.lingering))
-            self._say(f"{self._command[0]} has ended; waiting for the processes that it started: {pids}")
+            self._print(f"{self._command[0]} has ended; waiting for the processes that it started: {pids}")
         return status if status is None or status >= 0 else SIGNAL_BASE - status
 
 
 def die_of_sigint() -> None:
-    """End this process by SIGINT. A shell leaves its loop only then; after exit status 130 it would go on."""
+    """Exit by SIGINT. A calling shell only breaks out of a loop then, not on exit status 130."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.raise_signal(signal.SIGINT)
 
 
 def why_refused(error: Exception) -> str:
-    """Return why a node does not answer, and what to do."""
+    """Explain a failed task request, with advice where possible."""
     if isinstance(error, ClientError) and error.status == 404:
         return "the node has no task voters: start all nodes with --task-voters (a single node may name itself)"
     if isinstance(error, ClientError) and "unknown field 'keep'" in str(error):

@@ -1,7 +1,4 @@
-"""Output for people at a terminal: colours, and JSON with line breaks. Pipes and files get neither.
-
-For example: `out.write(styled("healthy", Style.GOOD, out))`.
-"""
+"""Terminal output: colours and indented JSON. Pipes and files get neither."""
 
 import json
 import os
@@ -13,7 +10,7 @@ from onevalue.common.escaping import escape_controls
 
 
 class Style(StrEnum):
-    """Looks of a text, as parameters of the escape sequence SGR (ECMA-48)."""
+    """Text styles, as parameters of the SGR escape sequence (ECMA-48)."""
 
     FAINT = "2"
     BAD = "31"
@@ -22,13 +19,13 @@ class Style(StrEnum):
 
 
 def styled(text: str, style: Style, out: TextIO) -> str:
-    """Return the text in this style, if `out` is a terminal that has colours and nobody has set NO_COLOR."""
+    """Apply a style to text if `out` is a colour terminal and NO_COLOR is unset."""
     plain = not out.isatty() or os.environ.get("NO_COLOR") or os.environ.get("TERM", "dumb") == "dumb"
     return text if plain else f"\x1b[{style}m{text}\x1b[0m"
 
 
 def json_for(value: object, out: TextIO) -> str:
-    """Return the line for a JSON value; on a terminal, lines with indentation."""
+    """Format a JSON value for `out`: indented on a terminal, otherwise on one line."""
     text = json_text(value)
     if out.isatty() and isinstance(value, dict | list):
         text = indented(value)
@@ -36,7 +33,7 @@ def json_for(value: object, out: TextIO) -> str:
 
 
 def indented(value: object, *, sort: bool = False) -> str:
-    """Return a JSON value with line breaks. Control and direction characters stand as escapes."""
+    """Format a JSON value with indentation, escaping control and bidirectional characters."""
     lines = json.dumps(value, ensure_ascii=False, indent=2, sort_keys=sort).split("\n")
     return "\n".join(map(escape_controls, lines))
 
@@ -47,16 +44,16 @@ def write_json(value: object, out: TextIO) -> None:
 
 
 _UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 2 * 3600), ("min", 60, 120), ("s", 1, 0))
-"""Name, length in seconds, and the shortest time that is given in this unit."""
+"""Name, length in seconds, and the shortest duration that is shown in this unit."""
 
 
 def span(seconds: object) -> str:
-    """Return a time as people say it: "5 min", "3 days"; a dash if it is no number."""
+    """Format a duration, such as "5 min" or "3 days", or a dash if it is not a number."""
     if not isinstance(seconds, int | float):
         return "-"
     return next((f"{int(seconds / length)} {unit}" for unit, length, least in _UNITS if seconds >= least), "0 s")
 
 
 def ago(seconds: float) -> str:
-    """Return "5 min ago"; "in the future" if two clocks differ that much."""
+    """Format an age, such as "5 min ago". Clock skew can make it "in the future"."""
     return f"{span(seconds)} ago" if seconds > -1 else "in the future"

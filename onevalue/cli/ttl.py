@@ -9,7 +9,7 @@ from onevalue.client.responses import Document
 from onevalue.common.limits import FOR_MAX_S, FOR_MIN_S
 
 KEYS_NAMED_MAX = 3
-"""Keys that one message names."""
+"""Keys listed per message."""
 
 _CHANGES = {
     "started": "TTL set for {}",
@@ -32,14 +32,14 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
 
 
 def lines_of(temporary: Sequence[Document], now: float) -> list[str]:
-    """Return a line for each part that goes back by itself."""
+    """Return a line per temporary override."""
     lines = []
     for each in temporary:
         until, author, origin = (each.get(name) for name in ("until", "author", "origin"))
         if isinstance(until, int | float):
-            back = f"goes back to {cell(json_text(each['back']))}" if "back" in each else "goes away"
+            outcome = f"reverts to {cell(json_text(each['back']))}" if "back" in each else "is removed"
             when = f"at {utc(until)} (in {span(until - now)})" if until > now else "now"
-            lines.append(f"{cell(each.get('path'))} {back} {when}, as {cell(author or origin)} wanted")
+            lines.append(f"{cell(each.get('path'))} {outcome} {when}, set by {cell(author or origin)}")
     return lines
 
 

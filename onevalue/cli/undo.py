@@ -1,4 +1,4 @@
-"""The verb `undo`: take a write back."""
+"""The `undo` subcommand: revert a write."""
 
 import argparse
 import shlex
@@ -26,35 +26,35 @@ from onevalue.common.errors import ConditionFailedError, RefusedError, RemotePro
 from onevalue.document.values import is_same
 
 UNDO_OF = "undo of "
-"""How the message of a write begins that takes another one back, here and on the live page."""
+"""Prefix of an undo's message, here and on the live page."""
 
 
 def add_undo_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `undo`."""
     parser.usage = "%(prog)s [TAG] [options]"
     parser.description = """\
-Take back the last write that changed the value, or the write TAG. Show first what changes, and ask.
+Revert the last write that changed the value, or the write TAG. Shows a diff and asks for confirmation.
 
-  onevalue undo                      take back the last change
-  onevalue undo 12                   take back write 12 (see `onevalue history`)
-  onevalue undo --yes                do not ask, as in a script
+  onevalue undo                      revert the last change
+  onevalue undo 12                   revert write 12 (see `onevalue history`)
+  onevalue undo --yes                skip the confirmation, for scripts
 
-What others have changed since, in other parts of an object, stays. To take back an undo, undo it. An override
-(`set --for`) that the write ended comes back with its remaining time."""
+Later changes to other keys are kept. An undo can itself be undone. An override
+(`set --for`) that the write ended is restored with its remaining time."""
     parser.add_argument(
         "tag",
         nargs="?",
         type=tag_or_generation,
         metavar="TAG",
-        help="the write to take back: its tag or number (default: the last)",
+        help="tag or generation of the write to revert (default: the last)",
     )
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
     add_message_option(parser)
     add_node_options(parser)
 
 
 def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Take back a write."""
+    """Revert a write."""
     nodes = nodes_of(options, writes=True)
     wanted = options.tag
     if wanted is not None and wanted.isdigit():
@@ -64,16 +64,16 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
     has_tag = wanted is not None or undone.state.count - reading_of(proposal.get("before")).state.count <= 1
     what = undone.tag if has_tag else "the newest merged change"
-    err.write(f"This takes back {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
+    err.write(f"This reverts {what}, written {utc(undone.state.time)} by {credit(undone.state)}\n")
     if options.tag is None and undone.state.message.startswith(UNDO_OF):
-        err.write("That was an undo itself, so this brings the change back. To go further back: onevalue history\n")
+        err.write("That write was an undo, so this reapplies the change. For older writes, see `onevalue history`.\n")
     reason = options.message or f"{UNDO_OF}{what}"
     write = replacement(proposal["value"], current, reason, force=True)  # the schema must not block an undo
     if not is_same(current.value, write.makes):
         err.write(diff(current.value, write.makes, err))
         warn_of_rollout(write, current, err)
     elif current.state.stage is not None and "timers" not in proposal:
-        err.write("That rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
+        err.write("This rolls back the whole rollout. On its hosts:\n" + diff(current.state.newest, write.makes, err))
     if "timers" in proposal:  # a value alone cannot recreate a TTL
         err.writelines(f"Then: {line}\n" for line in timer_lines(proposal["timers"]))
         write = replace(write, method="POST /v1/undo", sent={} if wanted is None else {"tag": wanted})
@@ -84,20 +84,20 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         rebase = partial(_rebased, nodes, proposal)
         carry_out_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
     except ConditionFailedError as error:
-        why = f"someone else has just written, so nothing was undone. Look again: {again}"
+        why = f"someone else has just written, so nothing was undone. Try again: {again}"
         raise ConditionFailedError(why, error.status, error.document) from None
     return Exit.DONE
 
 
 def _confirm(command: str, err: TextIO) -> None:
     if not sys.stdin.isatty():
-        raise CommandError(f"nothing was written, as there is no terminal to ask you. To do it: {command} --yes")
+        raise CommandError(f"nothing was written: confirmation needs a terminal. To skip it: {command} --yes")
     if ask("Write this? [y/N]", err) != "y":
         raise CommandError("nothing was written")
 
 
 def _rebased(nodes: Nodes, confirmed: Document, write: Write, *_: object) -> tuple[Write, Reading] | None:
-    """Return the same undo on top of the newest state, and that state; None if its TTLs would differ."""
+    """Reapply an undo to the newest state. Return the write and that state, or None if the TTLs would differ."""
     tag = reading_of(confirmed.get("undoes")).tag
     try:
         proposal = _proposal(nodes, tag)
@@ -114,28 +114,32 @@ def _timers(proposal: Document) -> list[object]:
 
 
 def _proposal(nodes: Nodes, wanted: str | None) -> Document:
-    """Return the node's answer to the question how to take a write back."""
+    """Fetch the node's proposal for undoing a write."""
     try:
         document = document_of(nodes.read("/v1/undo" + ("" if wanted is None else f"?tag={wanted}")))
     except RefusedError as error:
-        raise RefusedError(f"{error}{_ways_out(error.document)}", error.status, error.document) from None
+        raise RefusedError(f"{error}{_alternatives(error.document)}", error.status, error.document) from None
     if "value" not in document:
-        raise RemoteProtocolError("the answer does not say what to write")
+        raise RemoteProtocolError("invalid response: the value to write is missing")
     return document
 
 
-def _ways_out(problem: Document) -> str:
-    """Return the commands that do some of it: for what nobody else has changed, and for each earlier value."""
-    parts = problem.get("parts") or {}
-    texts = (shlex.quote(f"{path}={json_text(value)}") for path, value in parts.items())
-    rest = f"\nThis takes back what nobody has changed since:\n  onevalue set {' '.join(texts)}" if parts else ""
+def _alternatives(problem: Document) -> str:
+    """Suggest alternatives to a failed undo: revert the keys unchanged since, or restore an earlier value."""
+    keys = problem.get("parts") or {}
+    assignments = (shlex.quote(f"{path}={json_text(value)}") for path, value in keys.items())
+    rest = (
+        f"\nTo revert only the keys that have not changed since:\n  onevalue set {' '.join(assignments)}"
+        if keys
+        else ""
+    )
     if not problem.get("candidates"):
         return rest
     lines = [
         f"  onevalue set --from-history {each.tag}  # {brief(each.value)}, {utc(each.state.time)}, {credit(each.state)}"
         for each in entries_in(problem, "candidates")
     ]
-    return "\n".join([f"{rest}\nEach of these writes a whole earlier value again:", *lines])
+    return "\n".join([f"{rest}\nTo restore a whole earlier value:", *lines])
 
 
 UNDO = Subcommand(add_undo_options, undo)

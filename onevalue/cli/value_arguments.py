@@ -1,4 +1,4 @@
-"""Read what people type as a value: JSON, or `@FILE`. What is neither is refused, with what to type instead."""
+"""Parse a value argument: JSON, or `@FILE`. Anything else is rejected with a suggestion."""
 
 import json
 import re
@@ -15,42 +15,42 @@ from onevalue.document.non_json_literals import SPELLINGS, meanings
 from onevalue.document.values import AS_TEXT, VALUE_SIZE_MAX, Value, parse_value
 
 FILE_MARK = "@"
-"""Begins the name of a file, as with curl. No JSON begins so."""
+"""Prefix of a file name, as in curl. JSON never starts with it."""
 
 SET = "onevalue set"
-"""Begins each line that a message tells people to type."""
+"""Prefix of suggested commands."""
 
 REPAIRED_SIZE_MAX = 200
-"""Bytes of a value that a message shows as it is probably meant. People look a longer one up in its file."""
+"""Largest value for which a corrected version is suggested, in bytes."""
 
-_PART = re.compile(
+_KEY_AND_VALUE = re.compile(
     r"(?!true|false|null)([A-Za-z_][\w.-]*)(?: *: *| +)(true|false|null|[0-9.]+|\"[^\"]*\")", re.IGNORECASE
 )
 _QUOTES = str.maketrans(dict.fromkeys("'`\u2018\u2019\u201c\u201d\u201e", '"'))
-_COMMA_AT_END = re.compile(r'("(?:[^"\\]|\\.)*")|,\s*(?=[\]}])')  # or a text, which stays as it is
+_COMMA_AT_END = re.compile(r'("(?:[^"\\]|\\.)*")|,\s*(?=[\]}])')  # or a string, which is kept
 _BARE_WORD = re.compile(r'"(?:[^"\\]|\\.)*"|(?<![^\s{\[,:])[^\s"{}\[\],:]+(?=\s*(?:(:)|[,\]}]))')
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
-_BEGINNINGS = "{[\"'“”`"  # of what is meant as JSON, with many parts or quotes
+_BEGINNINGS = "{[\"'“”`"  # first characters of input that is meant as JSON
 
 
 def typed_value(text: str, argument: Callable[[str], str] = str, also: str = "", err: TextIO | None = None) -> Value:
-    """Return the value that an argument gives.
+    """Parse a value argument.
 
     Args:
         text: JSON, or `@FILE`.
-        argument: returns the whole argument for a value that is spelled so: `.checkout=false` for `false`.
-        also: another way to write a text, for the message.
-        err: hears of a number that loses digits in a list or an object.
+        argument: builds the full argument for a suggested value: `.checkout=false` for `false`.
+        also: another way to pass a string, for the error message.
+        err: receives warnings about numbers that lose digits in a list or an object.
 
     Raises:
-        UsageError: it is neither. The message shows what to type.
+        UsageError: the argument is invalid. The message suggests a correction.
     """
     try:
         if text.startswith(FILE_MARK):
             return _value_in(text.removeprefix(FILE_MARK), argument(json.dumps(text, ensure_ascii=False)), err)
         value = parse_value(text.encode(), VALUE_SIZE_MAX)
     except UnicodeEncodeError:  # Python turns invalid bytes of the command line into surrogates
-        raise UsageError("the value is no UTF-8") from None
+        raise UsageError("the value is not valid UTF-8") from None
     except NoJsonError as error:
         raise UsageError(_remedy(text, error, lambda spelled: shlex.quote(argument(spelled)), also)) from None
     except RemoteProtocolError as error:
@@ -60,26 +60,28 @@ def typed_value(text: str, argument: Callable[[str], str] = str, also: str = "",
     return value
 
 
-def whole_value(texts: Sequence[str], err: TextIO | None = None) -> Value:
-    """Return the value that the only argument of a command gives. Raise UsageError as `typed_value`."""
-    if found := _PART.fullmatch(" ".join(texts)):  # checkout false, or checkout: false
-        part = shlex.quote(f".{found[1]}={SPELLINGS.get(found[2].lower(), found[2])}")
-        raise UsageError(f"to set a part, write {part}. A text is written with --string")
-    if len(texts) == 1:
-        [text] = texts
+def whole_value(arguments: Sequence[str], err: TextIO | None = None) -> Value:
+    """Parse a command's single value argument. Raise UsageError like `typed_value`."""
+    if found := _KEY_AND_VALUE.fullmatch(" ".join(arguments)):  # checkout false, or checkout: false
+        assignment = shlex.quote(f".{found[1]}={SPELLINGS.get(found[2].lower(), found[2])}")
+        raise UsageError(f"to set a key, use {assignment}. To write a string, use --string")
+    if len(arguments) == 1:
+        [text] = arguments
         return typed_value(text, also=f"--string {shlex.quote(printable(shortened(text)))}", err=err)
-    meant = json_meant(" ".join(texts))
+    meant = json_meant(" ".join(arguments))
     line = "" if meant is None else f": {set_line(meant)}"
-    raise UsageError(f"a value is one argument, in single quotes{line}. Parts are set as .percent=25 .color=null")
+    raise UsageError(
+        f"the value must be one argument, in single quotes{line}. To set keys, use .percent=25 .color=null"
+    )
 
 
 def set_line(*arguments: str) -> str:
-    """Return the command that writes this, to be shown."""
+    """Format a suggested `onevalue set` command."""
     return " ".join([SET, *(shlex.quote(printable(each)) for each in arguments)])
 
 
 def json_meant(text: str) -> str | None:
-    """Return the JSON that somebody most likely means who types this text; None if nobody can tell."""
+    """Guess the JSON that `text` is meant to be. Return None if it is ambiguous."""
     with suppress(RemoteProtocolError, UnicodeEncodeError):
         parse_value(text.encode(), VALUE_SIZE_MAX)
         return text
@@ -87,47 +89,45 @@ def json_meant(text: str) -> str | None:
 
 
 def _value_in(source: str, as_text: str, err: TextIO | None) -> Value:
-    """Return the value in a file. `as_text` is what to type if its name was meant as a text."""
+    """Read the value in a file. `as_text` is the suggestion in case a string was meant."""
     try:
         return value_from(source, err=err)
     except OSError as error:
-        what = f"{source} cannot be read: {error.strerror}" if source else "@ stands before the name of a file"
-        raise UsageError(f"{printable(what)}. If this is a text, write {shlex.quote(as_text)}") from None
+        what = f"{source} cannot be read: {error.strerror}" if source else "@ must be followed by a file name"
+        raise UsageError(f"{printable(what)}. If you meant a string, use {shlex.quote(as_text)}") from None
 
 
 def _remedy(text: str, error: NoJsonError, argument: Callable[[str], str], also: str) -> str:
-    """Return what is wrong with a text that is no JSON, and what to type instead."""
+    """Explain why an argument is not valid JSON, and suggest a correction."""
     shown = argument(printable(shortened(text)))
     word = text.strip()
     if not word:
         nothing, empty = argument("null"), argument('""')
-        why = "for nothing" if nothing == "null" else "to remove this part"
-        return f"{shown} has no value. Write {nothing} {why}, or {empty} for an empty text"
+        why = "for no value" if nothing == "null" else "to remove this key"
+        return f"{shown} has no value. Use {nothing} {why}, or {empty} for an empty string"
     if word[0] in _BEGINNINGS:
         repaired = _repaired(word)
-        right = f"\nIf you mean this, write {argument(repaired)}" if repaired else ""
+        right = f"\nDid you mean {argument(repaired)}" if repaired else ""
         return f"{error.in_file('the value')}{right}"
     if error.what.endswith(AS_TEXT):
         return f"{shown}: {error.what}: {argument(json.dumps(word))}"
     if _is_file(word):
-        return f"{shown} is no JSON. To write what is in this file: {argument(FILE_MARK + word)}"
-    found = meanings(word.rstrip(",;") or word)  # copied from a line of JSON or of a program
-    if found[0] == "null" and argument("null") != "null":  # null would leave programs without the switch
-        return (
-            f"{shown} is no JSON: write {argument('false')} to turn it off, or {argument('null')} to remove this part"
-        )
-    ways = [*map(argument, found)]
+        return f"{shown} is not valid JSON. To write this file's contents: {argument(FILE_MARK + word)}"
+    found = meanings(word.rstrip(",;") or word)  # pasted from JSON or source code
+    if found[0] == "null" and argument("null") != "null":  # null would remove the key
+        return f"{shown} is not valid JSON: use {argument('false')} to turn it off, or {argument('null')} to remove it"
+    suggestions = [*map(argument, found)]
     if found[-1].startswith('"') and also:
-        ways.append(also)
+        suggestions.append(also)
     name = variable_in(word)
-    why = f"has {name}, which no shell replaces in single quotes. If you mean this text," if name else "is no JSON:"
-    return f"{shown} {why} write {' or '.join(ways)}"
+    why = f"contains {name}, which is not expanded in single quotes. For this exact string," if name else ""
+    return f"{shown} {why or 'is not valid JSON:'} use {' or '.join(suggestions)}"
 
 
 def _repaired(text: str) -> str | None:
-    """Return the JSON that a short text with the usual slips means; None if there may be another.
+    """Fix common mistakes in short JSON: quotes removed by the shell, and other languages' quotes and literals.
 
-    A shell takes away quotes that do not stand in others, and people write the quotes and words of other languages.
+    Return None if the result is invalid or ambiguous.
     """
     plain = _COMMA_AT_END.sub(lambda found: found[1] or "", text.translate(_QUOTES))
     found = _BARE_WORD.sub(_in_json, plain)
@@ -150,5 +150,5 @@ def _in_json(found: re.Match[str]) -> str:
 def _is_file(name: str) -> bool:
     try:
         return name != STANDARD_INPUT and path_in(name).is_file()
-    except (OSError, ValueError):  # a long text, or one with a zero in it
+    except (OSError, ValueError):  # too long, or contains a NUL
         return False

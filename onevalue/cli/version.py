@@ -1,4 +1,4 @@
-"""The verb `version`."""
+"""The `version` subcommand."""
 
 import argparse
 from typing import TextIO
@@ -11,11 +11,11 @@ from onevalue.cli.terminal import write_json
 def add_version_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `version`."""
     parser.description = """\
-Print which version of OneValue is installed here. A node that runs may still be another one.
+Print the installed version of OneValue. A running node may still use an older one.
 
   onevalue version
   onevalue members                   which host runs which version"""
-    parser.add_argument("--json", action="store_true", help="print an object")
+    parser.add_argument("--json", action="store_true", help="print JSON")
 
 
 def version(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:

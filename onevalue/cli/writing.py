@@ -1,4 +1,4 @@
-"""What all verbs that write the value share: author and message, the request, and what they print at the end."""
+"""Shared code of the subcommands that write: the author and message, the request, and the final report."""
 
 import argparse
 import getpass
@@ -32,10 +32,10 @@ from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 
 SILENCE_MAX_S = 2.0
-"""If the node has heard no other one for this time, a script hears whether its write reaches anybody."""
+"""After this long without contact with a peer, even scripts wait to learn whether their write spreads."""
 
 ATTEMPTS_MAX = 10
-"""Attempts at a confirmed write while other people write other keys."""
+"""Attempts at a confirmed write while others are changing unrelated keys."""
 
 
 def add_message_option(parser: argparse.ArgumentParser) -> None:
@@ -45,24 +45,24 @@ def add_message_option(parser: argparse.ArgumentParser) -> None:
         "--message",
         type=message,
         metavar="TEXT",
-        help="say why, for `onevalue history`: a ticket, or a few words",
+        help="reason to record in `onevalue history`, such as a ticket number",
     )
 
 
 def message(text: str) -> str:
-    """Return the reason for a write."""
+    """Validate a write's message."""
     size = len(text.encode(errors="replace"))
     if size > MESSAGE_SIZE_MAX:
-        raise ArgumentTypeError(f"at most {MESSAGE_SIZE_MAX} bytes, not {size}")
+        raise ArgumentTypeError(f"must be at most {MESSAGE_SIZE_MAX} bytes, not {size}")
     return text
 
 
 def author() -> str:
-    """Return who writes: `ann@web1`. With sudo that is the user who called it."""
+    """Return the author of a write: `ann@web1`. Under sudo, that is the invoking user."""
     try:
         user = os.environ.get("SUDO_USER") or getpass.getuser()
     except (ImportError, KeyError, OSError):  # a container may run as a user without a name
-        user = str(os.getuid()) if hasattr(os, "getuid") else "somebody"
+        user = str(os.getuid()) if hasattr(os, "getuid") else "unknown"
     name = printable(f"{user}@{socket.gethostname().partition('.')[0]}")
     return name.encode(errors="replace")[:AUTHOR_SIZE_MAX].decode(errors="ignore")
 
@@ -73,15 +73,15 @@ class Write:
 
     Attributes:
         sent: the value, or a merge patch.
-        makes: the value that the write makes of the state in `if_match`.
-        method: PUT, or PATCH if `sent` is a merge patch; with a path if that is not /v1/value.
-        if_match: tag of the only state that may be replaced, or * for any; None for any, too.
-        if_none_match: tag of the only state that must not be replaced.
-        message: why; None to say nothing.
-        ack: how many members must have the value on their disks: a number or a word; None for one.
+        makes: the resulting value, when applied to the state in `if_match`.
+        method: PUT, or PATCH if `sent` is a merge patch; followed by the path unless that is /v1/value.
+        if_match: tag that the current state must have; * or None for any.
+        if_none_match: tag that the current state must not have.
+        message: the reason for the write, if any.
+        ack: how many members must store the value: a number, "majority" or "all"; None for one.
         ack_s: seconds to wait for them.
-        force: write the value even if the schema of the node refuses it.
-        for_s: seconds after which the change goes back by itself; None if it stays.
+        force: bypass the node's schema.
+        for_s: TTL after which the change reverts; None for a permanent change.
     """
 
     sent: Value
@@ -96,7 +96,7 @@ class Write:
     for_s: float | None = None
 
     def send(self, nodes: Nodes) -> Reading:
-        """Write, and return the new state. Raise as `Nodes.write`, and what `answers.refusal` returns."""
+        """Send the write, and return the new state. Raises the errors of `Nodes.write` and `responses.reading`."""
         request = write_request(
             self.method,
             canonical(self.sent),
@@ -123,8 +123,8 @@ def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
     why = f": {before.state.message}" if before.state.message else ""
     if stage.id:  # the last write may be an unrelated one
         why = f", started by {stage.start.author}" if stage.start.author else ""
-    err.write(f"A rollout is under way on {len(stage.on)} host{'s' * (len(stage.on) != 1)}{printable(why)}\n")
-    err.write("This write ends it: all hosts go back to the old value, with your change.\n")
+    err.write(f"A rollout is in progress on {len(stage.on)} host{'s' * (len(stage.on) != 1)}{printable(why)}\n")
+    err.write("This write ends it: all hosts return to the old value, plus your change.\n")
     return True
 
 
@@ -138,39 +138,38 @@ def confirm_rollout_end(write: Write, before: Reading, err: TextIO) -> None:
         raise CommandError("nothing was written")
 
 
-def replacement(value: Value, present: Reading, message: str | None = None, *, force: bool = False) -> Write:
-    """Return the write that puts `value` in place of this state, and of no other."""
-    return Write(value, value, if_match=present.tag, message=message, force=force)
+def replacement(value: Value, current: Reading, message: str | None = None, *, force: bool = False) -> Write:
+    """Return a compare-and-swap write that replaces exactly the state `current` with `value`."""
+    return Write(value, value, if_match=current.tag, message=message, force=force)
 
 
 def carry_out(
     write: Write, before: Reading | None, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool = False
 ) -> None:
-    """Write, and print the new state: its tag or, on a terminal, a sentence.
+    """Send a write, and print the new state: its tag, or a summary on a terminal.
 
-    `before` is the last state that was read before; None if none was. Raise as `Write.send` and
-    `check_overwritten`.
+    `before` is the last state read, if any. Raises the errors of `Write.send` and `check_overwritten`.
     """
     old = None if before is None else before.value
     try:
         written = write.send(nodes)
-    except UnconfirmedError as error:  # the write stands
+    except UnconfirmedError as error:  # the write was still applied
         tell_cautions(write.makes, "written", err, before=old)
-        raise UnconfirmedError(f"{error}{_who_lacks_it(nodes)}", error.status, error.document) from None
+        raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
-    waits = (out.isatty() and not as_json) or depends_on_state or _hears_nobody(written)
+    waits = (out.isatty() and not as_json) or depends_on_state or _may_be_partitioned(written)
     fleet, notice = _wait_for_fleet(written, before, nodes) if waits else (None, "")
     if as_json:
         write_json(written.document, out)
     elif out.isatty():
-        out.write(_sentence(written, before, fleet))
+        out.write(_summary(written, before, fleet))
         if fleet is not None and fleet.have != fleet.expected:
             print_problems(fleet.problems, out)
     else:
         out.write(written.tag + "\n")
     err.writelines(f"onevalue: {line}\n" for line in _ttl_notices(write, written, before))
     if fleet is not None and fleet.is_alone:
-        err.write("onevalue: written, but it reaches no other host until one answers\n")
+        err.write("onevalue: written, but no other host is reachable; it will spread when one reconnects\n")
     if "superseded_by" in written.document:
         newer = reading_of(written.document["superseded_by"]).tag
         err.write(f"onevalue: written, and superseded by {newer}\n")
@@ -189,10 +188,10 @@ def carry_out_confirmed(
     *,
     as_json: bool,
 ) -> None:
-    """Carry out a write that the user has confirmed for `base`, and retry it after other people's writes.
+    """Send a write that the user confirmed against `base`, retrying if other writes intervene.
 
-    `rebase` returns the write for a newer state, and that state; None if there is no such write. The retry happens only
-    if it makes the very change that was confirmed. Raise as `carry_out`.
+    `rebase` returns the equivalent write for a newer state, and that state, or None. A retry happens only if it makes
+    exactly the confirmed change. Raises the errors of `carry_out`.
     """
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         try:
@@ -206,7 +205,7 @@ def carry_out_confirmed(
 
 
 def _effect(write: Write, base: Reading) -> object:
-    """Return what a write changes in `base`, and the rollout that it meets."""
+    """Return a write's changes to `base`, and the rollout that it would affect."""
     rollout = base.state.stage and (base.state.stage.id or base.tag)
     return rollout, dict(differences(base.value, write.makes, in_lists=False))
 
@@ -230,27 +229,27 @@ def _wait_for_fleet(written: Reading, before: Reading | None, nodes: Nodes) -> t
     return fleet, "" if is_newest else check_overwritten(written, before, nodes)
 
 
-def _hears_nobody(written: Reading) -> bool:
-    """Return whether the node that has written may be cut off. Its answer says so at no cost."""
+def _may_be_partitioned(written: Reading) -> bool:
+    """Return whether the node may be partitioned, going by its response to the write."""
     silence_s = written.document.get("last_contact_s", 0.0)
     return silence_s is None or (isinstance(silence_s, int | float) and silence_s > SILENCE_MAX_S)
 
 
-def _who_lacks_it(nodes: Nodes) -> str:
-    """Return " (n2 is down)"; "" if no host is known to be in trouble."""
+def _problems_suffix(nodes: Nodes) -> str:
+    """Return the fleet's problems as a suffix such as " (n2 is down)", or ""."""
     with suppress(ClientError, RemoteProtocolError):
         if problems := fleet_of(nodes, ANSWERS_TIME_S).problems:
             return f" ({'; '.join(problem.text for problem in problems)})"
     return ""
 
 
-def _sentence(written: Reading, before: Reading | None, fleet: FleetReport | None) -> str:
-    """Return `25, on 3 of 3 hosts (was 50)`. Below it stand the parts of an object that have changed."""
+def _summary(written: Reading, before: Reading | None, fleet: FleetReport | None) -> str:
+    """Summarize a write: `25, on 3 of 3 hosts (was 50)`. For an object, the changed keys follow."""
     where = f", on {fleet.count}" if fleet is not None and fleet.count else ""
     where += f" in cluster {fleet.cluster}" if fleet is not None and fleet.cluster else ""
-    if before is None or before.generation + 1 != written.generation:  # somebody else has written in between
+    if before is None or before.generation + 1 != written.generation:  # another write came in between
         return f"written{where}\n" if isinstance(written.value, dict) else f"{brief(written.value)}{where}\n"
     if isinstance(written.value, dict) and isinstance(before.value, dict):
-        parts = changes(before.value, written.value) or ["as it was"]
-        return f"written{where}\n" + "".join(f"    {each}\n" for each in parts)
+        lines = changes(before.value, written.value) or ["no change"]
+        return f"written{where}\n" + "".join(f"    {each}\n" for each in lines)
     return f"{brief(written.value)}{where} (was {brief(before.value)})\n"

@@ -1,8 +1,8 @@
-"""Clients of a node: `Client` for Twisted programs, `Nodes` for all others, and the command `onevalue` in `command/`.
+"""Python clients: `Client` for Twisted programs, and `Nodes` for all others, including the CLI.
 
     from onevalue.client import Client
 
-`Client` and `Watched` are loaded at their first use, because the command must start without Twisted.
+`Client` and `Watched` are imported lazily, so that the CLI starts without Twisted.
 """
 
 from typing import TYPE_CHECKING
@@ -41,9 +41,9 @@ __all__ = [
 
 
 def __getattr__(name: str) -> object:
-    """Load `Client` or `Watched`."""
+    """Import `Client` or `Watched` on first use."""
     if name not in {"Client", "Watched"}:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from onevalue.client import api  # noqa: PLC0415  # Twisted takes long to load
+    from onevalue.client import api  # noqa: PLC0415  # Twisted is slow to import
 
     return getattr(api, name)

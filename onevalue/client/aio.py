@@ -1,10 +1,10 @@
-"""The client for asyncio. Each request is one of `onevalue.client.nodes`, in a thread.
+"""The asyncio client. Each request runs the blocking client (`onevalue.client.nodes`) in a thread.
 
     from onevalue import aio
 
     (await aio.get()).value
 
-If you cancel a write, it may be made all the same.
+A cancelled write may still be applied.
 """
 
 import asyncio
@@ -21,22 +21,22 @@ _Result = TypeVar("_Result")
 
 
 def _in_thread(
-    ask: Callable[Concatenate[Nodes, _Arguments], _Result],
+    method: Callable[Concatenate[Nodes, _Arguments], _Result],
 ) -> Callable[_Arguments, Coroutine[Any, Any, _Result]]:
-    @wraps(ask)
-    async def asked(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
-        return await asyncio.to_thread(ask, here(), *arguments, **options)
+    @wraps(method)
+    async def wrapper(*arguments: _Arguments.args, **options: _Arguments.kwargs) -> _Result:
+        return await asyncio.to_thread(method, here(), *arguments, **options)
 
-    return asked
+    return wrapper
 
 
 get = _in_thread(Nodes.get)
-set = _in_thread(Nodes.set)  # noqa: A001  # as everywhere
+set = _in_thread(Nodes.set)  # noqa: A001  # as in the other clients
 patch = _in_thread(Nodes.patch)
 
 
 async def watch(default: Value = None) -> Watched:
-    """Return the value in memory when a node has sent it. Arguments and errors are those of `Nodes.watch`."""
+    """Like `Nodes.watch`, but wait for the first state without blocking the event loop."""
     watched = here().watch(default)
     await asyncio.to_thread(lambda: watched.value)
     return watched

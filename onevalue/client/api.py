@@ -1,4 +1,4 @@
-"""The client for Twisted programs: read and write the value, and keep it in memory while it changes.
+"""The Twisted client: read and write the value, and keep an up-to-date copy in memory.
 
     client = Client(reactor, ["http://127.0.0.1:8080"])
     watched = client.watch()
@@ -6,7 +6,7 @@
     watched.value                      # from memory, at any time
     yield client.set(43, if_match=watched.tag)
 
-All errors are subclasses of ClientError, and `onevalue.client` has them too. See docs/python-client.md.
+Errors are subclasses of ClientError, and can be imported from `onevalue.client`. See docs/python-client.md.
 """
 
 import secrets
@@ -46,12 +46,12 @@ from onevalue.common.types import Rng
 from onevalue.document.values import Value
 
 TIMEOUT_S = 10.0
-"""Seconds that a node has for its answer. Time that the request asks for (`ack`) comes on top."""
+"""Timeout per node, in addition to any time spent waiting for `ack`."""
 
 CONNECT_SHARE = 0.5
-"""Part of that time in which there must be a connection. Without one, the request has certainly not been sent."""
+"""Fraction of the timeout allowed for connecting. A request that fails to connect was certainly not sent."""
 
-_LOST = (  # errors after which the node may have got the request
+_LOST = (  # after these, the node may have received the request
     *(RequestGenerationFailed, RequestTransmissionFailed, ResponseNeverReceived, ResponseFailed),
     *(TimeoutError, RemoteProtocolError),
 )
@@ -59,15 +59,15 @@ _T = TypeVar("_T")
 
 
 class Client:
-    """Asks the node that answered last, and the next one if that fails.
+    """A client that uses the node that last responded, and fails over to the next.
 
     Args:
-        reactor: Twisted's reactor.
-        urls: URLs of one or more nodes, `http://host:port`, the nearest first.
-        token: your token; None if the nodes want none.
-        timeout_s: seconds that each node has for its answer.
-        tls: decides which certificates to trust with https; None to trust those that the system trusts.
-        rng: source of random pauses between attempts to watch; None for the system's.
+        reactor: the Twisted reactor.
+        urls: one or more nodes as `http://host:port`, nearest first.
+        token: the access token, if the nodes require one.
+        timeout_s: timeout per node.
+        tls: the HTTPS trust policy; None for the system's trust store.
+        rng: source of jitter for reconnecting watches; None for the system's.
     """
 
     def __init__(
@@ -83,27 +83,27 @@ class Client:
         self._reactor = reactor
         self._urls = [url.rstrip("/") for url in urls]
         if isinstance(urls, str) or not self._urls or not all(url.startswith(("http://", "https://")) for url in urls):
-            raise ValueError("urls are a list of at least one, each http://host:port or https://host:port")
-        self._proof = {} if token is None else {"Authorization": f"Bearer {token}"}
+            raise ValueError("urls must be a non-empty list of http://host:port or https://host:port")
+        self._authorization = {} if token is None else {"Authorization": f"Bearer {token}"}
         self._timeout_s = timeout_s
         self._rng = rng or secrets.SystemRandom()
         policy = tls or BrowserLikePolicyForHTTPS()
         self._agent = Agent(reactor, policy, CONNECT_SHARE * timeout_s, pool=QuietPool(reactor, persistent=False))
         self._cooperator = Cooperator(scheduler=lambda call: reactor.callLater(0, call))  # not the global reactor
-        self._under_way = InFlight()
+        self._in_flight = InFlight()
         self._watched: list[Watched] = []
-        self._place = HostIdentity()
+        self._identity = HostIdentity()
         self._stopped = False
 
     def get(self) -> Deferred[Reading]:
-        """Read the state. The Deferred fires with it.
+        """Read the current state.
 
         Fails with:
-            UnreachableError: no node answered.
-            RefusedError: a node refused.
-            RemoteProtocolError: the answer of a node is invalid.
+            UnreachableError: no node responded.
+            RefusedError: a node rejected the request.
+            RemoteProtocolError: the response is invalid.
         """
-        return self._own(self._get())
+        return self._track(self._get())
 
     def set(
         self,
@@ -115,11 +115,11 @@ class Client:
         author: str | None = None,
         message: str | None = None,
     ) -> Deferred[Reading]:
-        """Write the value. The Deferred fires with the new state once that is on a node's disk.
+        """Write the value. The Deferred fires with the new state once a node has stored it on disk.
 
-        The arguments and errors are those of `onevalue.Nodes.set`.
+        Arguments and errors are as for `onevalue.Nodes.set`.
         """
-        return self._own(self._write("PUT", value, if_match, ack, timeout_s, author, message))
+        return self._track(self._write("PUT", value, if_match, ack, timeout_s, author, message))
 
     def patch(
         self,
@@ -131,53 +131,52 @@ class Client:
         author: str | None = None,
         message: str | None = None,
     ) -> Deferred[Reading]:
-        """Change some members of a value that is an object, and keep the others. The Deferred fires as that of `set`.
+        """Apply a JSON merge patch (RFC 7396) to the value, leaving other keys unchanged.
 
-        Example: `{"flags": {"pay": False, "old": None}}` changes one flag and removes another (RFC 7396).
-
-        Args and errors are those of `set`. RefusedError also means that the value is no object.
+        For example, `{"flags": {"pay": False, "old": None}}` changes one flag and removes another. Arguments, result
+        and errors are as for `set`. RefusedError can also mean that the value is not an object.
         """
-        return self._own(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
+        return self._track(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
     def watch(self) -> Watched:
-        """Keep the value in memory, until `stop` of the result or of this client is called."""
+        """Keep the value in memory until the result or this client is stopped."""
         if self._stopped:
             raise UnreachableError("the client was stopped")
-        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._place)
+        watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity)
         self._watched.append(watched)
         return watched
 
     def stop(self) -> "Deferred[Any]":
-        """Cancel all requests, and stop all watching. The Deferred fires when all connections are closed."""
+        """Cancel all requests and watches. The Deferred fires once all connections are closed."""
         self._stopped = True
-        self._under_way.cancel()
+        self._in_flight.cancel()
         watched, self._watched = self._watched, []
         return DeferredList([each.stop() for each in watched])
 
     async def _get(self) -> Reading:
-        answer = await self._carry_out(failover.read(self._urls), Request("GET", "/v1/value"), self._timeout_s)
-        return self._place.read(reading(answer))
+        result = await self._execute(failover.read(self._urls), Request("GET", "/v1/value"), self._timeout_s)
+        return self._identity.read(reading(result))
 
     async def _write(self, *arguments: Any) -> Reading:
         plan, request, more_s = plan_write(self._urls, *arguments)
-        return reading(await self._carry_out(plan, request, self._timeout_s + more_s))
+        return reading(await self._execute(plan, request, self._timeout_s + more_s))
 
-    def _own(self, work: Coroutine[Deferred[Any], Any, _T]) -> Deferred[_T]:
-        """Begin the work, and return its Deferred. The caller may cancel the Deferred, and so may `stop`."""
+    def _track(self, work: Coroutine[Deferred[Any], Any, _T]) -> Deferred[_T]:
+        """Start a coroutine, and return a Deferred that either the caller or `stop` may cancel."""
         if self._stopped:
             work.close()
             return fail(UnreachableError("the client was stopped"))
-        return self._under_way.add(Deferred.fromCoroutine(work))
+        return self._in_flight.add(Deferred.fromCoroutine(work))
 
-    async def _carry_out(self, plan: Plan, request: Request, time_s: float) -> Response:
+    async def _execute(self, plan: Plan, request: Request, time_s: float) -> Response:
         try:
             url = next(plan)
             while True:
                 url = plan.send(await self._exchange(url, request, time_s))
         except StopIteration as end:
             self._urls = self._urls[self._urls.index(url) :] + self._urls[: self._urls.index(url)]
-            answer: Response = end.value
-            return answer
+            result: Response = end.value
+            return result
 
     async def _exchange(self, url: str, request: Request, time_s: float) -> Outcome:
         """Send a request to one node, and return the outcome."""
@@ -189,7 +188,7 @@ class Client:
         except (ConnectError, DNSLookupError) as error:
             return NotSent(str(error))
         except ConnectingCancelledError:
-            raise CancelledError from None  # by the caller: `_late` has made a ConnectError of a late connection
+            raise CancelledError from None  # by the caller; a connect timeout would be a ConnectError
         except _LOST as error:
             if any(each.check(CancelledError) for each in getattr(error, "reasons", ())):
                 raise CancelledError from None  # by the caller
@@ -198,10 +197,10 @@ class Client:
         return Response(response.code, etags[0] if etags else None, content)
 
     def _send(self, url: str, request: Request, time_s: float) -> Deferred[IResponse]:
-        """Send a request. The Deferred fires with the answer's head, or with ConnectError if nothing was sent."""
-        headers = {"User-Agent": "onevalue", **self._proof, **request.headers}
+        """Send a request. The Deferred fires with the response headers, or fails with ConnectError if unsent."""
+        headers = {"User-Agent": "onevalue", **self._authorization, **request.headers}
         body = None if request.body is None else FileBodyProducer(BytesIO(request.body), self._cooperator)
-        sent: Deferred[Any] = HTTPClient(self._agent).request(  # a new client each time, so that no cookies pile up
+        sent: Deferred[Any] = HTTPClient(self._agent).request(  # a fresh client, so that cookies do not accumulate
             request.method,
             Url.from_text(url + request.path),
             headers=Headers({name: [value] for name, value in headers.items()}),
@@ -210,7 +209,7 @@ class Client:
             unbuffered=True,
             reactor=self._reactor,
         )
-        return sent.addTimeout(time_s, self._reactor, _late)
+        return sent.addTimeout(time_s, self._reactor, _classify_timeout)
 
     async def _open_stream(self, url: str, headers: Mapping[str, str]) -> IResponse:
         response = await self._send(url, Request("GET", "/v1/watch", headers=headers), self._timeout_s)
@@ -220,18 +219,18 @@ class Client:
         return response
 
 
-def _late(result: IResponse | Failure, _timeout_s: float) -> IResponse | Failure:
-    """Say with the error whether the time was up before there was a connection: then nothing was sent."""
+def _classify_timeout(result: IResponse | Failure, _timeout_s: float) -> IResponse | Failure:
+    """Distinguish a timeout while connecting, when nothing was sent, from a later one."""
     if isinstance(result, Failure):
         if result.check(ConnectingCancelledError):
-            raise ConnectError(string="no connection in time")
+            raise ConnectError(string="connection timed out")
         raise TimeoutError
     return result
 
 
 def _reason(error: Exception) -> str:
-    """Return why there was no complete answer, for people."""
+    """Describe why no complete response arrived."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
-    reasons = getattr(error, "reasons", None)  # of twisted.web.client
+        return "timed out"
+    reasons = getattr(error, "reasons", None)  # set by twisted.web.client
     return "; ".join(each.getErrorMessage() for each in reasons) if reasons else str(error)

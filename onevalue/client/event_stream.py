@@ -1,8 +1,8 @@
-"""Follow the value on a node's event stream (`GET /v1/watch`).
+"""Parse a node's event stream (`GET /v1/watch`), without I/O.
 
-`StateFollower` turns the bytes of a stream into states, and `JitteredBackoff` spaces out the attempts to connect. The
-command `onevalue watch` and the Twisted client (`watched_value`) both use them. `EventParser` reads server-sent events
-(https://html.spec.whatwg.org/multipage/server-sent-events.html, "Interpreting an event stream").
+`StateFollower` turns the stream's bytes into states, and `JitteredBackoff` spaces out reconnections. All clients share
+them. `EventParser` implements server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html,
+"Interpreting an event stream").
 """
 
 import re
@@ -14,33 +14,33 @@ from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.types import Rng
 
 SILENCE_MAX_S = 45.0
-"""A stream that sends nothing for this long is given up. Nodes send a heartbeat every 15 s."""
+"""Idle timeout of a stream. Nodes send a heartbeat every 15 s."""
 
 RETRY_MIN_S = 0.25
-"""Longest pause after the first failure."""
+"""Maximum delay after the first failure."""
 
 PAUSE_MAX_S = 2.0
-"""Longest pause after many failures: a program hears so soon of a switch that was thrown while its node was down."""
+"""Maximum delay after repeated failures. It bounds how long a program misses a change once its node is back."""
 
 RETRY_MAX_S = 15.0
-"""Longest pause that a node can ask for."""
+"""Maximum delay that a node can request."""
 
 EVENT_SIZE_MAX = 8 * 1024 * 1024
-"""Largest line, and largest data of one event, in bytes."""
+"""Maximum size of a line, and of an event's data, in bytes."""
 
 _LINE_END = re.compile(rb"\r\n|\r|\n")
 _BOM = b"\xef\xbb\xbf"
 
 
 class StateFollower:
-    """The newest state on any number of streams, one after the other.
+    """Tracks the newest state across successive streams.
 
-    The state never goes back: older states, from a node that is behind, are left out. So after a reset of the cluster
-    to lower generations, a new Following is needed.
+    Reads are monotonic: older states from a lagging node are dropped. After a cluster is reset to a lower generation, a
+    new instance is therefore needed.
 
     Attributes:
         reading: the newest state; None before the first.
-        behind: the last state of the present stream, if its generation is below that of `reading`; else None.
+        behind: the current stream's last state if its generation is below that of `reading`, otherwise None.
     """
 
     def __init__(self) -> None:
@@ -49,14 +49,14 @@ class StateFollower:
         self._parser = EventParser()
 
     def begin(self) -> dict[str, str]:
-        """Begin a new stream, and return the headers for its request."""
+        """Start a new stream, and return the headers for its request."""
         self._parser = EventParser()
         self.behind = None
         known = {} if self.reading is None else {"Last-Event-ID": self.reading.tag}
         return {"Accept": "text/event-stream", "Cache-Control": "no-cache", **known}
 
     def receive(self, data: bytes) -> list[Reading]:
-        """Return the states in these bytes that are newer than all before, in order.
+        """Parse `data`, and return the states that are newer than all earlier ones, in order.
 
         Raises:
             RemoteProtocolError: the stream is invalid. The caller must close it.
@@ -73,19 +73,19 @@ class StateFollower:
 
     @property
     def retry_s(self) -> float:
-        """Pause that the last stream asked for before the next attempt; 0 if it asked for none."""
+        """The reconnection delay that the last stream requested, or 0."""
         return (self._parser.retry_ms or 0) / 1000
 
 
 class JitteredBackoff(Backoff):
-    """The delays between attempts to connect. Jitter keeps many clients from reconnecting together."""
+    """Exponential backoff with jitter, which keeps many clients from reconnecting at once."""
 
     def __init__(self, rng: Rng) -> None:
         super().__init__(RETRY_MIN_S, PAUSE_MAX_S)
         self._rng = rng
 
     def next_s(self, asked_s: float = 0.0) -> float:
-        """Return the seconds until the next attempt: at least `asked_s`, if that is no more than RETRY_MAX_S."""
+        """Return the delay before the next attempt: at least `asked_s`, but capped at RETRY_MAX_S."""
         longest_s = self.failed()
         pause_s = self._rng.uniform(longest_s / 2, longest_s)
         return min(max(pause_s, asked_s), RETRY_MAX_S)
@@ -93,12 +93,12 @@ class JitteredBackoff(Backoff):
 
 @dataclass(frozen=True)
 class ServerSentEvent:
-    """One event.
+    """A server-sent event.
 
     Attributes:
-        kind: the field `event`; "message" if there is none.
-        data: the fields `data`, one on each line.
-        last_id: the latest field `id` of the stream; "" if there was none.
+        kind: the `event` field, or "message".
+        data: the `data` fields, joined by newlines.
+        last_id: the stream's latest `id` field, or "".
     """
 
     kind: str
@@ -107,10 +107,10 @@ class ServerSentEvent:
 
 
 class EventParser:
-    """Reads the events of one stream.
+    """An incremental parser for one event stream.
 
     Attributes:
-        retry_ms: the latest field `retry` of the stream; None if there was none.
+        retry_ms: the stream's latest `retry` field, or None.
     """
 
     def __init__(self, size_max: int = EVENT_SIZE_MAX) -> None:
@@ -125,14 +125,14 @@ class EventParser:
         self._last_id = ""
 
     def receive(self, data: bytes) -> list[ServerSentEvent]:
-        """Return the events that these bytes complete. An event ends with an empty line.
+        """Return the events that `data` completes. An event ends with an empty line.
 
         Raises:
-            RemoteProtocolError: a line or an event is too large. The parser cannot go on after that.
+            RemoteProtocolError: a line or an event is too large. The parser is unusable afterwards.
         """
         if not data:
             return []
-        begin = int(self._after_cr and data.startswith(b"\n"))  # the other half of a CRLF
+        begin = int(self._after_cr and data.startswith(b"\n"))  # the second half of a CRLF
         self._after_cr = data.endswith(b"\r")
         head, *more = _LINE_END.split(data[begin:])
         self._extend(head)
@@ -148,7 +148,7 @@ class EventParser:
 
     def _extend(self, piece: bytes) -> None:
         if len(self._line) + len(piece) > self._size_max:
-            raise RemoteProtocolError(f"a line of the event stream has more than {self._size_max} bytes")
+            raise RemoteProtocolError(f"a line of the event stream exceeds {self._size_max} bytes")
         self._line += piece
 
     def _end_line(self, line: bytes) -> ServerSentEvent | None:
@@ -158,13 +158,13 @@ class EventParser:
             return self._end_event()
         name, _, value = line.decode("utf-8", "replace").partition(":")
         value = value.removeprefix(" ")
-        match name:  # a comment has the name "", and only shows that the node is alive
+        match name:  # comments, used as heartbeats, have the name ""
             case "event":
                 self._kind = value
             case "data":
                 self._size += len(line)
                 if self._size > self._size_max:
-                    raise RemoteProtocolError(f"an event of the stream has more than {self._size_max} bytes")
+                    raise RemoteProtocolError(f"an event in the stream exceeds {self._size_max} bytes")
                 self._data.append(value)
             case "id" if "\0" not in value:
                 self._last_id = value

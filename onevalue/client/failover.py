@@ -1,13 +1,13 @@
-"""Failover: choose the next node when one fails, without making a write twice.
+"""Failover between nodes, without ever applying a write twice.
 
-A read goes on to the next node after any failure. A write goes on only in two cases:
+A read moves on to the next node after any failure. A write does so only in two cases:
 
-- The node has certainly not written: there was no connection, or the node answered with 503.
-- The write names the state that it replaces (`If-Match: TAG`). Then a second write does no harm: the same value on the
-  same state makes the same new state on every node.
+- It was certainly not applied: the connection failed, or the node responded with 503.
+- It is a compare-and-swap (`If-Match: TAG`), which is idempotent: the same value on top of the same state yields the
+  same new state on every node.
 
-`read` and `write` are generators, so that the command and the Twisted client can share them. A generator yields the URL
-to ask, gets the outcome by `send`, and returns the answer that counts.
+`read` and `write` are sans-I/O generators, shared by the blocking and Twisted clients. Each yields a URL to try,
+receives the outcome through `send`, and returns the final response.
 """
 
 import json
@@ -23,14 +23,15 @@ from onevalue.document.values import Value
 from onevalue.store.state import State
 
 TAG = re.compile(r"([0-9]{1,19})-[0-9a-f]{16}")
-"""Tag of a state: its generation, a dash, and a hash of its value."""
+"""A state's tag: its generation, a dash, and a hash of its value."""
 
 
 @dataclass(frozen=True)
 class Request:
-    """A request to any node.
+    """A request that can be sent to any node.
 
-    `path` begins with a slash and includes the query. `has_ttl` marks a write that only nodes with TTL support may get.
+    `path` starts with a slash and includes the query. `has_ttl` marks a write that must only go to nodes that support
+    TTLs.
     """
 
     method: str
@@ -42,14 +43,14 @@ class Request:
 
 @dataclass(frozen=True)
 class NotSent:
-    """Outcome: there was no connection, so the node has not got the request."""
+    """Outcome: the connection failed, so the node did not receive the request."""
 
     reason: str
 
 
 @dataclass(frozen=True)
 class Lost:
-    """Outcome: the node may have got the request, but no complete answer came back."""
+    """Outcome: the node may have received the request, but no complete response arrived."""
 
     reason: str
 
@@ -59,10 +60,10 @@ Plan: TypeAlias = Generator[str, Outcome, Response]
 
 
 def read(urls: Sequence[str]) -> Plan:
-    """Ask one node after the other until one answers with a status below 500.
+    """Try each node in turn until one responds with a status below 500.
 
     Raises:
-        UnreachableError: no node did. The message has the reason for each.
+        UnreachableError: none did. The message gives the reason for each.
     """
     tried: list[str] = []
     for url in urls:
@@ -74,51 +75,54 @@ def read(urls: Sequence[str]) -> Plan:
 
 
 def write(
-    urls: Sequence[str], proposed: State | None = None, *, confirmed: bool = False, deed: str = "it was written"
+    urls: Sequence[str], proposed: State | None = None, *, confirmed: bool = False, deed: str = "the value was written"
 ) -> Plan:
-    """Ask one node after the other until one has written, or has refused.
+    """Try each node in turn until one applies or rejects the write.
 
     Args:
-        urls: URLs of the nodes.
-        proposed: the state that this write makes on any node (`proposed_state`); None if that depends on the node.
-        confirmed: True if the writer also wants other nodes to have the write on their disks (`?ack=`).
-        deed: words for the message of OutcomeOpenError: "whether it was written is not known".
+        urls: the nodes' URLs.
+        proposed: the state that the write produces on any node (see `proposed_state`); None if that depends on the
+            node.
+        confirmed: whether the write also waits for other nodes to store it (`?ack=`).
+        deed: the clause that completes "it is unknown whether ..." in OutcomeOpenError.
 
     Raises:
-        UnreachableError: no node took the write. Nothing was written.
-        OutcomeOpenError: a node may have written. If the document of the error has `written`, the write was made, but
-            it is not known whether enough nodes have it.
+        UnreachableError: no node accepted the write. Nothing was written.
+        OutcomeOpenError: the write may have been applied. If the error's document has `written`, it was, but its
+            replication is unconfirmed.
     """
     tried: list[str] = []
-    is_open = False
+    is_uncertain = False
     for url in urls:
         outcome = yield url
         tried.append(f"{url}: {_reason(outcome)}")
         if isinstance(outcome, Response) and _is_final(outcome):
-            if not is_open or outcome.status == 200 or "written" in problem_of(outcome):
+            if not is_uncertain or outcome.status == 200 or "written" in problem_of(outcome):
                 return outcome
-            # An earlier node may have written, and this one refuses because of that write: then all is well. But in a
-            # strict cluster one writer wins, and nothing tells whether it was this one or another with the same value.
+            # This node may be rejecting the write because an earlier node applied it, which counts as success. Not in a
+            # strict cluster: only one writer wins there, and it could be another one with the same value.
             made = _conflicting(outcome)
             if made is not None and made.state == proposed and not made.state.is_strict:
                 if not confirmed:
                     return Response(200, f'"{made.tag}"', json.dumps(made.document).encode())
-                why = "it was written, but whether enough nodes hold it is not known: " + "; ".join(tried)
+                why = "the value was written, but it is unknown whether enough nodes have stored it: " + "; ".join(
+                    tried
+                )
                 raise OutcomeOpenError(why, document={"written": made.document})
         if not isinstance(outcome, NotSent) and not (isinstance(outcome, Response) and outcome.status == 503):
-            is_open = True
+            is_uncertain = True
             if proposed is None:
                 break
-    if is_open:
-        raise OutcomeOpenError(f"whether {deed} is not known: " + "; ".join(tried))
+    if is_uncertain:
+        raise OutcomeOpenError(f"it is unknown whether {deed}: " + "; ".join(tried))
     raise UnreachableError("; ".join(tried))
 
 
 def ttl_refusal(url: str, status: Outcome) -> Outcome | None:
-    """Return the outcome of a write with a TTL that must not be sent to a node; None if it may be sent.
+    """Return why a write with a TTL must not be sent to a node, as an outcome, or None if it may be.
 
-    Releases before 0.2.0 ignore `?for=` and would keep the change indefinitely. `status` is the outcome of
-    GET /v1/status at this node.
+    Releases before 0.2.0 ignore `?for=` and would keep the change indefinitely. `status` is the outcome of GET
+    /v1/status on that node.
     """
     if not isinstance(status, Response) or status.status >= 500:
         return NotSent(_reason(status))
@@ -131,25 +135,25 @@ def ttl_refusal(url: str, status: Outcome) -> Outcome | None:
 
 
 def proposed_state(if_match: str | None, value: Value) -> State | None:
-    """Return the state that a write of `value` with this `If-Match` makes; None without a tag, or with `*`."""
+    """Return the state that writing `value` with this `If-Match` produces; None without a specific tag."""
     match = TAG.fullmatch(if_match or "")
     return None if match is None else State(Generation(int(match[1]) + 1), value)
 
 
-def _is_final(answer: Response) -> bool:
-    """Return whether the node has decided. Status 504 counts if it is the node's own, and not that of a proxy."""
-    if answer.status == 504:
-        problem = problem_of(answer)
+def _is_final(response: Response) -> bool:
+    """Return whether the node made a decision. A 504 counts only if it comes from the node, not from a proxy."""
+    if response.status == 504:
+        problem = problem_of(response)
         return "written" in problem or "answers" in problem
-    return answer.status < 500
+    return response.status < 500
 
 
-def _conflicting(answer: Response) -> Reading | None:
-    """Return the state that made the node's condition fail; None if the answer has no such state."""
-    if answer.status != 412:
+def _conflicting(response: Response) -> Reading | None:
+    """Return the state that failed the write's condition, if the response includes it."""
+    if response.status != 412:
         return None
     try:
-        return reading_of(problem_of(answer).get("current"))
+        return reading_of(problem_of(response).get("current"))
     except RemoteProtocolError:
         return None
 

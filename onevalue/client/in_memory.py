@@ -1,4 +1,4 @@
-"""The value in the memory of a plain Python program, kept up to date by a thread: what `onevalue.watch()` returns."""
+"""The result of `onevalue.watch()`: an in-memory copy of the value, kept up to date by a background thread."""
 
 import logging
 import math
@@ -20,97 +20,97 @@ _LOG = logging.getLogger("onevalue")
 
 
 class Watched:
-    """The newest state that any node has sent, until `stop`.
+    """The newest state received from any node, updated until `stop` is called.
 
-    The thread starts at the first use, which waits for the first state. From then on reading takes no time, and works
-    while no node answers. A server may make and use this object, and fork: in each process the first use waits again.
+    The first use starts the thread and waits for the first state. After that, reads never block, and work even while no
+    node responds. The object is fork-safe: the first use in each process waits again.
 
-    The state never goes back, even if the next node is behind. So after a reset of the cluster to lower generations, a
-    new Watched is needed. While hosts read different values, it is that of the first node that answered.
+    Reads are monotonic, even after failover to a lagging node. After a cluster is reset to a lower generation, a new
+    instance is therefore needed. During a rollout, the value is the one for the first node that responded.
 
     Args:
-        nodes: the nodes to hear, one at a time.
-        default: the value for as long as no node has ever answered; None if reading shall raise UnreachableError.
+        nodes: the nodes to subscribe to, one at a time.
+        default: the value until a node first responds. If None, reading raises UnreachableError until then.
 
     Attributes:
-        trouble: why no node is heard now; None if one is, or if the first attempt has not ended.
+        trouble: why there is no connection; None if there is one, or during the first attempt.
     """
 
     def __init__(self, nodes: Streams, default: Value = None) -> None:
         self.trouble: str | None = None
         self._nodes = nodes
         self._default = default
-        self._whole: Reading | None = None  # as the nodes hold it
-        self._reading: Reading | None = None  # as this host reads it
-        self._change: Reading | None = None  # the last one with another value
-        self._heard_at = -math.inf
+        self._whole: Reading | None = None  # including any rollout
+        self._reading: Reading | None = None  # as this host sees it
+        self._change: Reading | None = None  # the last state that changed the value
+        self._received_at = -math.inf
         self._observers: Signal[[Reading]] = Signal(lambda _: _LOG.exception("an observer of the value failed"))
         self._wakers: Signal[[]] = Signal(lambda _: None)  # a waker raises if its asyncio loop has closed
-        self._before_first_use()
+        self._reset_thread_state()
         _ALL.add(self)
 
     @property
     def value(self) -> Value:
-        """The value. Raise as `reading`, unless there is a default."""
+        """The value. Raises like `reading`, unless there is a default."""
         reading = self._newest()
         if reading is None and self._default is not None:
             return self._default
-        return self._demand(reading).value
+        return self._require(reading).value
 
     @property
     def reading(self) -> Reading:
-        """The whole state. Raise UnreachableError if no node has ever answered."""
-        return self._demand(self._newest())
+        """The full state. Raises UnreachableError if no node has ever responded."""
+        return self._require(self._newest())
 
     @property
     def staleness_s(self) -> float:
-        """Seconds since a node last sent anything, such as its heartbeat every 15 s; infinity before the first time."""
-        return time.monotonic() - self._heard_at
+        """Seconds since a node last sent anything, including its heartbeat every 15 s; infinity if none has."""
+        return time.monotonic() - self._received_at
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
-        """Call `observer` with each new value, in the thread, and log its errors. Return a function that ends this."""
+        """Call `observer` in the background thread for each new value, logging errors. Return an unsubscriber."""
         disconnect = self._observers.connect(observer)
-        self._begin()
+        self._start()
         return disconnect
 
     def __iter__(self) -> Iterator[Reading]:
-        """Yield the present state, and wait for each new value, until `stop`. States in between may be left out."""
-        news = threading.Event()
-        for reading in self._changes(news.set):
+        """Yield the current state and then each new value, until `stop`. Intermediate states may be skipped."""
+        changed = threading.Event()
+        for reading in self._changes(changed.set):
             if reading is None:
-                news.wait()
-                news.clear()
+                changed.wait()
+                changed.clear()
             else:
                 yield reading
 
     async def __aiter__(self) -> AsyncIterator[Reading]:
-        """Do the same for asyncio."""
-        import asyncio  # noqa: PLC0415  # most programs that get here have it
+        """Like `__iter__`, for asyncio."""
+        import asyncio  # noqa: PLC0415  # only needed here
 
-        loop, news = asyncio.get_running_loop(), asyncio.Event()
-        changes = self._changes(lambda: loop.call_soon_threadsafe(news.set))
+        loop, changed = asyncio.get_running_loop(), asyncio.Event()
+        changes = self._changes(lambda: loop.call_soon_threadsafe(changed.set))
         try:
             for reading in changes:
                 if reading is None:
-                    await news.wait()
-                    news.clear()
+                    await changed.wait()
+                    changed.clear()
                 else:
                     yield reading
         finally:
             changes.close()
 
     def stop(self) -> None:
-        """Stop watching, and keep the last value. The thread ends when the node sends something: within 15 s."""
+        """Stop watching, and keep the last value. The thread exits on the node's next message, within 15 s."""
         self._stopping.set()
         self._known.set()
         self._wakers.send()
 
     def _changes(self, wake: Callable[[], object]) -> Generator[Reading | None, None, None]:
-        """Yield each newer state, and None when there is none yet. `wake` is called when there is."""
+        """Yield each newer state, or None if there is none yet. `wake` is called when one arrives."""
         disconnect = self._wakers.connect(wake)
         shown = None
         try:
-            self._begin()
+            self._start()
             while not self._stopping.is_set():
                 reading = self._change
                 yield None if reading is shown else reading
@@ -119,67 +119,67 @@ class Watched:
             disconnect()
 
     def _newest(self) -> Reading | None:
-        """Return the newest state. At first, wait until a node has answered, all have failed, or time is up."""
+        """Return the newest state. The first call waits until a node responds, all fail, or the timeout expires."""
         if self._thread is None:
-            self._begin()
+            self._start()
         if not self._known.is_set():
-            self._known.wait(max(0.0, self._patience_ends - time.monotonic()))
+            self._known.wait(max(0.0, self._wait_until - time.monotonic()))
         return self._reading
 
-    def _demand(self, reading: Reading | None) -> Reading:
+    def _require(self, reading: Reading | None) -> Reading:
         if reading is None:
-            raise UnreachableError(self.trouble or "no node has answered yet")
+            raise UnreachableError(self.trouble or "no node has responded yet")
         return reading
 
-    def _before_first_use(self) -> None:
-        """Make what a forked process needs anew: threads do not live on there, and locks may be held for good."""
+    def _reset_thread_state(self) -> None:
+        """Create the thread state. Also needed after a fork, which drops threads and can leave locks held."""
         self._thread: threading.Thread | None = None
         self._lock = threading.Lock()
         self._stopping = threading.Event()
         self._known = threading.Event()
-        self._patience_ends = math.inf
+        self._wait_until = math.inf
         if self._observers:
-            self._begin()
+            self._start()
 
-    def _begin(self) -> None:
+    def _start(self) -> None:
         with self._lock:
             if self._thread is None and not self._stopping.is_set():
-                self._patience_ends = time.monotonic() + self._nodes.timeout_s
+                self._wait_until = time.monotonic() + self._nodes.timeout_s
                 self._thread = threading.Thread(target=self._follow, name="onevalue", daemon=True)
                 self._thread.start()
 
     def _follow(self) -> None:
-        failures, lasts = 0, False
+        failures, is_streaming = 0, False
         for event in hear(self._nodes, StateFollower(), secrets.SystemRandom(), self._stopping.wait):
             if self._stopping.is_set():
                 return
             match event:
                 case Received():
                     self.trouble = None
-                    self._heard_at = time.monotonic()
+                    self._received_at = time.monotonic()
                     for reading in event.readings:
                         self._receive(reading)
-                    if event.readings or lasts:  # the head of a stream alone proves nothing
-                        failures = -1  # a stream may end; only if no other begins, nobody is heard
-                    lasts = True
+                    if event.readings or is_streaming:  # response headers alone prove nothing
+                        failures = -1  # a working stream that ends is not a failure
+                    is_streaming = True
                 case Disconnected():
                     self.trouble = f"{event.url}: {event.reason}"
-                    lasts = False
+                    is_streaming = False
                     failures += 1
                     if failures == len(self._nodes.urls):
-                        self._go_on_alone()
+                        self._continue_offline()
 
-    def _go_on_alone(self) -> None:
-        """Let those go on who wait for a state, with what there is. Say so once, until a node is heard again."""
+    def _continue_offline(self) -> None:
+        """Unblock readers with whatever value is available. Warn once per outage."""
         if self._reading is not None or self._default is not None:
             what = "the default" if self._reading is None else "the last value"
-            _LOG.warning("no node is heard, so this program goes on with %s: %s", what, self.trouble)
+            _LOG.warning("no node is reachable, continuing with %s: %s", what, self.trouble)
         self._known.set()
 
     def _receive(self, reading: Reading) -> None:
         if self._whole is not None and not self._whole.state < reading.state:
             self._known.set()
-            return  # what the process knew before it forked
+            return  # already known from before a fork
         self._whole, self._reading = reading, self._nodes.place.read(reading)
         self._known.set()
         if self._change is not None and self._change.state.text == self._reading.state.text:
@@ -194,8 +194,8 @@ _ALL: weakref.WeakSet[Watched] = weakref.WeakSet()
 
 def _after_fork() -> None:
     for watched in list(_ALL):
-        if not watched._stopping.is_set():  # noqa: SLF001  # of this module
-            watched._before_first_use()  # noqa: SLF001  # likewise
+        if not watched._stopping.is_set():  # noqa: SLF001  # same module
+            watched._reset_thread_state()  # noqa: SLF001  # same module
 
 
 if hasattr(os, "register_at_fork"):  # Windows does not fork

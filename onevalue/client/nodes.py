@@ -1,11 +1,9 @@
-"""The client for plain Python, which the command `onevalue` uses too: `Nodes` asks one node after the other.
+"""The blocking Python client, which the CLI also uses. It does not import Twisted.
 
-    import onevalue
+import onevalue
 
-    onevalue.get().value
-    onevalue.Nodes(["10.0.0.1", "10.0.0.2"], token="...").set(43)
-
-It loads no Twisted.
+onevalue.get().value
+onevalue.Nodes(["10.0.0.1", "10.0.0.2"], token="...").set(43)
 """
 
 import os
@@ -33,25 +31,23 @@ if TYPE_CHECKING:
 DEFAULT_PORT = 8080
 DEFAULT_URL = f"http://127.0.0.1:{DEFAULT_PORT}"
 
-_ROUTE = re.compile(r"/v1(?:/.*)?$")  # people copy the URL of the value
+_ROUTE = re.compile(r"/v1(?:/.*)?$")  # tolerate a pasted API URL
 
 TIMEOUT_S = 10.0
-"""Default of `timeout_s`."""
 
 TOKEN_LENGTH_MAX = 1024
-"""Longest token, in characters."""
 
 
 @dataclass
 class Nodes:
-    """Some nodes of a cluster. The one that answered last is asked first, and the next one if that fails.
+    """A client for some nodes of a cluster. It uses the node that last responded, and fails over to the next.
 
     Attributes:
-        urls: at least one: HOST, HOST:PORT, `http://host:port` or `https://host:port`.
-        token: your token; None to send none.
-        timeout_s: seconds that each node has for its answer. Time that a request asks for (`ack`) comes on top.
-        ca_file: PEM file of the only authorities to trust with https; None for those that the system trusts.
-        place: the host whose value the program reads.
+        urls: one or more of HOST, HOST:PORT, `http://host:port` or `https://host:port`.
+        token: the access token, if any.
+        timeout_s: timeout per node, in addition to any time spent waiting for `ack`.
+        ca_file: a PEM file with the only CAs to trust for https; None for the system's trust store.
+        place: the host whose view of the value the program reads.
     """
 
     urls: Sequence[str] = (DEFAULT_URL,)
@@ -61,28 +57,28 @@ class Nodes:
     place: HostIdentity = field(default_factory=HostIdentity, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        """Raise ValueError if there is no URL, or an invalid one, or an invalid token."""
+        """Raise ValueError if the URLs are missing or invalid, or the token is invalid."""
         if isinstance(self.urls, str) or not self.urls:
-            raise ValueError("urls are a list of at least one node")
+            raise ValueError("urls must be a non-empty list of nodes")
         self.urls = [url_of(each) for each in self.urls]
-        self.token = None if self.token is None else _token_alone(self.token)
+        self.token = None if self.token is None else _bare_token(self.token)
         if self.token is not None and not _is_token(self.token):
-            raise ValueError(f"a token has at most {TOKEN_LENGTH_MAX} printable ASCII characters")
+            raise ValueError(f"a token must be at most {TOKEN_LENGTH_MAX} printable ASCII characters")
 
     def get(self) -> Reading:
-        """Read the state: `get().value` is the value, and `get().tag` its tag for `if_match`.
+        """Read the current state. `get().value` is the value, and `get().tag` is the tag for `if_match`.
 
-        During a rollout, the value is the one for this host, and nothing can be written with its tag.
+        During a rollout, this is the value for this host, and its tag cannot be used for a write.
 
         Raises:
-            UnreachableError: no node answered.
-            RefusedError: a node refused.
-            RemoteProtocolError: the answer of a node is invalid.
+            UnreachableError: no node responded.
+            RefusedError: a node rejected the request.
+            RemoteProtocolError: the response is invalid.
         """
         return self.place.read(self.whole())
 
     def whole(self) -> Reading:
-        """Read the state as all nodes hold it, with the rollout in it if one is under way. Raise as `get`."""
+        """Read the replicated state, including any running rollout. Raises the errors of `get`."""
         return reading(self.read("/v1/value"))
 
     def set(
@@ -95,29 +91,29 @@ class Nodes:
         author: str | None = None,
         message: str | None = None,
     ) -> Reading:
-        """Write the value, and return the new state when that is on a node's disk.
+        """Write the value, and return the new state once a node has stored it on disk.
 
         Args:
             value: any JSON value.
-            if_match: write only if the present state has this tag.
-            ack: wait until this many members have the value on their disks: a number, "majority" or "all". The node
-                that writes counts.
-            timeout_s: seconds to wait for those members; None for 5.
-            author: who or what writes, of at most 64 bytes. The comment of the token counts instead, if it has one.
-            message: why, of at most 200 bytes.
+            if_match: write only if the current state has this tag.
+            ack: wait until this many members have stored the value, including the contacted node: a number, "majority"
+                or "all".
+            timeout_s: seconds to wait for those members; 5 by default.
+            author: who is writing, in at most 64 bytes. The token's comment, if any, takes precedence.
+            message: the reason, in at most 200 bytes.
 
         Raises:
-            ConditionFailedError: the present state has another tag. Nothing was written.
-            OvertakenError: written, but another write at the same moment won.
-            UnconfirmedError: written, but too few members confirmed the write in time.
-            OutcomeOpenError: the node may have written or not.
-            UnreachableError: no node took the write. Nothing was written.
-            RefusedError: a node refused. Nothing was written.
-            RemoteProtocolError: the answer of a node is invalid. The node may have written.
-            UnfitValueError: the value is no JSON, such as NaN, or a dict whose keys are no strings. Nothing was sent.
+            ConditionFailedError: the current state has a different tag. Nothing was written.
+            OvertakenError: written, but a concurrent write won.
+            UnconfirmedError: written, but too few members acknowledged it in time.
+            OutcomeOpenError: it is unknown whether the value was written.
+            UnreachableError: no node accepted the write. Nothing was written.
+            RefusedError: a node rejected the write. Nothing was written.
+            RemoteProtocolError: the response is invalid. The value may have been written.
+            UnfitValueError: the value is not valid JSON, such as NaN or a dict with non-string keys. Nothing was sent.
         """
         plan = plan_write(self.urls, "PUT", value, if_match, ack, timeout_s, author, message)
-        return reading(self._carry_out(*plan)[1])
+        return reading(self._execute(*plan)[1])
 
     def patch(
         self,
@@ -129,41 +125,40 @@ class Nodes:
         author: str | None = None,
         message: str | None = None,
     ) -> Reading:
-        """Change some members of a value that is an object, keep the others, and return the new state.
+        """Apply a JSON merge patch (RFC 7396) to the value, leaving other keys unchanged. Return the new state.
 
-        Example: `{"flags": {"pay": False, "old": None}}` changes one flag and removes another (RFC 7396).
-
-        Args and errors are those of `set`. RefusedError also means that the value is no object.
+        For example, `{"flags": {"pay": False, "old": None}}` changes one flag and removes another. Arguments and errors
+        are as for `set`. RefusedError can also mean that the value is not an object.
         """
         plan = plan_write(self.urls, "PATCH", dict(changes), if_match, ack, timeout_s, author, message)
-        return reading(self._carry_out(*plan)[1])
+        return reading(self._execute(*plan)[1])
 
     def watch(self, default: Value = None) -> "Watched":
-        """Return the value in memory, which a thread keeps up to date from the first use on.
+        """Return an in-memory copy of the value, which a thread keeps up to date after the first use.
 
-        `default` is the value for as long as no node has ever answered. Without it, reading raises UnreachableError.
+        `default` is the value until a node first responds. Without it, reading raises UnreachableError until then.
         """
-        from onevalue.client.in_memory import Watched  # noqa: PLC0415  # the command does not need it
+        from onevalue.client.in_memory import Watched  # noqa: PLC0415  # the CLI does not need it
 
         return Watched(self, default)
 
     def read(self, path: str, more_s: float = 0.0, known: str | None = None) -> Response:
-        """Return the answer to a GET.
+        """Send a GET request, and return the response.
 
         Args:
-            path: with the query.
-            more_s: time that each node has beyond the usual one.
-            known: the tag of a state. If a node has no other one, its answer has status 304.
+            path: the path and query.
+            more_s: extra time added to the timeout.
+            known: a tag for `If-None-Match`. The status is 304 if the node still has that state.
 
         Raises:
-            UnreachableError: no node gave an answer with a status below 500.
+            UnreachableError: no node responded with a status below 500.
         """
         headers = {} if known is None else {"If-None-Match": f'"{known}"'}
-        return self._carry_out(failover.read(self.urls), Request("GET", path, headers=headers), more_s)[1]
+        return self._execute(failover.read(self.urls), Request("GET", path, headers=headers), more_s)[1]
 
     def find(self, path: str, more_s: float = 0.0) -> tuple[str, Response]:
-        """Return the URL of the node that answers a GET, and the answer. Arguments and errors are as in `read`."""
-        return self._carry_out(failover.read(self.urls), Request("GET", path), more_s)
+        """Like `read`, but also return the URL of the node that responded."""
+        return self._execute(failover.read(self.urls), Request("GET", path), more_s)
 
     def write(
         self,
@@ -172,94 +167,91 @@ class Nodes:
         more_s: float = 0.0,
         *,
         confirmed: bool = False,
-        deed: str = "it was written",
+        deed: str = "the value was written",
     ) -> Response:
-        """Return the answer to a request that changes something. `failover.write` explains the arguments.
+        """Send a request that changes something, and return the response. See `failover.write` for the arguments.
 
         Raises:
-            UnreachableError: no node took the request. Nothing has changed.
-            OutcomeOpenError: a node may have carried out the request.
+            UnreachableError: no node accepted the request. Nothing changed.
+            OutcomeOpenError: the request may have been applied.
         """
         plan = failover.write(self.urls, proposed, confirmed=confirmed, deed=deed)
-        return self._carry_out(plan, request, more_s)[1]
+        return self._execute(plan, request, more_s)[1]
 
     def post(self, path: str, document: Mapping[str, Any], deed: str, more_s: float = 0.0) -> Response:
-        """Return the answer to a POST that changes something. Fields that are None are left out. Raise as `write`."""
-        return self.write(_posting(path, document), more_s=more_s, deed=deed)
+        """Send a POST that is unsafe to repeat, omitting fields that are None. Raises the errors of `write`."""
+        return self.write(_post_request(path, document), more_s=more_s, deed=deed)
 
     def ask(self, path: str, document: Mapping[str, Any], more_s: float = 0.0) -> Response:
-        """Return the answer to a POST that changes nothing. Fields that are None are left out. Raise as `read`."""
-        return self._carry_out(failover.read(self.urls), _posting(path, document), more_s)[1]
+        """Send a POST that is safe to repeat, omitting fields that are None. Raises the errors of `read`."""
+        return self._execute(failover.read(self.urls), _post_request(path, document), more_s)[1]
 
     def stream(
         self, url: str, path: str, headers: Mapping[str, str], silence_max_s: float = SILENCE_MAX_S
     ) -> AbstractContextManager[Response | Iterator[bytes]]:
         """Open a stream from one node. See `http.streaming`."""
-        request = self._complete(Request("GET", path, headers=headers))
+        request = self._with_headers(Request("GET", path, headers=headers))
         return wire.streaming(url, request, self.timeout_s, silence_max_s, self.ca_file)
 
-    def _carry_out(self, plan: Plan, request: Request, more_s: float) -> tuple[str, Response]:
-        """Return the URL of the node that was asked last, and the answer that counts."""
-        urls, request = self.urls, self._complete(request)
+    def _execute(self, plan: Plan, request: Request, more_s: float) -> tuple[str, Response]:
+        """Run a failover plan. Return the URL of the last node tried, and the final response."""
+        urls, request = self.urls, self._with_headers(request)
         try:
             url = next(plan)
             while True:
                 url = plan.send(self._exchange(url, request, more_s))
         except StopIteration as end:
             at = urls.index(url)
-            self.urls = [*urls[at:], *urls[:at]]  # another list, because other threads may go through the old one
+            self.urls = [*urls[at:], *urls[:at]]  # a new list, as other threads may be iterating
             return url, end.value
 
     def _exchange(self, url: str, request: Request, more_s: float) -> Outcome:
         """Send a request to one node, unless that node would ignore its TTL."""
         if request.has_ttl:
-            status = self._exchange(url, self._complete(Request("GET", "/v1/status")), 0.0)
+            status = self._exchange(url, self._with_headers(Request("GET", "/v1/status")), 0.0)
             if (refusal := failover.ttl_refusal(url, status)) is not None:
                 return refusal
         return wire.exchange(url, request, self.timeout_s + more_s, self.ca_file)
 
-    def _complete(self, request: Request) -> Request:
-        """Add the headers that do not depend on the request: the token, and the type of the body."""
-        proof = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
-        kind = {} if request.body is None else {"Content-Type": "application/json"}
-        return replace(request, headers={**proof, **kind, **request.headers})
+    def _with_headers(self, request: Request) -> Request:
+        """Add the Authorization and Content-Type headers."""
+        authorization = {} if self.token is None else {"Authorization": f"Bearer {self.token}"}
+        content_type = {} if request.body is None else {"Content-Type": "application/json"}
+        return replace(request, headers={**authorization, **content_type, **request.headers})
 
 
 def here() -> Nodes:
-    """Return the nodes that the environment names, as for the command: ONEVALUE_URL, ONEVALUE_TOKEN, ONEVALUE_CA_FILE.
-
-    Without them, that is the node of this host.
-    """
-    return _named(*map(variable, ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CA_FILE")))
+    """Return a client configured by ONEVALUE_URL, ONEVALUE_TOKEN and ONEVALUE_CA_FILE; by default, the local node."""
+    return _cached_client(*map(variable, ("ONEVALUE_URL", "ONEVALUE_TOKEN", "ONEVALUE_CA_FILE")))
 
 
 def variable(name: str) -> str | None:
-    """Return a variable of the environment, without quotes and line ends around it; None if there is none."""
+    """Return an environment variable without surrounding quotes and line breaks, or None if it is unset."""
     return bare(os.environ.get(name, "")) or None
 
 
-@lru_cache(maxsize=1)  # so that the node that answered last is remembered
-def _named(urls: str | None, token: str | None, ca_file: str | None) -> Nodes:
+@lru_cache(maxsize=1)  # remembers which node last responded
+def _cached_client(urls: str | None, token: str | None, ca_file: str | None) -> Nodes:
     return Nodes(split(urls or DEFAULT_URL), token, ca_file=ca_file)
 
 
 def split(text: str) -> list[str]:
-    """Return the nodes in a comma list. Blanks and semicolons separate them, too."""
+    """Split a list of nodes at commas, semicolons and whitespace."""
     return items(text)
 
 
 def url_of(node: str) -> str:
-    """Return the URL of a node that is named as a URL, HOST or HOST:PORT. Raise ValueError if it is none of them."""
-    place = _ROUTE.sub("", node)
-    place = place if "://" in place else place.removesuffix("/")
-    url = place if "/" in place else _http(place)
+    """Normalize a URL, HOST or HOST:PORT to a node's URL. Raise ValueError if it is invalid."""
+    base = _ROUTE.sub("", node)
+    base = base if "://" in base else base.removesuffix("/")
+    url = base if "/" in base else _http(base)
     try:
         parts = urlsplit(url)
         good = parts.scheme in wire.PORTS and parts.hostname and parts.port != 0
     except ValueError:
         good = False
     if not good or parts.username is not None or parts.query or parts.fragment or not url.isprintable() or " " in url:
-        raise ValueError(f"{url!r} is no node. Write HOST, HOST:PORT or a URL such as {DEFAULT_URL}")
+        raise ValueError(f"{url!r} is not a valid node address. Use HOST, HOST:PORT or a URL such as {DEFAULT_URL}")
     return url
 
 
@@ -268,8 +260,8 @@ def _http(node: str) -> str:
     return f"http://{host}" if re.search(r":[^]:]*$", host) else f"http://{host}:{DEFAULT_PORT}"
 
 
-def _token_alone(text: str) -> str:
-    """Return the token in a text that may be a line of a token file, `write TOKEN ann`, or a header, `Bearer TOKEN`."""
+def _bare_token(text: str) -> str:
+    """Extract the token from a token file's line (`write TOKEN ann`), a header (`Bearer TOKEN`) or a bare token."""
     match text.split():
         case [first, token, *_] if first.lower() in {"write", "read", "bearer"}:
             return token
@@ -281,6 +273,6 @@ def _is_token(text: str) -> bool:
     return text.isascii() and text.isprintable() and len(text) <= TOKEN_LENGTH_MAX
 
 
-def _posting(path: str, document: Mapping[str, Any]) -> Request:
+def _post_request(path: str, document: Mapping[str, Any]) -> Request:
     fields = {name: value for name, value in document.items() if value is not None}
     return Request("POST", path, canonical(fields))

@@ -1,4 +1,4 @@
-"""Follow the nodes without Twisted: one node's event stream, and the next node's when that one fails."""
+"""Subscribe to a node's event stream with blocking I/O, failing over to the next node."""
 
 import itertools
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -16,11 +16,11 @@ from onevalue.common.types import Rng
 EVENTS = "/v1/watch"
 
 AFTER_FILES = "/v1/watch?files=true"
-"""The same for programs that read the files of the node. Older nodes ignore the parameter, and tell at once."""
+"""The stream for programs that read the value files: events wait for those. Older nodes ignore the parameter."""
 
 
 class Streams(Protocol):
-    """What a watch needs of `Nodes`, which depends on this module."""
+    """The subset of `Nodes` that a watch needs. `Nodes` itself imports this module."""
 
     urls: Sequence[str]
     timeout_s: float
@@ -34,7 +34,7 @@ class Streams(Protocol):
 
 @dataclass(frozen=True)
 class Received:
-    """A node has sent something. `readings` are the newer states in it; a heartbeat has none."""
+    """A node sent data. `readings` are the newer states in it; a heartbeat has none."""
 
     url: str
     readings: list[Reading]
@@ -42,7 +42,7 @@ class Received:
 
 @dataclass(frozen=True)
 class Disconnected:
-    """A node cannot be heard, or not any more. `refusal` is the node's own answer, if it refuses."""
+    """A connection failed or was lost. `refusal` is the node's error, if it rejected the request."""
 
     url: str
     reason: str
@@ -50,32 +50,32 @@ class Disconnected:
 
 
 def hear(
-    nodes: Streams, following: StateFollower, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
+    nodes: Streams, follower: StateFollower, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
 ) -> Iterator[Received | Disconnected]:
-    """Yield what the nodes send, without end.
+    """Yield events from the nodes indefinitely.
 
     Args:
-        nodes: the nodes to listen to.
-        following: keeps the newest state.
-        rng: spreads the pauses between attempts.
-        sleep: waits for some seconds.
+        nodes: the nodes to subscribe to.
+        follower: tracks the newest state.
+        rng: jitters the delay between attempts.
+        sleep: sleeps for a number of seconds.
         path: EVENTS or AFTER_FILES.
     """
     backoff = JitteredBackoff(rng)
     for url in itertools.cycle(nodes.urls):
         refused = None
         try:
-            with nodes.stream(url, path, following.begin()) as stream:
+            with nodes.stream(url, path, follower.begin()) as stream:
                 if isinstance(stream, Response):
                     raise refusal(stream)
                 for data in stream:
                     backoff.reset()
-                    yield Received(url, following.receive(data))
-            reason = "the connection ended"
+                    yield Received(url, follower.receive(data))
+            reason = "the connection was closed"
         except ClientError as error:
             reason = str(error)
             refused = error if (error.status or 0) < 500 else None
         except (OSError, ValueError, HTTPException, RemoteProtocolError) as error:
             reason = reason_of(error)
         yield Disconnected(url, reason, refused)
-        sleep(backoff.next_s(following.retry_s))
+        sleep(backoff.next_s(follower.retry_s))

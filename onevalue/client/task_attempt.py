@@ -1,15 +1,15 @@
-"""One call of `onevalue once`: who runs the command, and how the others hear of its end.
+"""The logic of one `onevalue once` call: claim a task and run it, or wait for the host that did.
 
-`TaskAttempt.play` is a generator, so that the command and the simulator share it. It yields a step, and gets its result
-by `send`:
+`TaskAttempt.play` is a sans-I/O generator, shared by the CLI and the simulator. It yields steps, and receives their
+results through `send`:
 
-    Ask(request)     the last run of the task as JSON, None if there is no such task, or a Fault
-    Pause(seconds)   None
-    Start()          None if the command runs now; an exit status if it cannot be started
-    Wait(seconds)    the exit status of the command; None if it still runs
-    Say(sentence)    None
+    SendRequest(request)  the task's last run as JSON, None if there is no such task, or a Fault
+    Pause(seconds)        None
+    Start()               None if the command started; otherwise an exit status
+    Wait(seconds)         the command's exit status; None if it is still running
+    Print(sentence)       None
 
-A request may be made again, as the run has an id. So whatever is in doubt is asked again until a node answers.
+Each run has an id, which makes requests idempotent. A request with an unknown outcome is retried until a node responds.
 """
 
 import math
@@ -20,43 +20,43 @@ from typing import Any, TypeAlias
 from onevalue.common.types import Rng
 
 LIVE_INTERVAL_S = 5.0
-"""Seconds between two reports that a run lives."""
+"""Interval between a run's heartbeats."""
 
-UNHEARD_S = 1.0
-"""The same, if no node has taken the last one."""
+LIVE_RETRY_S = 1.0
+"""The interval after a heartbeat has failed."""
 
 SILENCE_MAX_S = 30.0
-"""Seconds without such a report after which the host that runs a task counts as lost."""
+"""Time without a heartbeat after which the running host is presumed dead."""
 
 PATIENCE_S = 60.0
-"""Seconds without any answer after which a call gives up."""
+"""Time without a response after which a call gives up."""
 
 WITHDRAW_PATIENCE_S = 5.0
-"""The same for a call that was interrupted by a signal, and withdraws its claim."""
+"""The same limit for a call that is withdrawing its claim after a signal."""
 
 QUIET_S = 3.0
-"""Seconds without an answer before people are told."""
+"""Time without a response after which a notice is printed."""
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
-"""Shortest and longest pause between two looks at a run elsewhere. In between it is a tenth of the time so far."""
+"""Bounds of the interval for polling another host's run, which is a tenth of the time waited so far."""
 
 FAILED = 125
-"""Exit status if `onevalue once` cannot say how the task has ended, as `timeout` and `docker run` have it."""
+"""Exit status if the task's outcome is unknown, following `timeout` and `docker run`."""
 
 BUSY = 75
-"""Exit status with --no-wait if another host runs the task (EX_TEMPFAIL of sysexits.h)."""
+"""Exit status with --no-wait if another host is running the task (EX_TEMPFAIL in sysexits.h)."""
 
 
 @dataclass(frozen=True)
 class SendRequest:
-    """Step: send this to a node."""
+    """Step: send a request to a node."""
 
     request: Mapping[str, Any]
 
 
 @dataclass(frozen=True)
 class Pause:
-    """Step: let time pass."""
+    """Step: sleep."""
 
     seconds: float
 
@@ -68,21 +68,21 @@ class Start:
 
 @dataclass(frozen=True)
 class Wait:
-    """Step: wait for the end of the command, for so many seconds at most."""
+    """Step: wait up to `seconds` for the command to exit."""
 
     seconds: float
 
 
 @dataclass(frozen=True)
 class Print:
-    """Step: tell people."""
+    """Step: print a message for the user."""
 
     sentence: str
 
 
 @dataclass(frozen=True)
 class Fault:
-    """Why there is no answer. `final`: a node has refused, and would refuse again. `unsent`: no node got it."""
+    """A failed request. `final`: it was rejected, and a retry would be too. `unsent`: no node received it."""
 
     why: str
     final: bool = False
@@ -90,26 +90,26 @@ class Fault:
 
 
 class GaveUpError(Exception):
-    """It cannot be said what has become of the task. The message says why."""
+    """The task's outcome cannot be determined. The message says why."""
 
 
 Step: TypeAlias = SendRequest | Pause | Start | Wait | Print
 Task: TypeAlias = Mapping[str, Any]
-"""The last run of a task: name, host, run, began, heard and status."""
+"""A task's last run, with the fields name, host, run, began, heard and status."""
 
 
 class TaskAttempt:
-    """One call.
+    """One call of `onevalue once`.
 
     Args:
-        name: of the task.
-        run: 12 random hex digits.
-        seconds: returns the time of a clock that nobody sets.
-        rng: spreads the looks of many hosts.
-        again: run the task once more if its last run has failed, or its host is lost.
-        waits: wait for the end of a run elsewhere.
-        keep_s: how long after its end the task is remembered; None: indefinitely.
-        date: formats seconds since 1970.
+        name: the task's name.
+        run: this run's id, 12 random hex digits.
+        seconds: a monotonic clock.
+        rng: jitters the polling of many hosts.
+        again: rerun the task if its last run failed or its host died.
+        waits: wait for a run on another host to finish.
+        keep_s: how long the task is remembered after it ends; None for indefinitely.
+        date: formats a Unix time.
     """
 
     def __init__(
@@ -134,32 +134,32 @@ class TaskAttempt:
         self._again = again
         self._waits = waits
         self._waits_since_s = seconds()
-        self._answered_since_s = seconds()  # since then a node has answered each time
+        self._reachable_since_s = seconds()  # no request has failed since then
 
     def play(self) -> Generator[Step, Any, int]:
-        """Run the command, or wait for its end elsewhere. Return the exit status."""
-        return self._or_say(self._play())
+        """Run the command, or wait for it to finish elsewhere. Return the exit status."""
+        return self._reporting_errors(self._play())
 
     def forget(self) -> Generator[Step, Any, int]:
-        """Remove the task from the list, unless its command still runs. Return the exit status."""
-        return self._or_say(self._forget())
+        """Remove the task from the list, unless it is still running. Return the exit status."""
+        return self._reporting_errors(self._forget())
 
     def withdraw(self) -> Generator[Step, Any, int]:
         """Give up a claim whose command has not started, so that another host can run it. Return 0 if none is left."""
-        return self._or_say(self._release(WITHDRAW_PATIENCE_S))
+        return self._reporting_errors(self._release(WITHDRAW_PATIENCE_S))
 
     def _release(self, patience_s: float) -> Generator[Step, Any, int]:
         if self._may_own:
             try:
-                yield from self._ask("forget", patience_s, over=self._run)
+                yield from self._send("forget", patience_s, over=self._run)
             except GaveUpError as error:
                 raise GaveUpError(
-                    f"nothing was run here, but {self._name} may be recorded as begun ({error}). If `onevalue once"
-                    f" --list` shows it on this host: onevalue once --forget {self._name}"
+                    f"nothing was run here, but {self._name} may be recorded as started ({error}). If `onevalue once"
+                    f" --list` shows it on this host, run: onevalue once --forget {self._name}"
                 ) from None
         return 0
 
-    def _or_say(self, steps: Generator[Step, Any, int]) -> Generator[Step, Any, int]:
+    def _reporting_errors(self, steps: Generator[Step, Any, int]) -> Generator[Step, Any, int]:
         try:
             return (yield from steps)
         except GaveUpError as error:
@@ -167,14 +167,14 @@ class TaskAttempt:
             return FAILED
 
     def _forget(self) -> Generator[Step, Any, int]:
-        task = yield from self._ask("look")
+        task = yield from self._send("look")
         if task is None:
-            raise GaveUpError(f"there is no task {self._name}. `onevalue once --list` shows all")
+            raise GaveUpError(f"unknown task {self._name}. See `onevalue once --list`")
         if task["status"] is None:
-            yield Print(f"{_who(task)}, and no end is known. Wait {SILENCE_MAX_S:g} s: does that host still run it?")
-            if (yield from self._news(task)) != task:
-                raise GaveUpError(f"{task['host']} still runs {self._name}, or has just ended it, so it stays there")
-        yield from self._ask("forget", over=task["run"])
+            yield Print(f"{_running(task)}, or has died. Waiting up to {SILENCE_MAX_S:g} s for a heartbeat")
+            if (yield from self._poll(task)) != task:
+                raise GaveUpError(f"{task['host']} is still running {self._name} or has just finished, so it was kept")
+        yield from self._send("forget", over=task["run"])
         return 0
 
     def _play(self) -> Generator[Step, Any, int]:
@@ -182,71 +182,71 @@ class TaskAttempt:
         while task["run"] != self._run:
             if task["status"] is None:
                 if not self._waits:
-                    yield Print(_who(task))
+                    yield Print(_running(task))
                     return BUSY
-                ended = yield from self._end_of(task)
+                ended = yield from self._wait_for_end(task)
                 if ended is None:  # that host could not start the command, and has released the task
                     task = yield from self._begin()
                     continue
                 task = ended
-                again &= task["status"] is None  # else this call has waited for the run, and its end counts
+                again &= task["status"] is None  # a run that we waited for is not repeated
             if task["status"] == 0 or not again:
-                return (yield from self._told(task))
+                return (yield from self._report_outcome(task))
             task, again = (yield from self._begin(over=task["run"])), False
-        return (yield from self._carry_out())
+        return (yield from self._run_here())
 
     def _begin(self, **fields: Any) -> Generator[Step, Any, Task]:
-        """Return the run of this call, or the one that stands in its way."""
+        """Try to claim the task. Return this call's run, or the existing run that prevents it."""
         try:
-            task = yield from self._ask("begin", **fields, **self._keep)
+            task = yield from self._send("begin", **fields, **self._keep)
         except GaveUpError as error:
             raise GaveUpError(f"{error}. Nothing was run here") from None
         if task is None:
-            raise GaveUpError("the node says that nobody runs the task, not even this host. Nothing was run here")
+            raise GaveUpError("the node did not record this host's claim on the task. Nothing was run here")
         return task
 
-    def _told(self, task: Task) -> Generator[Step, Any, int]:
-        """Return the status of a run elsewhere. Raise GaveUpError if that host is lost."""
+    def _report_outcome(self, task: Task) -> Generator[Step, Any, int]:
+        """Report another host's run, and return its status. Raise GaveUpError if that host is presumed dead."""
         host, status = task["host"], task["status"]
-        once_more = f"To run it once more: onevalue once --again {self._name} COMMAND"
+        once_more = f"To run it again: onevalue once --again {self._name} COMMAND"
         if status is None:
             raise GaveUpError(
-                f"{host} had begun to run {self._name}, and has not been heard of for {SILENCE_MAX_S:g} s. Look there"
-                f" how far it came. {once_more}"
+                f"{host} started {self._name}, but has sent no heartbeat for {SILENCE_MAX_S:g} s. Check on that host"
+                f" how far it got. {once_more}"
             )
         if status:
-            yield Print(f"{self._name} has failed with status {status} on {host}. {once_more}")
+            yield Print(f"{self._name} failed with status {status} on {host}. {once_more}")
         else:
             yield Print(f"{self._name} finished on {host} at {self._date(task['heard'])}; nothing was run here")
         return int(status)
 
-    def _carry_out(self) -> Generator[Step, Any, int]:
-        """Run the command here. Report that it lives, and how it has ended."""
+    def _run_here(self) -> Generator[Step, Any, int]:
+        """Run the command here, send heartbeats, and record its exit status."""
         status: int | None = yield Start()
         if status is not None:
-            if (yield from self._or_say(self._release(PATIENCE_S))) == 0:
-                yield Print(f"{self._name} has not started here, so another host or a later call may run it")
+            if (yield from self._reporting_errors(self._release(PATIENCE_S))) == 0:
+                yield Print(f"{self._name} did not start here, so another host or a later call may run it")
             return status
         pause_s = LIVE_INTERVAL_S
         while status is None:
             status = yield Wait(pause_s)
             if status is None:
-                told = yield SendRequest(self._request("live"))
-                pause_s = UNHEARD_S if isinstance(told, Fault) else LIVE_INTERVAL_S
+                reply = yield SendRequest(self._request("live"))
+                pause_s = LIVE_RETRY_S if isinstance(reply, Fault) else LIVE_INTERVAL_S
         try:
-            task = yield from self._ask("end", status=status)
+            task = yield from self._send("end", status=status)
         except GaveUpError as error:
-            yield Print(f"{self._name} ended with status {status}, which no other host has heard: {error}")
+            yield Print(f"{self._name} ended with status {status}, but this could not be recorded: {error}")
             return status
         if task is None or task["run"] != self._run:
-            yield Print(f"somebody took this host for lost, and has begun {self._name} again elsewhere")
+            yield Print(f"this host was presumed dead, and {self._name} was restarted elsewhere")
         return status
 
-    def _end_of(self, task: Task) -> Generator[Step, Any, Task | None]:
-        """Wait for the end of a run elsewhere. Return the run, without a status if its host is lost; None if gone."""
-        yield Print(f"{_who(task)}; this host waits for the end")
+    def _wait_for_end(self, task: Task) -> Generator[Step, Any, Task | None]:
+        """Wait for another host's run. Return it (without a status if the host died), or None if it was removed."""
+        yield Print(f"{_running(task)}; waiting for it to finish")
         while task["status"] is None:
-            newer = yield from self._news(task)
+            newer = yield from self._poll(task)
             if newer is None:
                 return None
             if newer == task:
@@ -254,47 +254,47 @@ class TaskAttempt:
             task = newer
         return task
 
-    def _news(self, task: Task) -> Generator[Step, Any, Task | None]:
-        """Return the task when more is known of its run, or after SILENCE_MAX_S as it was.
+    def _poll(self, task: Task) -> Generator[Step, Any, Task | None]:
+        """Poll until the task changes, and return it. After SILENCE_MAX_S, return it unchanged.
 
-        While no majority answers, the host that runs it cannot report either. So that time does not count.
+        Time without a quorum does not count, because the running host cannot send heartbeats then either.
         """
         began_s = self._seconds()
-        while (silence_s := self._seconds() - max(began_s, self._answered_since_s)) < SILENCE_MAX_S:
+        while (silence_s := self._seconds() - max(began_s, self._reachable_since_s)) < SILENCE_MAX_S:
             pause_s = max(PAUSE_MIN_S, (self._seconds() - self._waits_since_s) / 10)
             yield Pause(min(PAUSE_MAX_S, pause_s) * self._rng.uniform(0.5, 1.0))
-            # One voter may answer from its memory, until a report is missing: then a majority must know.
+            # One voter may respond from memory. Once a heartbeat is overdue, a quorum read is required.
             run = task["run"] if silence_s < 2 * LIVE_INTERVAL_S else ""
-            newer = yield from self._ask("look", run=run)
+            newer = yield from self._send("look", run=run)
             if newer != task:
                 return newer
         return task
 
-    def _ask(self, do: str, patience_s: float = PATIENCE_S, /, **fields: Any) -> Generator[Step, Any, Task | None]:
-        """Ask until a node answers. Raise GaveUpError if it refuses, or none does in time."""
-        began_s, told = self._seconds(), False
+    def _send(self, do: str, patience_s: float = PATIENCE_S, /, **fields: Any) -> Generator[Step, Any, Task | None]:
+        """Retry a request until a node responds. Raise GaveUpError on a rejection or a timeout."""
+        began_s, warned = self._seconds(), False
         while True:
             before, self._may_own = self._may_own, self._may_own or do == "begin"
-            answer: Task | Fault | None = yield SendRequest(self._request(do, **fields))
-            if not isinstance(answer, Fault):
-                self._may_own = answer is not None and answer["run"] == self._run
-                self._answered_since_s = min(self._answered_since_s, self._seconds())
-                return answer
-            if answer.unsent:
+            response: Task | Fault | None = yield SendRequest(self._request(do, **fields))
+            if not isinstance(response, Fault):
+                self._may_own = response is not None and response["run"] == self._run
+                self._reachable_since_s = min(self._reachable_since_s, self._seconds())
+                return response
+            if response.unsent:
                 self._may_own = before
-            if answer.final:
-                raise GaveUpError(answer.why)
+            if response.final:
+                raise GaveUpError(response.why)
             if self._seconds() - began_s >= patience_s:
-                raise GaveUpError(f"no answer for {patience_s:g} s: {answer.why}")
-            self._answered_since_s = math.inf
-            if not told and self._seconds() - began_s >= QUIET_S:
-                yield Print(f"{answer.why}. It tries again for {patience_s:g} s")
-                told = True
+                raise GaveUpError(f"no response for {patience_s:g} s: {response.why}")
+            self._reachable_since_s = math.inf
+            if not warned and self._seconds() - began_s >= QUIET_S:
+                yield Print(f"{response.why}. Retrying for up to {patience_s:g} s")
+                warned = True
             yield Pause(self._rng.uniform(PAUSE_MIN_S, 1.0))
 
     def _request(self, do: str, **fields: Any) -> Mapping[str, Any]:
         return {"do": do, "name": self._name, **({} if do in {"look", "forget"} else {"run": self._run}), **fields}
 
 
-def _who(task: Task) -> str:
-    return f"{task['host']} runs {task['name']}"
+def _running(task: Task) -> str:
+    return f"{task['host']} is running {task['name']}"

@@ -1,4 +1,4 @@
-"""A value that is kept in memory: the result of `Client.watch`. A node sends each change on an event stream."""
+"""The result of `Client.watch`: an in-memory copy of the value, updated from a node's event stream."""
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
@@ -23,28 +23,28 @@ from onevalue.common.types import Rng
 from onevalue.document.values import Value
 
 CLOSE_TIME_MAX_S = 2.0
-"""Longest wait for the other side after a connection was closed."""
+"""How long to wait for a connection to finish closing."""
 
 
 class Watched:
-    """The newest state that any node has sent, until `stop`.
+    """The newest state received from any node, updated until `stop` is called.
 
-    The state never goes back, even if the next node is behind. So after a reset of the cluster to lower generations, a
-    new Watched is needed.
+    Reads are monotonic, even after failover to a lagging node. After a cluster is reset to a lower generation, a new
+    instance is therefore needed.
 
     Args:
-        reactor: clock.
-        urls: URLs of one or more nodes. When one falls silent, the next is used.
-        open_stream: opens the event stream of a URL with these headers, and returns a response of status 200.
-        rng: source of random pauses between attempts.
-        place: the host whose value the program reads.
+        reactor: the clock.
+        urls: one or more nodes, used in turn when a connection fails.
+        open_stream: opens a URL's event stream with the given headers, and returns a 200 response.
+        rng: jitters the delay between attempts.
+        identity: the host whose view of the value the program reads.
 
     Attributes:
-        value: the value; None before the first state has come (see `ready`).
-        generation: generation of the state; None before the first.
-        tag: tag of the state, for `if_match`; None before the first.
-        reading: the whole state; None before the first.
-        trouble: why there is no connection to a node now; None if there is one, or if the first attempt has not ended.
+        value: the value; None until the first state arrives (see `ready`).
+        generation: the state's generation; None until then.
+        tag: the state's tag, for `if_match`; None until then.
+        reading: the full state; None until then.
+        trouble: why there is no connection; None if there is one, or during the first attempt.
     """
 
     _log = Logger(namespace="onevalue.client.api")
@@ -55,7 +55,7 @@ class Watched:
         urls: Sequence[str],
         open_stream: Callable[[str, dict[str, str]], Awaitable[IResponse]],
         rng: Rng,
-        place: HostIdentity,
+        identity: HostIdentity,
     ) -> None:
         self.value: Value = None
         self.generation: int | None = None
@@ -65,37 +65,37 @@ class Watched:
         self._reactor = reactor
         self._urls = urls
         self._open_stream = open_stream
-        self._place = place
+        self._identity = identity
         self._backoff = JitteredBackoff(rng)
-        self._following = StateFollower()
+        self._follower = StateFollower()
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))
         self._waiting: Waiters[Reading] = Waiters()
-        self._heard_at = -math.inf
+        self._received_at = -math.inf
         self._stream: _Stream | None = None
         self._stopping = False
         self._ended: Waiters[None] = Waiters()
         self._loop: Deferred[None] | None = None
         loop = Deferred.fromCoroutine(self._follow())
         loop.addErrback(lambda failure: failure.trap(CancelledError) and None)
-        loop.addErrback(lambda failure: self._log.failure("watching has ended", failure))
+        loop.addErrback(lambda failure: self._log.failure("the watch stopped unexpectedly", failure))
         self._loop = loop
         loop.addCallback(self._finish)
 
     @property
     def staleness_s(self) -> float:
-        """Seconds since a node last sent anything, such as its heartbeat every 15 s; infinity before the first time."""
-        return float(self._reactor.seconds()) - self._heard_at
+        """Seconds since a node last sent anything, including its heartbeat every 15 s; infinity if none has."""
+        return float(self._reactor.seconds()) - self._received_at
 
     def ready(self) -> Deferred[Reading]:
-        """Wait for the first state. The Deferred fires with the newest state, at once if there is one."""
+        """Return a Deferred that fires with the newest state as soon as there is one."""
         return self.changed() if self.reading is None else succeed(self.reading)
 
     def changed(self) -> Deferred[Reading]:
-        """Wait for the next new value. The Deferred fires with its state. `stop` cancels the Deferred."""
+        """Return a Deferred that fires with the next state that changes the value. `stop` cancels it."""
         return self._waiting.wait()
 
     def observe(self, observer: Callable[[Reading], object]) -> Callable[[], None]:
-        """Call `observer` with each new value, and log its errors. Return a function that ends this."""
+        """Call `observer` for each new value, logging its errors. Return a function that unsubscribes."""
         return self._observers.connect(observer)
 
     def stop(self) -> Deferred[None]:
@@ -119,15 +119,15 @@ class Watched:
     async def _follow(self) -> None:
         for url in cycle(self._urls):
             try:
-                await self._hear(url)
-            except Exception as error:  # noqa: BLE001  # after any error the next node is tried
+                await self._consume(url)
+            except Exception as error:  # noqa: BLE001  # fail over on any error
                 self.trouble = f"{url}: {error or type(error).__name__}"
             if self._stopping:
                 return
-            await deferLater(self._reactor, self._backoff.next_s(self._following.retry_s), lambda: None)
+            await deferLater(self._reactor, self._backoff.next_s(self._follower.retry_s), lambda: None)
 
-    async def _hear(self, url: str) -> None:
-        response = await self._open_stream(url, self._following.begin())
+    async def _consume(self, url: str) -> None:
+        response = await self._open_stream(url, self._follower.begin())
         self._stream = _Stream(self._reactor, self._receive)
         response.deliverBody(self._stream)
         try:
@@ -137,10 +137,10 @@ class Watched:
 
     def _receive(self, data: bytes) -> None:
         self.trouble = None
-        self._heard_at = self._reactor.seconds()
+        self._received_at = self._reactor.seconds()
         self._backoff.reset()
-        for whole in self._following.receive(data):
-            before, reading = self.reading, self._place.read(whole)
+        for whole in self._follower.receive(data):
+            before, reading = self.reading, self._identity.read(whole)
             self.reading = reading
             self.value, self.generation, self.tag = reading.value, reading.generation, reading.tag
             if before is None or before.state.text != reading.state.text:
@@ -149,15 +149,15 @@ class Watched:
 
 
 class _Stream(Protocol):
-    """The body of one response. It ends when the node is silent for SILENCE_MAX_S, or sends invalid data."""
+    """The body of one streaming response. It is closed after SILENCE_MAX_S without data, or on invalid data."""
 
     def __init__(self, reactor: Any, receive: Callable[[bytes], None]) -> None:
         self.ended: Deferred[None] = Deferred()
         self._reactor = reactor
         self._receive = receive
-        self._error = Failure(ConnectionError("the connection ended"))
+        self._error = Failure(ConnectionError("the connection was closed"))
         self._closing = False
-        self._timer = reactor.callLater(SILENCE_MAX_S, self.close, f"nothing came for {SILENCE_MAX_S:g} s")
+        self._timer = reactor.callLater(SILENCE_MAX_S, self.close, f"no data received for {SILENCE_MAX_S:g} s")
 
     def dataReceived(self, data: bytes) -> None:
         if self._closing:
@@ -179,7 +179,7 @@ class _Stream(Protocol):
             return
         self._closing = True
         self._error = Failure(ConnectionError(why))
-        if self._timer.active():  # it is not active if it has called this
+        if self._timer.active():  # inactive if the timer itself called this
             self._timer.cancel()
         self._timer = self._reactor.callLater(CLOSE_TIME_MAX_S, self._end)
         if self.transport is not None:

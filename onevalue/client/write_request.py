@@ -1,4 +1,4 @@
-"""The request that writes the value, and the JSON in it. All clients send the same."""
+"""Build the HTTP request for a write. Shared by all clients."""
 
 from collections.abc import Sequence
 from urllib.parse import urlencode
@@ -10,7 +10,7 @@ from onevalue.common.limits import ACK_TIMEOUT_S
 from onevalue.document.values import Value, canonical, parse_json
 
 
-def write_request(  # noqa: PLR0913  # one for each thing that a write can say
+def write_request(  # noqa: PLR0913  # one per write option
     route: str,
     body: bytes,
     *,
@@ -26,25 +26,25 @@ def write_request(  # noqa: PLR0913  # one for each thing that a write can say
     """Return the request for a write.
 
     Args:
-        route: PUT, or PATCH if `body` is a merge patch; with a path if that is not /v1/value.
+        route: PUT, or PATCH if `body` is a merge patch; followed by the path unless that is /v1/value.
         body: JSON.
-        if_match: tag of the only state that may be replaced, or * for any.
-        if_none_match: tag of the only state that must not be replaced, or *.
-        ack: how many members must have the value on their disks: a number or a word.
+        if_match: tag that the current state must have, or * for any.
+        if_none_match: tag that the current state must not have, or *.
+        ack: how many members must store the value: a number, "majority" or "all".
         ack_s: seconds to wait for them.
-        author: who writes.
-        message: why.
-        force: write the value even if the schema of the node refuses it.
-        for_s: seconds after which the change goes back by itself; None if it stays.
+        author: who is writing.
+        message: the reason.
+        force: bypass the node's schema.
+        for_s: TTL after which the change reverts; None for a permanent change.
     """
     conditions = {"If-Match": if_match, "If-None-Match": if_none_match}
     headers = {name: tag if tag == "*" else f'"{tag}"' for name, tag in conditions.items() if tag is not None}
-    asked = {} if ack is None else {"ack": ack, "timeout": ack_s}
-    asked |= {name: text for name, text in (("author", author), ("message", message)) if text}
-    asked |= {"force": "true"} if force else {}
-    asked |= {} if for_s is None else {"for": f"{for_s:.15g}"}
+    query = {} if ack is None else {"ack": ack, "timeout": ack_s}
+    query |= {name: text for name, text in (("author", author), ("message", message)) if text}
+    query |= {"force": "true"} if force else {}
+    query |= {} if for_s is None else {"for": f"{for_s:.15g}"}
     method, _, path = route.partition(" ")
-    path = f"{path or '/v1/value'}?{urlencode(asked)}".removesuffix("?")
+    path = f"{path or '/v1/value'}?{urlencode(query)}".removesuffix("?")
     return Request(method, path, body, {"Content-Type": "application/json", **headers}, has_ttl=for_s is not None)
 
 
@@ -67,17 +67,17 @@ def plan_write(
 
 
 def wants_others(ack: int | str | None) -> bool:
-    """Return whether other members than the one that writes must have the value on their disks."""
+    """Return whether `ack` requires members other than the contacted node."""
     return ack not in {None, 1, "1"}
 
 
 def text_of(value: Value) -> bytes:
-    """Return the JSON text of a value. Raise UnfitValueError if a node would give back another value."""
+    """Serialize a value. Raise UnfitValueError if it would not survive a round trip through JSON."""
     try:
         text = canonical(value)
         same = parse_json(text) == value
     except (ValueError, TypeError, RecursionError, RemoteProtocolError) as error:
-        raise UnfitValueError(f"the value is no JSON, nothing was sent: {error}") from None
-    if not same:  # JSON makes lists of tuples, and strings of keys that are numbers
-        raise UnfitValueError("the value would come back as another, nothing was sent: write lists, and names as texts")
+        raise UnfitValueError(f"the value is not valid JSON, so nothing was sent: {error}") from None
+    if not same:  # JSON turns tuples into lists, and numeric keys into strings
+        raise UnfitValueError("JSON would alter the value, so nothing was sent: use lists and string keys")
     return text

@@ -1,6 +1,6 @@
-"""Say what keeps programs from the feature flags that a value should give them.
+"""Validate feature flag definitions in flagd's format (docs/feature-flags.md).
 
-The value is a document in flagd's format, as docs/feature-flags.md has it. For
+For example, given
 
     {"flags": {"sale": {"state": "enabled", "variants": {"on": true, "off": false}, "defaultVariant": "on"}}}
 
@@ -16,41 +16,40 @@ from onevalue.document.flag_rules import SHOWN_LENGTH_MAX, Rules, shown
 from onevalue.document.values import Value
 
 WARNINGS_MAX = 10
-"""Mistakes that are named at once."""
 
-MEMBERS: Mapping[str, tuple[type, ...]] = {
+FIELDS: Mapping[str, tuple[type, ...]] = {
     "state": (str,),
     "variants": (dict,),
     "defaultVariant": (str, bool),
     "targeting": (dict,),
     "metadata": (dict,),
 }
-"""What a flag consists of, and the types. Further members do no harm."""
+"""The fields of a flag, and their types. Other fields are ignored."""
 
-LETTERS_MAX = 3
-"""Letters that only one of two names has, if one is the other misspelt."""
+CHARACTERS_DIFFERENT_MAX = 3
+"""A name and its misspelling differ by at most this many distinct characters."""
 
 _STATES = ("ENABLED", "DISABLED")
-_KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a text", dict: "an object", list: "an object"}
+_KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a string", dict: "an object", list: "an object"}
 
 
 def flag_warnings(value: Value, *, expected: bool = False, names: Container[str] | None = None) -> list[str]:
-    """Return a sentence, without its full stop, for each mistake in the flags of a value.
+    """Return a clause for each error in a value's flags, up to WARNINGS_MAX.
 
     Args:
-        value: the value. Without flags in flagd's format it has no mistakes.
-        expected: whether each object in `flags` is meant to be such a flag.
-        names: the flags to look at; None for all.
+        value: the value. If it has no flags in flagd's format, there are no errors.
+        expected: treat every object in `flags` as such a flag.
+        names: the flags to check; None for all.
     """
     found = list(islice(_warnings(value, names, expected=expected), WARNINGS_MAX + 1))
-    return found if len(found) <= WARNINGS_MAX else [*found[:WARNINGS_MAX], "there are more mistakes in the flags"]
+    return found if len(found) <= WARNINGS_MAX else [*found[:WARNINGS_MAX], "the flags have further errors"]
 
 
 def flags_by_name(flags: Value) -> Mapping[str, Value] | None:
-    """Return the member `flags` of a document: an object, or a list of flags with `key`. None if it is neither."""
+    """Index a document's `flags`, which is an object or a list of flags with `key`. Return None if it is neither."""
     if isinstance(flags, list):
         named = {each["key"]: each for each in flags if isinstance(each, dict) and isinstance(each.get("key"), str)}
-        return named if len(named) == len(flags) else None  # type: ignore[return-value]  # mypy does not follow
+        return named if len(named) == len(flags) else None  # type: ignore[return-value]  # mypy cannot narrow this
     return flags if isinstance(flags, dict) else None
 
 
@@ -70,45 +69,45 @@ def _warnings(value: Value, names: Container[str] | None, *, expected: bool) -> 
     elif not isinstance(shared, dict):
         yield "programs cannot use any flag: `$evaluators` must be an object"
     else:
-        wrong = _faults_of_metadata(value.get("metadata")) if has_flags else ()  # else it may be for something else
-        yield from (f"programs cannot use the metadata of the flags: {fault}" for fault in wrong)
+        wrong = _faults_of_metadata(value.get("metadata")) if has_flags else ()  # otherwise it may be unrelated
+        yield from (f"programs cannot use the flags' metadata: {fault}" for fault in wrong)
         rules = Rules(shared)
         for name, flag in flags.items():
             if isinstance(flag, dict) and (names is None or name in names):
                 yield from (f"programs cannot use flag {shown(name)}: {fault}" for fault in faults_of(flag, rules))
 
 
-def is_flag(part: Value) -> TypeGuard[dict[str, Value]]:
-    """Return whether somebody has meant this as a flag in flagd's format. Other programs have a `state`, too."""
-    if not isinstance(part, dict):
+def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
+    """Return whether a value is meant as a flagd flag. A `state` field alone is too common to decide."""
+    if not isinstance(item, dict):
         return False
-    state = part.get("state")
-    has_state = state in _STATES or ("variants" in part and isinstance(state, str) and state.upper() in _STATES)
-    return has_state or "defaultVariant" in part
+    state = item.get("state")
+    has_state = state in _STATES or ("variants" in item and isinstance(state, str) and state.upper() in _STATES)
+    return has_state or "defaultVariant" in item
 
 
 def _misplaced(value: dict[str, Value]) -> Iterator[str]:
-    """Yield a sentence for each flag that does not stand in `flags`."""
+    """Yield a warning for each flag outside `flags`."""
     form = '{"flags": {"sale": ...}}'
     if _is_whole_flag(value):
-        yield f"programs cannot use the flag, as it has no name: write it as {form}"
+        yield f"programs cannot use the flag because it has no name: use {form}"
     inner = value.get("flags")
     twice = inner.get("flags") if isinstance(inner, dict) else None
-    others = [part for name, part in value.items() if name != "flags" and name.lower() in ("flag", "flags")]
-    for holder in (value, twice, *others):
-        for name, part in holder.items() if isinstance(holder, dict) else ():
-            if _is_whole_flag(part):
-                yield f"programs cannot use flag {shown(name)}: flags must stand in `flags`, as in {form}"
+    others = [item for name, item in value.items() if name != "flags" and name.lower() in ("flag", "flags")]
+    for parent in (value, twice, *others):
+        for name, item in parent.items() if isinstance(parent, dict) else ():
+            if _is_whole_flag(item):
+                yield f"programs cannot use flag {shown(name)}: flags must be inside `flags`, as in {form}"
 
 
-def _is_whole_flag(part: Value) -> bool:
-    return isinstance(part, dict) and isinstance(part.get("variants"), dict) and is_flag(part)
+def _is_whole_flag(item: Value) -> bool:
+    return isinstance(item, dict) and isinstance(item.get("variants"), dict) and is_flag(item)
 
 
 def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
-    """Yield what is wrong in a flag in flagd's format."""
+    """Yield the errors in a flagd flag."""
     misspelt = _misspelt(flag)
-    yield from (f"it has no {name}, but {shown(wrong)}" for name, wrong in misspelt.items())
+    yield from (f"{name} is missing; is {shown(wrong)} a misspelling?" for name, wrong in misspelt.items())
     if flag.get("state") not in _STATES and "state" not in misspelt:
         yield "state must be ENABLED or DISABLED"
     variants = flag.get("variants")
@@ -126,37 +125,39 @@ def faults_of(flag: Mapping[str, Value], rules: Rules) -> Iterator[str]:
         fault = rules.fault(targeting)
         missing = None if fault else min(rules.outcomes(targeting) - variants.keys(), default=None)
         if fault or missing is not None:
-            yield f"targeting: {fault}" if fault else f"targeting gives {shown(missing)}, but {_names(variants)}"
+            yield f"targeting: {fault}" if fault else f"targeting returns {shown(missing)}, but {_names(variants)}"
     yield from _faults_of_metadata(flag.get("metadata"))
 
 
 def faults_of_variants(variants: Mapping[str, Value]) -> Iterator[str]:
-    """Yield what is wrong in the values of the variants of a flag."""
+    """Yield the errors in the values of a flag's variants."""
     kinds = {_KINDS.get(type(each), "null"): name for name, each in variants.items()}
     if "null" in kinds:
         yield f"variant {shown(kinds['null'])} must not be null"
     elif len(kinds) > 1:
         (kind, name), (other_kind, other), *_ = kinds.items()
-        yield f"variants must have one type, and {shown(name)} is {kind}, but {shown(other)} is {other_kind}"
+        yield f"variants must all have the same type, but {shown(name)} is {kind} and {shown(other)} is {other_kind}"
 
 
 def _faults_of_metadata(metadata: Value) -> Iterator[str]:
     if isinstance(metadata, dict):
         wrong = [name for name, each in metadata.items() if not isinstance(each, str | int | float)]
-        yield from (f"metadata.{shown(name)} must be a text, a number or a boolean" for name in wrong)
+        yield from (f"metadata.{shown(name)} must be a string, a number or a boolean" for name in wrong)
     elif metadata is not None:
         yield "metadata must be an object"
 
 
 def _misspelt(flag: Mapping[str, Value]) -> dict[str, str]:
-    """Return the members that a flag lacks, each with the one that is meant to be it."""
-    others = [name for name in flag if name not in MEMBERS]
-    lacking = [name for name in MEMBERS if name not in flag] if others else []
+    """Map each missing field of a flag to the field that is probably its misspelling."""
+    others = [name for name in flag if name not in FIELDS]
+    lacking = [name for name in FIELDS if name not in flag] if others else []
     found: dict[str, str] = {}
     for wrong in others:
         for name in lacking:
-            few_letters_differ = len(set(wrong.lower()) ^ set(name.lower())) <= LETTERS_MAX  # quick, for long documents
-            if few_letters_differ and isinstance(flag[wrong], MEMBERS[name]) and _is_close(wrong, name):
+            few_letters_differ = (
+                len(set(wrong.lower()) ^ set(name.lower())) <= CHARACTERS_DIFFERENT_MAX
+            )  # cheap prefilter
+            if few_letters_differ and isinstance(flag[wrong], FIELDS[name]) and _is_close(wrong, name):
                 found.setdefault(name, wrong)
     return found
 
@@ -166,7 +167,7 @@ def _is_close(wrong: str, name: str) -> bool:
 
 
 def _name(variant: Value) -> str | None:
-    """Return a variant as flagd looks it up."""
+    """Return the name under which flagd looks up a variant."""
     if isinstance(variant, bool):
         return str(variant).lower()
     return variant if isinstance(variant, str) else None

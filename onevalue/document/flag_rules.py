@@ -1,6 +1,6 @@
-"""Find mistakes in the rules of feature flags: JsonLogic with the operators that flagd adds.
+"""Validate the targeting rules of feature flags: JsonLogic, plus flagd's operators.
 
-A rule such as `{"if": [{"==": [{"var": "plan"}, "pro"]}, "on", "off"]}` gives the name of a variant. The format:
+A rule such as `{"if": [{"==": [{"var": "plan"}, "pro"]}, "on", "off"]}` evaluates to the name of a variant. See
 https://flagd.dev/reference/flag-definitions/#targeting-rules
 """
 
@@ -13,13 +13,13 @@ from onevalue.common.escaping import ellipsized
 from onevalue.document.values import Value, canonical
 
 SHOWN_LENGTH_MAX = 40
-"""Characters that a message shows of a name or a value."""
+"""Characters of a name or value to show in a message."""
 
 WEIGHTS_MAX = 2**31 - 1
-"""Largest sum of the weights in `fractional`."""
+"""Maximum sum of the weights in `fractional`."""
 
 PERCENT = 100
-"""The sum of weights that people have in mind who write a share such as 10."""
+"""The total that users assume when they write a weight such as 10."""
 
 _MANY = 1 << 20
 _TESTS = {
@@ -28,7 +28,7 @@ _TESTS = {
     **dict.fromkeys(("!", "!!"), (0, 1)),
     "sem_ver": (3, 3),
 }
-"""Operators that give true or false, each with the least and the largest number of its arguments."""
+"""Boolean operators, with their minimum and maximum number of arguments."""
 
 OPERATORS: Mapping[str, tuple[int, int]] = {
     **_TESTS,
@@ -39,50 +39,50 @@ OPERATORS: Mapping[str, tuple[int, int]] = {
     "substr": (2, 3),
     "reduce": (3, 3),
 }
-"""All operators, likewise."""
+"""All operators, with their minimum and maximum number of arguments."""
 
-_NOT_TRUE = {"false", "0", "0.0", "[]", ""}
-"""Outcomes that JsonLogic does not take as true."""
+_FALSY = {"false", "0", "0.0", "[]", ""}
+"""Results that are falsy in JsonLogic."""
 
 _COMPARISONS = ("=", "!=", "<", "<=", ">", ">=", "~", "^")
 _VERSION = re.compile(r"[vV]?[0-9]+(\.[0-9]+){0,2}([-+][0-9A-Za-z.+-]+)?")
 
 
 class Rules:
-    """Judges the rules of a document.
+    """Validates the rules of one document.
 
     Args:
-        shared: the rules in `$evaluators`, which others name by `{"$ref": NAME}`.
+        shared: the rules in `$evaluators`, which others reference as `{"$ref": NAME}`.
     """
 
     def __init__(self, shared: Mapping[str, Value]) -> None:
         self._shared = shared
-        self._judged: dict[str, tuple[str, frozenset[str]]] = {}  # fault and outcomes: many flags may name a long rule
+        self._cache: dict[str, tuple[str, frozenset[str]]] = {}  # error and outcomes of each shared rule
 
     def fault(self, rule: Value) -> str:
-        """Return the first mistake in a rule; "" if there is none."""
+        """Return the first error in a rule, or ""."""
         if isinstance(rule, list):
             return next((found for each in rule if isinstance(each, dict | list) and (found := self.fault(each))), "")
         if not isinstance(rule, dict) or not rule:
             return ""
         if len(rule) > 1:
-            return f"a rule has one operator, and here are {' and '.join([*map(shown, rule)][:3])}"
+            return f"a rule must have one operator, but this has {' and '.join([*map(shown, rule)][:3])}"
         [(name, given)] = rule.items()
         return self._shared_rule(given)[0] if name == "$ref" else self._fault_of(name, _arguments(given))
 
     def _fault_of(self, name: str, arguments: list[Value]) -> str:
         if name not in OPERATORS:
-            return f"there is no operator {shown(name)}{_hint(name)}"
+            return f"unknown operator {shown(name)}{_hint(name)}"
         least, most = OPERATORS[name]
         if not least <= len(arguments) <= most:
             wanted = f"{least} or more" if most == _MANY else str(least) if least == most else f"{least} to {most}"
-            return f"{name} takes a list of {wanted}, not of {len(arguments)}"
+            return f"{name} takes {wanted} arguments, not {len(arguments)}"
         return _fault_of_arguments(name, arguments) or self.fault(arguments)
 
     def outcomes(self, rule: Value) -> frozenset[str]:
-        """Return the names of variants that a rule without mistakes may give, as far as they stand in it."""
+        """Return the variant names that a valid rule can evaluate to, as far as they are literals."""
         match rule:
-            case None:  # then the default variant counts
+            case None:  # the default variant applies
                 return frozenset()
             case str():
                 return frozenset((rule,))
@@ -95,16 +95,16 @@ class Rules:
         match name:
             case "$ref":
                 outcomes = self._shared_rule(given)[1]
-            case "var":  # a fact about the user, or this default
+            case "var":  # a context attribute, or this default
                 outcomes = self._all(found[1:])
             case "if" | "?:":
                 outcomes = self._all([*found[1::2], *(found[-1:] if len(found) % 2 else ())])
-            case "or":  # gives the first that is true
-                outcomes = (self._all(found[:-1]) - _NOT_TRUE) | self._all(found[-1:])
-            case "and":  # gives the first that is false
-                outcomes = (self._all(found[:-1]) & _NOT_TRUE) | self._all(found[-1:])
+            case "or":  # returns the first truthy argument
+                outcomes = (self._all(found[:-1]) - _FALSY) | self._all(found[-1:])
+            case "and":  # returns the first falsy argument
+                outcomes = (self._all(found[:-1]) & _FALSY) | self._all(found[-1:])
             case "fractional":
-                outcomes = self._all([each[0] for each in _shares(found) if isinstance(each, list) and each])
+                outcomes = self._all([each[0] for each in _buckets(found) if isinstance(each, list) and each])
             case _:
                 outcomes = frozenset(("true", "false") if name in _TESTS else ())
         return outcomes
@@ -114,16 +114,16 @@ class Rules:
 
     def _shared_rule(self, name: Value) -> tuple[str, frozenset[str]]:
         if not isinstance(name, str) or name not in self._shared:
-            return f"there is no rule {shown(name)} in $evaluators", frozenset()
-        if name not in self._judged:
-            alone, rule = Rules({}), self._shared[name]  # a shared rule cannot name another
+            return f"rule {shown(name)} is not defined in $evaluators", frozenset()
+        if name not in self._cache:
+            alone, rule = Rules({}), self._shared[name]  # shared rules cannot reference each other
             fault = alone.fault(rule)
-            self._judged[name] = fault, frozenset() if fault else alone.outcomes(rule)
-        return self._judged[name]
+            self._cache[name] = fault, frozenset() if fault else alone.outcomes(rule)
+        return self._cache[name]
 
 
 def shown(name: Value) -> str:
-    """Return a name without quotes, and what is none as JSON, cut to SHOWN_LENGTH_MAX."""
+    """Format a name without quotes, or any other value as JSON, truncated to SHOWN_LENGTH_MAX."""
     return ellipsized(name, SHOWN_LENGTH_MAX) if isinstance(name, str) and name.isprintable() and name else _json(name)
 
 
@@ -137,24 +137,27 @@ def _arguments(given: Value) -> list[Value]:
 
 def _hint(name: str) -> str:
     close = get_close_matches(name[:SHOWN_LENGTH_MAX].lower(), OPERATORS, 1)
-    return f". Is it {close[0]}?" if close else ""
+    return f". Did you mean {close[0]}?" if close else ""
 
 
 def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:
-    """Return what is wrong in arguments that the operator itself reads. It would give null, and log nothing."""
+    """Return an operator-specific error in the arguments, for which flagd would silently return null."""
     match name, [*found]:
         case "fractional", _:
-            return _fault_of_shares(found)
-        case "starts_with" | "ends_with", texts:
-            wrong = [each for each in texts if not isinstance(each, str | dict)]
-            return f"{name} compares texts, and {_json(wrong[0])} is none" if wrong else ""
+            return _fault_of_buckets(found)
+        case "starts_with" | "ends_with", operands:
+            wrong = [each for each in operands if not isinstance(each, str | dict)]
+            return f"{name} compares strings, not {_json(wrong[0])}" if wrong else ""
         case "sem_ver", [one, how, other]:
             if how not in _COMPARISONS:
-                return f"sem_ver compares by {' '.join(_COMPARISONS)}, not by {_json(how)}"
-            strange = [each for each in (one, other) if not isinstance(each, dict) and not _is_version(each)]
-            return f"{_json(strange[0])} is no version such as 1.2.3" if strange else ""
-        case "var", [str(fact), *_] if fact.startswith("$flagd.") and fact[7:] not in ("timestamp", "flagKey"):
-            return f"there is no {shown(fact)}, only $flagd.timestamp and $flagd.flagKey"
+                return f"sem_ver needs one of {' '.join(_COMPARISONS)}, not {_json(how)}"
+            invalid = [each for each in (one, other) if not isinstance(each, dict) and not _is_version(each)]
+            return f"{_json(invalid[0])} is not a version such as 1.2.3" if invalid else ""
+        case "var", [str(attribute), *_] if attribute.startswith("$flagd.") and attribute[7:] not in (
+            "timestamp",
+            "flagKey",
+        ):
+            return f"{shown(attribute)} does not exist; use $flagd.timestamp or $flagd.flagKey"
     return ""
 
 
@@ -162,29 +165,31 @@ def _is_version(value: Value) -> bool:
     return isinstance(value, str) and _VERSION.fullmatch(value) is not None
 
 
-def _shares(found: Sequence[Value]) -> Sequence[Value]:
-    """Return the shares in the arguments of `fractional`. Before them may stand by what it deals."""
+def _buckets(found: Sequence[Value]) -> Sequence[Value]:
+    """Return the buckets among the arguments of `fractional`, skipping the optional bucketing expression."""
     return found if isinstance(found[0], list) else found[1:]
 
 
-def _fault_of_shares(found: Sequence[Value]) -> str:
-    by, shares, total = found[0], _shares(found), 0
+def _fault_of_buckets(found: Sequence[Value]) -> str:
+    by, buckets, total = found[0], _buckets(found), 0
     if not isinstance(by, list | dict):
-        return f'fractional deals by {_json(by)}, the same for all users. A fact about a user is {{"var": "email"}}'
-    for share in shares:
-        match share:
+        return f'fractional buckets by the constant {_json(by)}. Use a context attribute such as {{"var": "email"}}'
+    for bucket in buckets:
+        match bucket:
             case [_]:
                 total += 1
             case [_, dict()]:
-                return ""  # the sum depends on the user, or on the time
+                return ""  # the total is only known at evaluation time
             case [_, weight] if _is_whole(weight) and weight >= 0:
                 total += int(weight)
             case [_, weight]:
-                return f"the weight {_json(weight)} must be a whole number from 0 on, such as 10"
+                return f"the weight {_json(weight)} must be a non-negative integer, such as 10"
             case _:
-                return f'fractional takes shares such as ["on", 10], and {_json(share)} is none'
-    if len(shares) == 1 and 1 < total < PERCENT:
-        return f'all users get the only share of fractional. Add one for the others, such as ["off", {PERCENT - total}]'
+                return f'fractional takes buckets such as ["on", 10], not {_json(bucket)}'
+    if len(buckets) == 1 and 1 < total < PERCENT:
+        return (
+            f'fractional has one bucket, so all users get it. Add one for the rest, such as ["off", {PERCENT - total}]'
+        )
     return "" if 0 < total <= WEIGHTS_MAX else f"the weights in fractional add up to {total}"
 
 

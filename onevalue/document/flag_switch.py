@@ -1,7 +1,7 @@
-"""Switch a flag in flagd's format so that all programs get one value, whoever their users are.
+"""Force a flagd flag to one value for all users.
 
-A plain `false` in place of the flag does not do that: programs that read the value file refuse a file with a plain
-value among its flags.
+Replacing the flag with a plain `false` does not work: programs that read the value file reject the whole file if any
+flag is a plain value.
 """
 
 from collections.abc import Mapping
@@ -10,38 +10,38 @@ from onevalue.document.flag_documents import faults_of_variants
 from onevalue.document.values import Value
 
 NEW = "new"
-"""Name of the variant that is added for a value which no variant has."""
+"""Name of the variant that is added when none has the requested value."""
 
 
 def switch(flag: Mapping[str, Value], value: Value) -> dict[str, Value]:
-    """Return the members of a flag that must be set to give everybody this value, which is not null.
+    """Return the fields to change so that a flag always evaluates to `value`, which must not be null.
 
-    None in place of a member removes it.
+    A field whose new value is None is removed.
     """
-    members: dict[str, Value] = {}
+    fields: dict[str, Value] = {}
     given = flag.get("variants")
     variants = given if isinstance(given, dict) else {}
     variant = _variant_with(variants, value)
     if variant is None:
         variant, more = NEW, {**variants, NEW: value}
         has_one_type = not any(faults_of_variants(more))
-        members["variants"] = more if has_one_type else {NEW: value}
+        fields["variants"] = more if has_one_type else {NEW: value}
     if flag.get("state") != "ENABLED":
-        members["state"] = "ENABLED"
-    members["defaultVariant"] = variant
-    if flag.get("targeting"):  # rules come before the default
-        members["targeting"] = None
-    return members
+        fields["state"] = "ENABLED"
+    fields["defaultVariant"] = variant
+    if flag.get("targeting"):  # targeting overrides the default
+        fields["targeting"] = None
+    return fields
 
 
 def switched(flag: Mapping[str, Value], value: Value) -> dict[str, Value]:
     """Return the whole flag after `switch`."""
-    return {name: part for name, part in {**flag, **switch(flag, value)}.items() if part is not None}
+    return {name: field for name, field in {**flag, **switch(flag, value)}.items() if field is not None}
 
 
 def _variant_with(variants: Mapping[str, Value], value: Value) -> str | None:
-    """Return the variant that has this value or, if none has it, this name. None if there is none."""
-    named = [name for name in variants if name]  # "" as the default means that there is none
+    """Return the variant with this value, or else with this name, or None."""
+    named = [name for name in variants if name]  # "" cannot be a default variant
     is_boolean = isinstance(value, bool)
     for name in named:
         if variants[name] == value and isinstance(variants[name], bool) == is_boolean:  # 1 is not true

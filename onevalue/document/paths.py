@@ -1,7 +1,6 @@
-"""Read, change, compare and merge parts of a JSON value.
+"""Paths into a JSON value: lookup, update, diff, merge patch (RFC 7396) and three-way merge.
 
-A part has a path, the names that lead to it. People write `.flags.checkout`, programs the JSON pointer
-`/flags/checkout`; both are the path `("flags", "checkout")`.
+The dotted path `.flags.checkout` and the JSON pointer `/flags/checkout` both denote `("flags", "checkout")`.
 """
 
 import json
@@ -15,10 +14,10 @@ from onevalue.common.errors import OneValueError
 from onevalue.document.values import Value, canonical, is_same
 
 Path: TypeAlias = tuple[str, ...]
-"""Names of members, or indices of elements as texts, from the outermost in."""
+"""Field names and list indices (as strings), outermost first."""
 
 ABSENT: Final[Any] = object()
-"""Stands for the value of a key that does not exist, since null is a value."""
+"""Sentinel for a missing key, since null is a valid value."""
 
 _Object: TypeAlias = dict[str, Value]
 
@@ -27,25 +26,21 @@ _INDEX = re.compile(r"0|[1-9][0-9]{0,8}")
 
 
 class PartError(OneValueError):
-    """A value has no such part, or a path or pointer is written wrongly."""
+    """A key does not exist, or a path or pointer is malformed."""
 
 
 class MergeConflictError(OneValueError):
-    """Two sides changed the same part in different ways.
-
-    Attributes:
-        path: the part.
-    """
+    """Both sides of a merge changed the key at `path` differently."""
 
     def __init__(self, path: Path) -> None:
-        super().__init__(f"both changed {path_text(path)}")
+        super().__init__(f"both sides changed {path_text(path)}")
         self.path = path
 
 
 def take_path(text: str) -> tuple[Path, str]:
-    """Return the path that `text` begins with, and the rest: `.a.b=1` is `("a", "b")` and `=1`.
+    """Split a leading path from `text`: `.a.b=1` yields `("a", "b")` and `=1`.
 
-    A name with a dot or a space stands in quotes, as in JSON: `.flags."new checkout"`. A dot alone is the whole value.
+    A name with a dot or a space is quoted as in JSON: `.flags."new checkout"`. A lone dot is the whole value.
     """
     names, end = [], 0
     while found := _STEP.match(text, end):
@@ -58,42 +53,38 @@ def take_path(text: str) -> tuple[Path, str]:
 
 
 def path_of(text: str) -> Path:
-    """Return the path that is written as `.flags.checkout`.
-
-    Raises:
-        PartError: `text` is no path.
-    """
+    """Parse a dotted path such as `.flags.checkout`. Raise PartError if it is malformed."""
     path, rest = take_path(text)
     if rest or not text.startswith("."):
-        raise PartError(f'{text!r} is no path. Write it as .flags.checkout, and names with dots as .flags."a.b"')
+        raise PartError(f'invalid path {text!r}. Use .flags.checkout, and quote names with dots: .flags."a.b"')
     return path
 
 
 def path_text(path: Path) -> str:
-    """Return a path as people write it. `path_of` reads it back."""
+    """Format a path in dotted form. The inverse of `path_of`."""
     plain = (name if _STEP.fullmatch(f".{name}") and not name.startswith('"') else _quoted(name) for name in path)
     return "".join(f".{name}" for name in plain) or "."
 
 
-def command_for(texts: Mapping[Path, str], for_s: float = 0.0) -> str:
-    """Return the command that sets keys to these JSON strings, perhaps with a TTL. An empty string removes a key."""
-    words = (quote(f"{path_text(path)}={text or 'null'}" if path else text or "null") for path, text in texts.items())
+def command_for(values: Mapping[Path, str], for_s: float = 0.0) -> str:
+    """Return the command that sets keys to the given JSON, with an optional TTL. An empty string removes a key."""
+    words = (quote(f"{path_text(path)}={text or 'null'}" if path else text or "null") for path, text in values.items())
     return f"onevalue set {' '.join(words)}" + (f" --for {ceil(for_s)}s" if for_s else "")
 
 
 def path_of_pointer(text: str) -> Path:
-    """Return the path of a JSON pointer (RFC 6901): `/a~1b` is the member `a/b`, and an empty text is the whole value.
+    """Parse a JSON pointer (RFC 6901): `/a~1b` is the field `a/b`, and the empty string is the whole value.
 
     Raises:
-        PartError: `text` is no JSON pointer.
+        PartError: the pointer is malformed.
     """
     if (text and not text.startswith("/")) or re.search("~(?![01])", text):
-        raise PartError(f"{text!r} is no JSON pointer. It begins with a slash, as /flags/checkout does")
+        raise PartError(f"invalid JSON pointer {text!r}. Use a form such as /flags/checkout")
     return tuple(name.replace("~1", "/").replace("~0", "~") for name in text.split("/")[1:])
 
 
 def find(value: Value, path: Path, default: Any = ABSENT) -> Any:
-    """Return what is at `path`, or `default`. Unlike `registers.value_at`, this also descends into lists."""
+    """Return the value at `path`, or `default`. Unlike `registers.value_at`, this also descends into lists."""
     for name in path:
         match value:
             case dict() if name in value:
@@ -106,7 +97,7 @@ def find(value: Value, path: Path, default: Any = ABSENT) -> Any:
 
 
 def part_of(value: Value, path: Path) -> Value:
-    """Return what is at `path`. Raise PartError, which names the first missing step, if there is nothing."""
+    """Return the value at `path`. If there is none, raise PartError naming the first missing key."""
     found: Value = find(value, path)
     if found is ABSENT:
         end = next(end for end in range(1, len(path) + 1) if find(value, path[:end]) is ABSENT)
@@ -114,53 +105,53 @@ def part_of(value: Value, path: Path) -> Value:
     return found
 
 
-def with_part(value: Value, path: Path, part: Value) -> Value:
-    """Return the value with another part at `path`, which may also be a new member of an object.
+def with_part(value: Value, path: Path, item: Value) -> Value:
+    """Return a copy of `value` with `item` at `path`, which may be a new field of an existing object.
 
     Raises:
-        PartError: there is no such part.
+        PartError: the parent or the list index does not exist.
     """
     if not path:
-        return part
+        return item
     name, rest = path[0], path[1:]
     if rest or not isinstance(value, dict):
-        part = with_part(part_of(value, (name,)), rest, part)
+        item = with_part(part_of(value, (name,)), rest, item)
     match value:
         case dict():
-            return {**value, name: part}
+            return {**value, name: item}
         case list():
-            return [*value[: int(name)], part, *value[int(name) + 1 :]]
+            return [*value[: int(name)], item, *value[int(name) + 1 :]]
         case _:
-            raise AssertionError("part_of refuses a name in what has no members")
+            raise AssertionError("part_of raises for scalars")
 
 
 def with_part_of(value: Value, path: Path, other: Value) -> Value:
-    """Return the value with the part at `path` as another value has it; without it, if that has none."""
-    part: Value = find(other, path)
-    if part is ABSENT:
+    """Return a copy of `value` with the key at `path` taken from `other`, or removed if `other` lacks it."""
+    item: Value = find(other, path)
+    if item is ABSENT:
         return patched(value, patch_at(path, None))
     if not path:
-        return part
-    above = value if isinstance(find(value, path[:-1]), dict) else with_part_of(value, path[:-1], other)
-    return with_part(above, path, part)
+        return item
+    parent = value if isinstance(find(value, path[:-1]), dict) else with_part_of(value, path[:-1], other)
+    return with_part(parent, path, item)
 
 
 def with_json(value: Value, path: Path, text: bytes) -> Value:
-    """Return the value with the part of this JSON text at `path`; without the part if the text is empty."""
+    """Return a copy of `value` with the JSON `text` at `path`. Empty text removes the key."""
     if not text:
         return patched(value, patch_at(path, None)) if path else value
     return with_part_of(value, path, patch_at(path, json.loads(text)))
 
 
 def patch_at(path: Path, value: Value) -> Value:
-    """Return the merge patch that sets the part at `path`; with None as the value it removes the part."""
+    """Return the merge patch that sets the key at `path`, or removes it if `value` is None."""
     for name in reversed(path):
         value = {name: value}
     return value
 
 
 def patched(value: Value, patch: Value) -> Value:
-    """Return the value after a JSON merge patch (RFC 7396): a member that is null in the patch is removed."""
+    """Apply a JSON merge patch (RFC 7396), in which null removes a field."""
     if not isinstance(patch, dict):
         return patch
     result = dict(value) if isinstance(value, dict) else {}
@@ -173,25 +164,25 @@ def patched(value: Value, patch: Value) -> Value:
 
 
 def merged(base: Value, ours: Value, theirs: Value) -> Value:
-    """Return `ours` with all that changed from `base` to `theirs`.
+    """Three-way merge: return `ours` plus the changes from `base` to `theirs`.
 
-    Objects are merged member by member; everything else is changed whole. To undo a write, merge what stood before it
-    into the current value, with what the write made of it as the base.
+    Objects merge field by field, and all other values atomically. To undo a write, use its result as `base`, the
+    current value as `ours` and the value before it as `theirs`.
 
     Raises:
-        MergeConflictError: both sides changed the same part, and not to the same.
+        MergeConflictError: both sides changed the same key differently.
     """
     return _merged({"": base}, {"": ours}, {"": theirs}, ())[""]
 
 
 def text_at(path: Path, value: Value) -> bytes | None:
-    """Return the JSON of a part of a value; None if there is no such part."""
+    """Return the canonical JSON at `path`, or None if the key does not exist."""
     found = find(value, path)
     return None if found is ABSENT else canonical(found)
 
 
 def changed_paths(old: Value, new: Value) -> Iterator[Path]:
-    """Yield where two values differ: the parts that a write can set, so a list is one part."""
+    """Yield the paths at which two values differ, treating lists as atomic, as writes do."""
     return (path for path, _ in differences(old, new, in_lists=False))
 
 
@@ -200,7 +191,7 @@ def _merged(base: _Object, ours: _Object, theirs: _Object, path: Path) -> _Objec
     for name in dict.fromkeys([*ours, *theirs]):
         was, here, there = (canonical(side[name]) if name in side else None for side in (base, ours, theirs))
         inner = base.get(name), ours.get(name), theirs.get(name)
-        if there == was or here == there:  # noqa: PLR1714  # it reads as it is said
+        if there == was or here == there:  # noqa: PLR1714  # clearer this way
             result |= {name: ours[name]} if name in ours else {}
         elif here == was:
             result |= {name: theirs[name]} if name in theirs else {}
@@ -209,7 +200,7 @@ def _merged(base: _Object, ours: _Object, theirs: _Object, path: Path) -> _Objec
                 case dict() as old, dict() as mine, dict() as other:
                     result[name] = _merged(old, mine, other, (*path, name))
                 case _:
-                    raise MergeConflictError((*path, name)[1:])  # the first name is that of the whole value
+                    raise MergeConflictError((*path, name)[1:])  # drop the wrapper's "" key
     return result
 
 
@@ -220,10 +211,9 @@ def _quoted(name: str) -> str:
 def differences(
     old: Value, new: Value, path: Path = (), *, in_lists: bool = True
 ) -> Iterator[tuple[Path, dict[str, Value]]]:
-    """Yield the smallest parts that differ: the path, and what is there as "old" and as "new", if it is there.
+    """Yield the deepest paths that differ, each with its "old" and "new" value where present.
 
-    An element that was inserted into a list does not make the others differ. Without `in_lists`, lists differ as a
-    whole.
+    Inserting a list element does not make the others differ. Without `in_lists`, lists are compared as a whole.
     """
     match old, new:
         case _ if old is new:  # a patch leaves most of a large document shared
@@ -241,10 +231,10 @@ def differences(
 
 
 def _without_equal_ends(one: list[Value], other: list[Value]) -> tuple[_Object, _Object]:
-    """Return the elements of both lists by index, without the equal ones at the start and at the end."""
-    texts = [*map(repr, one)], [*map(repr, other)]  # quick, and 1 is not True
+    """Return both lists as objects keyed by index, without their common prefix and suffix."""
+    reprs = [*map(repr, one)], [*map(repr, other)]  # fast, and distinguishes 1 from True
     length = min(len(one), len(other))
-    start = next((at for at in range(length) if texts[0][at] != texts[1][at]), length)
-    end = next((at for at in range(length - start) if texts[0][-1 - at] != texts[1][-1 - at]), length - start)
+    start = next((at for at in range(length) if reprs[0][at] != reprs[1][at]), length)
+    end = next((at for at in range(length - start) if reprs[0][-1 - at] != reprs[1][-1 - at]), length - start)
     first, second = ({str(index): side[index] for index in range(start, len(side) - end)} for side in (one, other))
     return first, second

@@ -1,6 +1,6 @@
-"""Find the words in a JSON Schema that check nothing, and say which ones are meant.
+"""Find unknown keywords in a JSON Schema, and suggest the intended ones.
 
-Readers of schemas skip what they do not know. So `maxium` would let each number pass, and nobody would notice.
+Validators ignore unknown keywords, so a typo such as `maxium` would silently allow every number.
 """
 
 import json
@@ -13,9 +13,8 @@ from onevalue.document.paths import Path, path_text
 from onevalue.document.values import NAME_SHOWN_MAX
 
 WARNINGS_MAX = 5
-"""Words that are named at once."""
 
-_ALIKE_MIN = 0.75
+_SIMILARITY_MIN = 0.75
 
 _WITH_SCHEMA = (
     *("items", "additionalItems", "unevaluatedItems", "contains", "additionalProperties", "unevaluatedProperties"),
@@ -23,19 +22,19 @@ _WITH_SCHEMA = (
 )
 _WITH_SCHEMAS = ("allOf", "anyOf", "oneOf", "prefixItems", "items")
 _BY_NAME = ("properties", "patternProperties", "dependentSchemas", "dependencies", "$defs", "definitions")
-_DEMANDS = (
+_ASSERTIONS = (
     *("type", "enum", "const", "required", "dependentRequired", "uniqueItems", "pattern", "format"),
     *("multipleOf", "maximum", "exclusiveMaximum", "minimum", "exclusiveMinimum", "maxLength", "minLength"),
     *("maxItems", "minItems", "maxContains", "minContains", "maxProperties", "minProperties"),
 )
-_PLACES = (
+_ANNOTATIONS = (
     *("$schema", "$id", "id", "$ref", "$anchor", "$dynamicRef", "$dynamicAnchor", "$recursiveRef", "$recursiveAnchor"),
     *("$vocabulary", "$comment", "title", "description", "default", "examples", "deprecated", "readOnly", "writeOnly"),
     *("contentEncoding", "contentMediaType"),
 )
-_WORDS: Final = {*_WITH_SCHEMA, *_WITH_SCHEMAS, *_BY_NAME, *_DEMANDS, *_PLACES}
+_KEYWORDS: Final = {*_WITH_SCHEMA, *_WITH_SCHEMAS, *_BY_NAME, *_ASSERTIONS, *_ANNOTATIONS}
 
-_MEANT: Final = {
+_EQUIVALENTS: Final = {
     "max": "maximum",
     "min": "minimum",
     "regex": "pattern",
@@ -45,9 +44,9 @@ _MEANT: Final = {
     "length": "minLength or maxLength",
     "nullable": '"type": ["string", "null"]',
 }
-"""What is called otherwise elsewhere, as in OpenAPI."""
+"""Keywords from other dialects, such as OpenAPI, and their equivalents."""
 
-_NOTE = "x-"  # begins what is written for people, or for other programs
+_EXTENSION = "x-"  # prefix of annotations and extensions
 
 _TYPES = ("null", "boolean", "integer", "number", "string", "array", "object")
 _TYPES_ELSEWHERE: Final = {
@@ -62,51 +61,51 @@ _TYPES_ELSEWHERE: Final = {
 
 
 def idle_words(schema: object) -> list[str]:
-    """Return a sentence for each of the first words of a schema that check nothing; [] for most schemas."""
+    """Return a warning for each unknown keyword in a schema, up to WARNINGS_MAX."""
     if not isinstance(schema, dict):
         return []
-    if schema and not any(name in _WORDS or name.startswith(_NOTE) for name in schema):
-        return ['it has no word of JSON Schema, so it checks nothing. The parts of the value belong into "properties"']
-    return list(islice(_idle(schema, ()), WARNINGS_MAX))
+    if schema and not any(name in _KEYWORDS or name.startswith(_EXTENSION) for name in schema):
+        return ['it has no JSON Schema keyword, so it validates nothing. List the keys under "properties"']
+    return list(islice(_unknown(schema, ()), WARNINGS_MAX))
 
 
-def _idle(schema: Any, path: Path) -> Iterator[str]:
+def _unknown(schema: Any, path: Path) -> Iterator[str]:
     if not isinstance(schema, dict):
         return
     for name, each in schema.items():
-        place = (*path, name)
-        if name not in _WORDS and not name.startswith(_NOTE):
-            yield f"{path_text(place)} checks nothing, as JSON Schema has no such word. {_instead(name)}"
+        location = (*path, name)
+        if name not in _KEYWORDS and not name.startswith(_EXTENSION):
+            yield f"{path_text(location)} is ignored, because it is not a JSON Schema keyword. {_suggestion(name)}"
         if name in _WITH_SCHEMA:
-            yield from _idle(each, place)
+            yield from _unknown(each, location)
         if name in _WITH_SCHEMAS and isinstance(each, list):
             for number, one in enumerate(each):
-                yield from _idle(one, (*place, str(number)))
+                yield from _unknown(one, (*location, str(number)))
         if name in _BY_NAME and isinstance(each, dict):
             for inner, one in each.items():
-                yield from _idle(one, (*place, inner))
+                yield from _unknown(one, (*location, inner))
 
 
-def _instead(name: str) -> str:
-    if meant := _MEANT.get(name):
-        return f"Write {meant}"
-    small = {each.lower(): each for each in _WORDS}
-    close = get_close_matches(name.lower(), small, 1, _ALIKE_MIN)
-    return f"Write {small[close[0]]}" if close else f"If it is a note, call it {_NOTE}{name}"
+def _suggestion(name: str) -> str:
+    if meant := _EQUIVALENTS.get(name):
+        return f"Use {meant}"
+    lower = {each.lower(): each for each in _KEYWORDS}
+    close = get_close_matches(name.lower(), lower, 1, _SIMILARITY_MIN)
+    return f"Use {lower[close[0]]}" if close else f"If it is an annotation, name it {_EXTENSION}{name}"
 
 
 def no_type(given: object) -> str:
-    """Return what is wrong with what stands behind "type", and what to write: `"int" is no type: write "integer"`."""
+    """Explain an invalid value of "type", with a suggestion."""
     names = given if isinstance(given, list) else [given]
     wrong = next((each for each in names if each not in _TYPES), None)
     if not isinstance(wrong, str):
-        return f"a type is one of {', '.join(_TYPES)}, or a list of some of them"
-    small = wrong.strip().lower()
-    if small == "any":
-        return '"any" is no type: leave "type" out'
-    close = get_close_matches(small, _TYPES, 1, _ALIKE_MIN)
-    meant = _TYPES_ELSEWHERE.get(small) or next(iter(close), None)
-    return f"{_shown(wrong)} is no type: write {_shown(meant) if meant else 'one of ' + ', '.join(_TYPES)}"
+        return f"a type must be one of {', '.join(_TYPES)}, or a list of these"
+    lower = wrong.strip().lower()
+    if lower == "any":
+        return '"any" is not a type: omit "type"'
+    close = get_close_matches(lower, _TYPES, 1, _SIMILARITY_MIN)
+    meant = _TYPES_ELSEWHERE.get(lower) or next(iter(close), None)
+    return f"{_shown(wrong)} is not a type: use {_shown(meant) if meant else 'one of ' + ', '.join(_TYPES)}"
 
 
 def _shown(word: str) -> str:

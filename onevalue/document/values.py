@@ -1,7 +1,7 @@
-"""Read JSON strictly, and write the one canonical JSON text of a value.
+"""Strict JSON parsing, and canonical JSON serialization.
 
-Two programs may read `{"a": 1, "a": 2}` as two different values. So the reader refuses all such JSON: repeated names,
-NaN and infinities, numbers beyond 64 bits, halves of surrogate pairs (RFC 8259, 4 and 6; RFC 7493).
+Parsers disagree about input such as `{"a": 1, "a": 2}`, so anything ambiguous is rejected: duplicate keys, NaN and
+infinities, numbers beyond 64 bits, and lone surrogates (RFC 8259, sections 4 and 6; RFC 7493).
 """
 
 import hashlib
@@ -21,51 +21,53 @@ Value: TypeAlias = "None | bool | int | float | str | list[Value] | dict[str, Va
 
 VALUE_MIN = -(2**63)
 VALUE_MAX = 2**63 - 1
-"""Larger integers are refused: most programs would read another number. Write them as a text."""
+"""Larger integers are rejected, because most programs would misread them. They must be strings."""
 
 VALUE_SIZE_MAX = 128 * 1024
-"""Bytes of canonical JSON of a value that other nodes may send, and so the largest `--value-size-max`."""
+"""Maximum canonical size of a value from other nodes, in bytes, and so the upper bound of `--value-size-max`."""
 
 VALUE_SIZE_DEFAULT = 64 * 1024
-"""Default of `--value-size-max`: bytes of canonical JSON of a value that clients may write at this node."""
+"""Default of `--value-size-max`: the maximum canonical size of a value that clients write, in bytes."""
 
 TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
-"""Bytes of a text in which a client may spell a value: with indentation, and with six bytes for each letter."""
+"""Maximum size of a client's JSON input, in bytes, which leaves room for indentation and six-byte escapes."""
 
 VALUE_DEPTH_MAX = 64
-"""How deep arrays and objects may be nested."""
+"""Maximum nesting depth of arrays and objects."""
 
 NAME_SHOWN_MAX = 40
-"""Characters of a name in an object that an error quotes."""
+"""Characters of a key to quote in an error."""
 
-AS_TEXT = "write it as a text"
-"""What to do with a number that many programs would read as another one."""
+AS_TEXT = "write it as a string"
+"""Advice for a number that many programs would misread."""
 
 _INTEGER_LENGTH_MAX = 20  # digits and sign of 64 bits
-_TEXTS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"', re.DOTALL)
+_STRINGS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*"', re.DOTALL)
 _SURROGATE = re.compile(rb"\\u[dD][89a-fA-F]")
-_BLANKS = b" \t\r\n"
-_TEXT_OR_BLANKS = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z))|[^\S \t\r\n]+|[\u200b\u2060\ufeff]+', re.DOTALL)
+_WHITESPACE = b" \t\r\n"
+_STRING_OR_ODD_SPACE = re.compile(
+    r'("[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z))|[^\S \t\r\n]+|[\u200b\u2060\ufeff]+', re.DOTALL
+)
 _NO_BRACKETS = bytes(each for each in range(256) if each not in b"[]{}")
 _ONE_KIND = bytes.maketrans(b"{}", b"[]")
 
 
 def canonical(value: Value) -> bytes:
-    """Return the canonical JSON of a value: sorted keys, no white space, UTF-8."""
+    """Return the canonical JSON of a value: sorted keys, no whitespace, UTF-8."""
     return _ENCODER.encode(value).encode()
 
 
 def is_same(one: Value, other: Value) -> bool:
-    """Return whether two values have the same canonical JSON. For Python's `==`, 0 is 0.0 and false, too."""
-    # marshal takes a fifth of the time of `canonical`, but minds the order of members.
+    """Return whether two values have the same canonical JSON. Unlike `==`, this distinguishes 0, 0.0 and false."""
+    # marshal is five times faster than `canonical`, but sensitive to key order.
     return one is other or (
         one == other and (marshal.dumps(one, 2) == marshal.dumps(other, 2) or canonical(one) == canonical(other))
     )
 
 
-def object_text(members: Mapping[str, bytes]) -> bytes:
-    """Return the canonical JSON of an object, given the canonical JSON of each member."""
-    return b"{" + b",".join(canonical(name) + b":" + members[name] for name in sorted(members)) + b"}"
+def object_text(fields: Mapping[str, bytes]) -> bytes:
+    """Return the canonical JSON of an object, given the canonical JSON of each field."""
+    return b"{" + b",".join(canonical(name) + b":" + fields[name] for name in sorted(fields)) + b"}"
 
 
 def tag_of(text: bytes) -> str:
@@ -74,51 +76,51 @@ def tag_of(text: bytes) -> str:
 
 
 def is_deeper(text: bytes, depth_max: int) -> bool:
-    """Return whether arrays and objects are nested more than `depth_max` deep in a JSON text, without recursion.
+    """Return whether JSON is nested more than `depth_max` levels deep, without recursing.
 
-    For a text that is no JSON the answer may be True at `depth_max` already.
+    For invalid JSON, the result may already be True at exactly `depth_max`.
     """
     if text.count(b"[") + text.count(b"{") <= depth_max:
         return False
-    brackets = _TEXTS.sub(b"", text).translate(_ONE_KIND, _NO_BRACKETS)
-    between = brackets.split(b"[]")  # an innermost pair is one deeper than the text before it
+    brackets = _STRINGS.sub(b"", text).translate(_ONE_KIND, _NO_BRACKETS)
+    between = brackets.split(b"[]")  # an innermost pair is one level below the text before it
     return bool(brackets) and max(accumulate(2 * each.count(b"[") - len(each) for each in between)) >= depth_max
 
 
 def is_integer(value: object) -> TypeGuard[int]:
-    """Return whether a value is an integer in JSON, which `True` and 1.0 are not."""
+    """Return whether a value is a JSON integer, which `True` and 1.0 are not."""
     return isinstance(value, int) and not isinstance(value, bool)
 
 
 def parse_json(text: bytes, depth_max: int = VALUE_DEPTH_MAX) -> Value:
-    """Read a JSON text, also as Notepad and PowerShell save it (`utf8_of`).
+    """Parse strict JSON, also in the encodings that Notepad and PowerShell write (see `utf8_of`).
 
     Raises:
-        NoJsonError: the text is no strict JSON. The message names the line and the mistake.
-        RemoteProtocolError: it is nested more than `depth_max` deep.
+        NoJsonError: it is not valid strict JSON. The message gives the line and the error.
+        RemoteProtocolError: it is nested more than `depth_max` levels deep.
     """
     try:
         text = utf8_of(text)
         if is_deeper(text, depth_max):
-            raise RemoteProtocolError(f"JSON more than {depth_max} deep")
+            raise RemoteProtocolError(f"JSON is nested more than {depth_max} levels deep")
         value = _decoded(text.decode())
         if _SURROGATE.search(text):
-            canonical(value)  # raises for half of a pair, which only escapes can spell
+            canonical(value)  # raises for a lone surrogate, which only an escape can produce
     except UnicodeDecodeError as error:
-        raise _in_no_encoding(error) from None
+        raise _encoding_error(error) from None
     except UnicodeEncodeError:
-        raise NoJsonError("half a surrogate pair") from None
-    except RecursionError:  # `is_deeper` can miss brackets in a text that is no JSON
-        raise RemoteProtocolError(f"JSON more than {depth_max} deep") from None
+        raise NoJsonError("a string contains a lone surrogate") from None
+    except RecursionError:  # `is_deeper` can miss brackets in invalid JSON
+        raise RemoteProtocolError(f"JSON is nested more than {depth_max} levels deep") from None
     return value
 
 
 def _decoded(text: str) -> Value:
-    """Return the value of a JSON text. Blanks that only web pages and word processors write count as blanks."""
+    """Parse JSON, tolerating the Unicode whitespace that comes from web pages and word processors."""
     try:
         found: Value = _DECODER.decode(text)
-    except (json.JSONDecodeError, _UnfitError) as error:
-        plain = _TEXT_OR_BLANKS.sub(lambda part: part[1] or " " * len(part[0]), text)
+    except (json.JSONDecodeError, _AmbiguousError) as error:
+        plain = _STRING_OR_ODD_SPACE.sub(lambda found: found[1] or " " * len(found[0]), text)
         if isinstance(error, json.JSONDecodeError) and plain != text:
             return _decoded(plain)
         from onevalue.document import syntax_errors  # noqa: PLC0415  # `onevalue get` must start quickly
@@ -129,18 +131,18 @@ def _decoded(text: str) -> Value:
     return found
 
 
-def _in_no_encoding(error: UnicodeDecodeError) -> NoJsonError:
+def _encoding_error(error: UnicodeDecodeError) -> NoJsonError:
     before, lines = error.object[: error.start], error.object.count(b"\n")
     line = before.count(b"\n") + 1 if lines else None
-    return NoJsonError(f"no UTF-8 at byte {error.start}: save the text as UTF-8", line)
+    return NoJsonError(f"invalid UTF-8 at byte {error.start}: save the file as UTF-8", line)
 
 
 def parse_value(text: bytes, size_max: int) -> Value:
-    """Read a value that a client wants to write.
+    """Parse a value that a client wants to write.
 
     Raises:
-        TooLargeError: the canonical JSON of the value has more than `size_max` bytes.
-        RemoteProtocolError: as in `parse_json`.
+        TooLargeError: its canonical JSON exceeds `size_max` bytes.
+        RemoteProtocolError: as for `parse_json`.
     """
     refuse_far_too_large(text, size_max)
     value = parse_json(text)
@@ -149,31 +151,31 @@ def parse_value(text: bytes, size_max: int) -> Value:
 
 
 def refuse_far_too_large(text: bytes, size_max: int) -> None:
-    """Raise TooLargeError if a JSON text is so long that its value must have more than `size_max` bytes.
+    """Raise TooLargeError if JSON input is so long that its canonical form must exceed `size_max` bytes.
 
-    Call this before `parse_json`: a text without blanks takes half a second a megabyte to read.
+    Call this before `parse_json`, which takes half a second per megabyte of dense input.
     """
     if len(text) <= 2 * size_max:
         return
     with suppress(UnicodeDecodeError):  # which `parse_json` reports
         text = utf8_of(text)
-    if len(text.translate(None, _BLANKS)) - 5 * text.count(b"\\u") > 2 * size_max:
-        raise TooLargeError(f"a value has at most {size_max} bytes of canonical JSON, and this one has more")
+    if len(text.translate(None, _WHITESPACE)) - 5 * text.count(b"\\u") > 2 * size_max:
+        raise TooLargeError(f"the value exceeds the limit of {size_max} bytes of canonical JSON")
 
 
 def require_size(value: Value, size_max: int) -> None:
-    """Raise TooLargeError if the canonical JSON of the value has more than `size_max` bytes."""
+    """Raise TooLargeError if a value's canonical JSON exceeds `size_max` bytes."""
     require_length(canonical(value), size_max)
 
 
 def require_length(text: bytes, size_max: int) -> None:
-    """Raise TooLargeError if this canonical JSON of a value has more than `size_max` bytes."""
+    """Like `require_size`, for a value that is already canonical JSON."""
     if len(text) > size_max:
-        raise TooLargeError(f"a value has at most {size_max} bytes of canonical JSON, not {len(text)}")
+        raise TooLargeError(f"the value is {len(text)} bytes of canonical JSON (limit {size_max})")
 
 
 def bare_text(value: Value) -> bytes:
-    """Return a value for programs that expect texts: a text without quotes, all else as canonical JSON."""
+    """Format a value as plain text: a string without quotes, and anything else as canonical JSON."""
     return value.encode() if isinstance(value, str) else canonical(value)
 
 
@@ -183,8 +185,8 @@ def _object(pairs: list[tuple[str, Value]]) -> dict[str, Value]:
         seen: set[str] = set()
         for name, _ in pairs:
             if name in seen:
-                what = f"an object has {json.dumps(name[:NAME_SHOWN_MAX], ensure_ascii=False)} twice"
-                raise _UnfitError(what, name=name)
+                what = f"duplicate key {json.dumps(name[:NAME_SHOWN_MAX], ensure_ascii=False)}"
+                raise _AmbiguousError(what, name=name)
             seen.add(name)
     return found
 
@@ -192,28 +194,28 @@ def _object(pairs: list[tuple[str, Value]]) -> dict[str, Value]:
 def _integer(text: str) -> int:
     number = int(text) if len(text) <= _INTEGER_LENGTH_MAX else VALUE_MAX + 1
     if not VALUE_MIN <= number <= VALUE_MAX:
-        raise _UnfitError(f"an integer must be from {VALUE_MIN} to {VALUE_MAX}; {AS_TEXT}", token=text)
+        raise _AmbiguousError(f"an integer must be from {VALUE_MIN} to {VALUE_MAX}; {AS_TEXT}", token=text)
     return number
 
 
 def _float(text: str) -> float:
     number = float(text)
     if not isfinite(number):
-        raise _UnfitError(f"a number is too large for 64 bits of floating point; {AS_TEXT}", token=text)
+        raise _AmbiguousError(f"a number is too large for a 64-bit float; {AS_TEXT}", token=text)
     return number
 
 
 def _constant(text: str) -> NoReturn:
-    raise _UnfitError(f"JSON has no {text}: write null, or a text in quotes", token=text)
+    raise _AmbiguousError(f"JSON does not allow {text}: use null or a string", token=text)
 
 
-class _UnfitError(Exception):
-    """Python reads the text, and another program might read it differently.
+class _AmbiguousError(Exception):
+    """JSON that Python accepts, but other parsers might read differently.
 
     Attributes:
-        what: the mistake.
-        token: the number or word in question; "" if it is a name.
-        name: the name that an object has twice.
+        what: the error.
+        token: the offending number or literal; "" for a duplicate key.
+        name: the duplicate key.
     """
 
     def __init__(self, what: str, *, token: str = "", name: str = "") -> None:

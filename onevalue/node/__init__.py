@@ -1,1 +1,1 @@
-"""Put a node together, start and stop it in order, and speak with systemd."""
+"""A node's options, assembly, ordered startup and shutdown, and systemd integration."""

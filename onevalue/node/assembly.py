@@ -47,7 +47,7 @@ class Embedded(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Parts(Context):
-    """The components of one node: those that the HTTP routes use, and these."""
+    """The components of one node: those that the HTTP routes use, plus these."""
 
     membership: IEngine
     broadcaster: Broadcaster
@@ -75,14 +75,14 @@ def embed(config: NodeConfig, world: World) -> Embedded:
 
 
 def join_targets(config: NodeConfig, world: World) -> list[str]:
-    """Return the addresses that a starting node dials. With any, it fetches the value before it takes writes."""
+    """Return the addresses that a starting node dials. If there are any, it syncs before it accepts writes."""
     if config.agent is not None:
         return [host_port(*config.agent)]
     return [*config.join, *peer_targets(config.join, world.journal.contents.peers)]
 
 
 def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEngine) -> Parts:
-    """Build the writer, replication, health checks and features. Raise ConfigError if a feature cannot work."""
+    """Build the writer, replication, health checks and features. Raise ConfigError if a feature is unusable."""
     reactor, journal, store, copied = world.reactor, world.journal, stored.store, stored.copied
     targets = join_targets(config, world)
     expects_others = bool(targets) and config.agent is None  # a Serf agent may be alone on purpose
@@ -111,7 +111,7 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
     applied = Applied(seconds=reactor.seconds, store=store)
     broadcaster = Broadcaster(
         reactor=reactor,
-        exchange_states=world.exchange_states if copied is None else copied.hearing(world.exchange_states),
+        exchange_states=world.exchange_states if copied is None else copied.observing(world.exchange_states),
         replicator=replicator,
         membership=engine,
         writer=writer,
@@ -151,13 +151,13 @@ def assemble(config: NodeConfig, world: World, stored: StoreService, engine: IEn
     features: list[Feature] = []
 
     def exposed() -> list[str]:
-        of_http = http_exposure(config.http, world.access.tokens, nodes_sign=world.envelope.requires_encryption)
-        of_features = [sentence for feature in features for sentence in feature.exposure()]
+        http_warnings = http_exposure(config.http, world.access.tokens, nodes_sign=world.envelope.requires_encryption)
+        feature_warnings = [sentence for feature in features for sentence in feature.exposure()]
         return [
             *exposure(config, world.envelope),
-            *of_http,
+            *http_warnings,
             *engine.exposure(),
-            *of_features,
+            *feature_warnings,
             *separation.name.unenforced(),
         ]
 
@@ -199,7 +199,7 @@ def make_gossip(config: NodeConfig, world: World) -> IEngine:
     """Return the membership service: the built-in SWIM engine, or the client of a Serf agent (`--engine agent`)."""
     if config.agent is None:
         return embed(config, world).service
-    from onevalue.gossip.agent.engine import AgentEngine  # noqa: PLC0415  # few nodes use it, and it takes time to load
+    from onevalue.gossip.agent.engine import AgentEngine  # noqa: PLC0415  # rarely used, and slow to import
 
     kept = world.journal.contents.clocks
     return AgentEngine(

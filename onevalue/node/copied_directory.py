@@ -1,14 +1,14 @@
-"""A data folder that was copied: its node asks the others before the value of the folder counts.
+"""Handle a copied data directory: its value is used only after the node has checked with its peers.
 
-Machines are made from images, backups are restored, hosts get other names. Such a folder may hold a value that its
-cluster never had, and a generation above that of the cluster. So the node begins below all that was ever written, and
-learns like one without a disk. If no other node has a value, that of the folder counts: so a cluster is restored.
+Machine images, restored backups and renamed hosts yield directories whose value the cluster may never have had,
+possibly with a higher generation. Such a node therefore starts at generation 0 and syncs like a new one. It adopts the
+directory's value only if no other node has one, which is how a cluster is restored from a backup.
 
-A new machine id alone does not make a copy: read-only images get one at each boot, and rebuilt hosts keep their data
-volume. Such a directory is merged with the cluster's state if both descend from the same first write.
+A new machine id alone does not indicate a copy: read-only images get one at each boot, and rebuilt hosts keep their
+data volume. Such a directory is merged with the cluster's state if both descend from the same first write.
 
-A voter's directory is stricter, as its vote holds promises: it counts only if the other voters confirm that the vote is
-this cluster's (features/consensus/lineage.py).
+A voter's directory also holds consensus promises, so it is used only if the other voters confirm that its vote belongs
+to this cluster (features/consensus/lineage.py).
 """
 
 import json
@@ -39,51 +39,51 @@ _LOG = Logger(namespace="onevalue")
 
 
 def identity_of(config: NodeConfig) -> DirectoryIdentity:
-    """Return the marks that a node leaves in its data folder."""
+    """Return the identity that a node records in its data directory."""
     return DirectoryIdentity(
         config.name, machine_mark(MACHINE_ID), config.cluster_name, config.label.decode(errors="replace")
     )
 
 
 def machine_mark(file: Path) -> str:
-    """Return what is different on each machine; "" if nothing is known, as in many containers.
+    """Return a fingerprint of this machine, or "" if it has no id, as in many containers.
 
-    It does not give the machine's id away, which machine-id(5) wants to be kept secret.
+    It is a keyed hash, because machine-id(5) requires the id to be kept confidential.
     """
     try:
         machine_id = file.read_bytes().strip()
     except OSError:
         return ""
-    is_made = len(machine_id) == MACHINE_ID_LENGTH  # else it says that the system has never started
-    return blake2b(machine_id, key=b"onevalue", digest_size=8).hexdigest() if is_made else ""
+    is_initialized = len(machine_id) == MACHINE_ID_LENGTH  # otherwise it is "uninitialized"
+    return blake2b(machine_id, key=b"onevalue", digest_size=8).hexdigest() if is_initialized else ""
 
 
 def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: bool = False) -> "CopiedDirectory | None":
-    """Return who decides whether the state of a folder counts; None if it does, and then leave the marks of this node.
+    """Return a `CopiedDirectory` if the directory's state needs confirmation. Otherwise claim it and return None.
 
-    `is_voter`: this node is a voter of a strict cluster.
+    `is_voter` says whether this node is a voter of a strict cluster.
     """
     contents = journal.contents
-    stranger, state = home.stranger(contents.home), state_at_start(contents)
+    mismatch, state = home.stranger(contents.home), state_at_start(contents)
     has_strict_vote = bool(contents.vote and json.loads(contents.vote)["era"]["voters"])
-    if stranger and has_strict_vote and is_voter and state is not None:
+    if mismatch and has_strict_vote and is_voter and state is not None:
         _LOG.warn(
-            "this data directory was last used {stranger}: its value and vote count once the other voters confirm them",
-            stranger=shown(stranger),
+            "this data directory was last used {where}: its value and vote need the other voters' confirmation",
+            where=shown(mismatch),
         )
         return CopiedDirectory(journal, state, home, awaits_voters=True)
-    if stranger and contents.vote:
+    if mismatch and contents.vote:
         journal.contents = replace(contents, vote="")
         if has_strict_vote:
             # The vote stays on disk with the old identity, in case this is a voter started under the wrong name.
             state = contents.state or state
         else:  # no write depends on a vote of an open epoch, but its base state would return at the next start
             journal.save_vote("").addErrback(lambda failure: failure.trap(JournalError) and None)
-    if stranger and state is not None:
+    if mismatch and state is not None:
         is_same_node = not replace(home, machine="").stranger(contents.home)
         _LOG.warn(
-            "this data folder was last used {stranger}: its value counts only if no other node has one{unless}",
-            stranger=shown(stranger),
+            "this data directory was last used {where}: its value is used only if no other node has one{unless}",
+            where=shown(mismatch),
             unless=", or if it belongs to the same cluster" if is_same_node else "",
         )
         return CopiedDirectory(journal, state, None if has_strict_vote else home, is_same_node=is_same_node)
@@ -93,14 +93,14 @@ def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: boo
 
 
 class CopiedDirectory:
-    """Decides whether the state of a copied folder counts.
+    """Decides whether to adopt the state in a copied directory.
 
     Args:
-        journal: of the folder.
-        state: that the folder holds.
-        home: the marks of this node; None to leave those of the directory unchanged.
+        journal: the directory's journal.
+        state: the state that it holds.
+        home: this node's identity, to record afterwards; None to keep the directory's.
         is_same_node: only the machine id has changed.
-        awaits_voters: the other voters decide, by `conclude`, and `settle` does nothing.
+        awaits_voters: the other voters decide, through `conclude`, and `settle` does nothing.
     """
 
     def __init__(
@@ -117,37 +117,37 @@ class CopiedDirectory:
         self._journal = journal
         self._state = state
         self._home = home
-        self._is_open = True
+        self._is_undecided = True
         self._is_overruled = False
-        self._empty: set[str] = set()  # members that had no value when they were asked first
+        self._empty: set[str] = set()  # members that had no value when first contacted
         journal.doubt()
 
     @property
     def first(self) -> State:
-        """The state with which the node begins: the same value, below all states that somebody has written."""
+        """The node's initial state: the same value at generation 0, so that any write supersedes it."""
         return self._state.changed(generation=Generation(0), context=None)
 
-    def hearing(self, exchange_states: ExchangeStates) -> ExchangeStates:
-        """Return a function that exchanges states as this one does, and hears what the members hold."""
+    def observing(self, exchange_states: ExchangeStates) -> ExchangeStates:
+        """Wrap `exchange_states` to record which members have a value."""
 
-        def exchange_and_hear(exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
-            return exchange_states(exchange, sync_message).addCallback(self._hear, exchange.contact.name)
+        def exchange_and_observe(exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
+            return exchange_states(exchange, sync_message).addCallback(self._observe, exchange.contact.name)
 
-        return exchange_and_hear
+        return exchange_and_observe
 
-    def _hear(self, told: SyncMessage | None, name: str) -> SyncMessage | None:
-        if told is None or not self._is_open:
-            return told
-        if told.generation == 0:
+    def _observe(self, reply: SyncMessage | None, name: str) -> SyncMessage | None:
+        if reply is None or not self._is_undecided:
+            return reply
+        if reply.generation == 0:
             self._empty.add(name)
-            return replace(told, learning=True)  # it must not end the learning: others may have a value
-        # A member that was empty before has its value from a copied folder, too. The newest of those counts.
+            return replace(reply, learning=True)  # keep syncing: others may have a value
+        # A member that was empty before got its value from a copied directory too. The newest such value wins.
         self._is_overruled |= name not in self._empty
-        return told
+        return reply
 
     def settle(self, store: Store) -> None:
-        """Decide. Call this when the node has learnt what there is to learn."""
-        self._is_open = False
+        """Make the decision, once the node's initial sync is over."""
+        self._is_undecided = False
         if self.awaits_voters:
             return
         is_overruled = store.current.generation > 0 and (self._is_overruled or not self._empty)
@@ -158,11 +158,11 @@ class CopiedDirectory:
 
     def conclude(self, store: Store, why: str | None) -> None:
         """Adopt the directory's state for the reason `why`, or leave it in the history if that is None."""
-        self._is_open = False
+        self._is_undecided = False
         if why is None:
-            decision = "other nodes have a value; {value} at generation {generation} of the data folder is history now"
+            decision = "other nodes have a value; the directory's {value} (generation {generation}) is kept as history"
         else:
-            decision = why + ", so {value} at generation {generation} of the data folder counts"
+            decision = why + ", so using {value} (generation {generation}) from the data directory"
             self._journal.trust(self._state)
             store.merge(self._state, Source.JOIN)
         if self._home is not None:
@@ -173,7 +173,7 @@ class CopiedDirectory:
 def _are_related(one: State, other: State) -> bool:
     """Return whether two states have a write in common.
 
-    Two-level contexts name their cluster by the time of its first write, and a state without a context by its own.
+    A two-level context identifies its cluster by the time of the first write. A state without one uses its own time.
     """
     ours, theirs = context_of(one), context_of(other)
     if ours.is_deep or theirs.is_deep:

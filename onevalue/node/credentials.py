@@ -43,7 +43,7 @@ def credential_sources(unit_text: str) -> dict[str, Path]:
 
 
 def _is_current(copy: Path, source: Path) -> bool:
-    """Return whether a restart would give the service the same credential. If that cannot be verified, return False."""
+    """Return whether a restart would give the service the same credential; False if that cannot be verified."""
     expected = PLACEHOLDER if source.is_absolute() and not source.exists() else _content(source)
     return expected is not None and _content(copy) == expected
 

@@ -17,7 +17,7 @@ from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
 EVERY_NODE = ("ttl", "rollouts", "metrics", "page")
-"""The features that need no option."""
+"""The features that are always enabled."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -28,9 +28,9 @@ class Feature(Extension):
         services: stopped after the node has left its cluster.
         copies: services that export the value. They stop after the last write.
         connections_max: the feature's share of the node's connection limit. HTTP gets the rest.
-        exposure: returns a warning for each thing that the feature leaves open to other hosts.
+        exposure: returns a warning for everything that the feature exposes to other hosts.
         reload: rereads its files, after the tokens. For an invalid file it raises ConfigError and changes nothing.
-        kept: what is logged in that case.
+        kept: the prefix of the log message in that case, which says what stays in effect.
     """
 
     services: Sequence[Service] = ()
@@ -38,7 +38,7 @@ class Feature(Extension):
     connections_max: int = 0
     exposure: Callable[[], Sequence[str]] = tuple
     reload: Callable[[], None] = lambda: None
-    kept: str = "one part stays as it was"
+    kept: str = "keeping the old configuration"
 
 
 def feature_modules(config: NodeConfig) -> Iterator[ModuleType]:

@@ -1,4 +1,4 @@
-"""The parts that a node has on a real host but not in the simulator: files, sockets, HTTP and logging."""
+"""The components that a node has on a real host but not in the simulator: files, sockets, HTTP and logging."""
 
 import random
 import secrets
@@ -99,7 +99,7 @@ def host_services(config: NodeConfig, world: World, parts: Parts, web: WebServic
     reactor = world.reactor
     warn([*parts.exposure(), *config.odd, *named_by_container(config)])
     if config.ignored:
-        warn([f"unknown variables in the environment, which have no effect: {', '.join(config.ignored)}"])
+        warn([f"ignoring unknown environment variables: {', '.join(config.ignored)}"])
     log_start(config, join_targets(config, world), parts.store.current)
     ChangeLogger(parts.store, reactor.seconds)
     parts.replicator.observe_ready(lambda: reactor.callLater(0, lambda: _LOG.info("Open {url}", url=web.url)))
@@ -129,9 +129,9 @@ def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
 
 
 def _read_keys(config: NodeConfig) -> tuple[Envelope, Keep | None]:
-    """Return the label and keys, and a function that saves a rotated keyring.
+    """Return the gossip envelope (label and keys), and a function that saves a rotated keyring.
 
-    Nothing is saved beside a Serf agent, since only the agent sees key rotations.
+    With a Serf agent nothing is saved, since only the agent sees key rotations.
     """
     saved = None
     if config.data_dir is not None and config.agent is None:

@@ -1,7 +1,7 @@
-"""Read `--http`: a port, an address, a strports description, or a socket that systemd has opened (LISTEN_FDS).
+"""Parse `--http`: a port, an address, a strports description, or a socket inherited from systemd (LISTEN_FDS).
 
-The node must know the address before it listens, because its first message tells the address to the members. A text
-such as `systemd:domain=INET:name=http` has no host and port, so the socket is asked for them.
+The node needs the address before it listens, because its first gossip message advertises it. A description such as
+`systemd:domain=INET:name=http` has no host or port, so these come from the socket itself.
 """
 
 import os
@@ -28,49 +28,50 @@ _FAMILIES = {socket.AF_INET: "INET", socket.AF_INET6: "INET6", socket.AF_UNIX: "
 
 
 def read_http(text: str) -> HttpAddress:
-    """Return the place that a port, an address with a port, or a strports description means.
+    """Parse a port, an address with a port, or a strports description.
 
-    The host of a port is "": that of gossip.
+    For a bare port, the host is "", which means the gossip host.
 
     Raises:
-        ValueError: no service can be made of the text, or of its certificate and key. The message continues the text.
+        ValueError: the text, or its certificate or key, is unusable. The message is a predicate whose subject is the
+            text.
     """
     if text.isdecimal():
         port = port_number(text)
         if not port:
-            raise ValueError("is no port from 1 to 65535")
+            raise ValueError("is not a port from 1 to 65535")
         return HttpAddress("", "http", "", port)
     if text.startswith(("http://", "https://")):
-        _, _, place = text.partition("://")
-        raise ValueError(f"is a URL, and names no place to listen: write {place.partition('/')[0]}")
+        _, _, address = text.partition("://")
+        raise ValueError(f"is a URL, not a listening address: use {address.partition('/')[0]}")
     with suppress(ValueError):
         host, port = split_host_port(everywhere(text), HTTP_PORT_DEFAULT)
         return http_at(str(ip_address(LOOPBACK if host == "localhost" else host)), port)
     _check_name(text)
     try:
-        endpoint = endpoint_of(None, text)  # only a check: the node makes its own
+        endpoint = endpoint_of(None, text)  # only to validate it
     except OSError as error:
         raise ValueError(f"cannot be used: {error.filename}: {error.strerror}") from None
     except (SSL.Error, crypto.Error) as error:
         *_, (_, _, why) = error.args[0]
         raise ValueError(
-            f"has no certificate (certKey=) or no key (privateKey=) that can be used: {why}. Both must be PEM, the key"
+            f"has an unusable certificate (certKey=) or key (privateKey=): {why}. Both must be PEM, the key"
             " without a passphrase"
         ) from None
-    except Exception as error:  # noqa: BLE001  # each kind of endpoint raises its own errors
+    except Exception as error:  # noqa: BLE001  # each endpoint type raises its own errors
         if text.startswith(_INHERITED) and isinstance(error, LookupError):
             raise ValueError(_why_missing(text)) from None
-        raise ValueError(f"is no strports description that can be used: {error}") from None
+        raise ValueError(f"is not a usable strports description: {error}") from None
     return inherited(text, endpoint) if isinstance(endpoint, AdoptedStreamServerEndpoint) else described(text)
 
 
 def everywhere(text: str) -> str:
-    """Return HOST:PORT for `:PORT` and `*:PORT`, by which Go, Docker and nginx mean all interfaces."""
+    """Expand `:PORT` and `*:PORT`, which mean all interfaces in Go, Docker and nginx, to HOST:PORT."""
     return re.sub(r"^\*?(?=:[0-9]+$)", EVERYWHERE, text)
 
 
 def endpoint_of(reactor: Any, description: str) -> IStreamServerEndpoint:
-    """Return the endpoint of a strports description. With TLS it sends the whole chain in the certificate file.
+    """Return the endpoint for a strports description. With TLS, it sends the certificate file's whole chain.
 
     `serverFromString` sends only the first certificate, unless `extraCertChain=` names a file with the others.
     """
@@ -106,35 +107,35 @@ def _arguments(description: str) -> dict[str, str]:
 
 
 def described(text: str) -> HttpAddress:
-    """Return the place of a description that `serverFromString` takes. Raise ValueError if its port is out of range."""
+    """Return the address in a valid strports description. Raise ValueError if its port is out of range."""
     kind, arguments = text.partition(":")[0], _arguments(text)
     host = arguments.get("interface") or ("::" if kind == "tcp6" else "0.0.0.0")  # noqa: S104  # as in Twisted
     if kind not in _SCHEMES:
         return HttpAddress(text, "", "localhost" if kind == "unix" else host, 0)
     port = port_number(arguments["port"])
     if port is None:
-        raise ValueError("has no port from 0 to 65535")
+        raise ValueError("needs a port from 0 to 65535")
     return HttpAddress(text, _SCHEMES[kind], host, port)
 
 
 def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpAddress:
-    """Return the place of a socket that systemd has opened.
+    """Return the address of a socket inherited from systemd.
 
     Raises:
-        ValueError: the socket cannot serve HTTP. The message continues the text.
+        ValueError: the socket cannot serve HTTP. The message is a predicate, as in `read_http`.
     """
     try:
         number = os.dup(endpoint.fileno)
     except OSError:
         raise ValueError(_why_missing(text)) from None
-    with socket.socket(fileno=number) as found:  # asks the system for the family
+    with socket.socket(fileno=number) as found:  # detects the family
         family = _FAMILIES.get(found.family)
         if family is None or found.type != socket.SOCK_STREAM:
-            raise ValueError("is no stream socket of IPv4, IPv6 or UNIX: systemd needs ListenStream= there")
+            raise ValueError("is not an IPv4, IPv6 or UNIX stream socket: use ListenStream= in the socket unit")
         if not found.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN):
-            raise ValueError("does not listen: systemd needs Accept=no there")
+            raise ValueError("is not a listening socket: set Accept=no in the socket unit")
         if endpoint.addressFamily != found.family:
-            raise ValueError(f"is a socket of another kind: write domain={family}")
+            raise ValueError(f"has the wrong address family: use domain={family}")
         if found.family == socket.AF_UNIX:
             return HttpAddress(text, "", "localhost", 0)
         host, port, *_ = found.getsockname()
@@ -143,17 +144,17 @@ def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpAddress:
 
 
 def _check_name(text: str) -> None:
-    """Raise ValueError if several sockets of systemd have the name in the description: only one would serve."""
+    """Raise ValueError if several systemd sockets have the description's name, since only one would be served."""
     name = _NAME.search(text) if text.startswith(_INHERITED) else None
     count = os.environ.get("LISTEN_FDNAMES", "").split(":").count(name[1]) if name else 0
     if count > 1:
         raise ValueError(
-            f"could be {count} sockets, and the node serves one: give each a FileDescriptorName= of its own, or have"
+            f"matches {count} sockets, but the node serves only one: give each its own FileDescriptorName=, or use"
             " one ListenStream= for IPv4 and IPv6"
         )
 
 
 def _why_missing(text: str) -> str:
     name = _NAME.search(text)
-    which = f"FileDescriptorName={name[1]}" if name else "so many sockets"
-    return f"names a socket that systemd did not open for this process: its .socket unit must run, with {which}"
+    which = f"FileDescriptorName={name[1]}" if name else "enough sockets"
+    return f"names a socket that systemd did not pass to this process: its .socket unit must be running, with {which}"

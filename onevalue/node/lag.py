@@ -7,11 +7,11 @@ from twisted.internet.interfaces import IReactorTime
 from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.services import RepeatingService
 
-LOOK_INTERVAL_S = 0.5
-"""A stall of this length is always detected, and a shorter one with a probability in proportion to its length."""
+PROBE_INTERVAL_S = 0.5
+"""A stall this long is always detected, and a shorter one with proportional probability."""
 
 STALL_MIN_S = 0.25
-"""A lag from which on it counts as a stall and is logged: half of what a probe on a LAN waits for its ack."""
+"""Lag that counts as a stall and is logged: half the probe timeout on a LAN."""
 
 PEAK_AGE_MAX_S = 60.0
 """How long the largest lag is remembered."""
@@ -20,30 +20,30 @@ LINE_PAUSE_S = 10.0
 """Minimum time between two stall warnings, unless the second stall is at least twice as long."""
 
 BUCKETS_S = (0.001, 0.005, 0.02, 0.1, 0.25, 1.0, 5.0)
-"""Upper bounds of the histogram."""
+"""Upper bounds of the histogram's buckets."""
 
 
 class LagProbe(RepeatingService):
-    """Measure every LOOK_INTERVAL_S how late the reactor makes its calls.
+    """Measures reactor lag every PROBE_INTERVAL_S.
 
-    A late call means a stopped process, a busy processor or a long computation. Gossip looks for itself
-    (`gossip/swim/gossip.py`), as it must know before its own timers act.
+    Lag means a paused process, a busy CPU or a long computation. Gossip has its own check (`gossip/swim/gossip.py`),
+    because it must know before its timers fire.
     """
 
     name = "lag probe"
 
     def __init__(self, reactor: IReactorTime) -> None:
-        super().__init__(reactor, LOOK_INTERVAL_S)
+        super().__init__(reactor, PROBE_INTERVAL_S)
         self._lag_s = 0.0
         self._stalls = 0
         self._lags = Histogram(BUCKETS_S)
-        self._peaks: deque[tuple[float, float]] = deque()  # time and lag; each lag is larger than all behind it
+        self._peaks: deque[tuple[float, float]] = deque()  # (time, lag), with decreasing lags
         self._line_at = float("-inf")
         self._logged_lag_s = 0.0
-        self._untold = 0
+        self._suppressed = 0
 
     def figures(self) -> LagFigures:
-        """Return what was measured so far."""
+        """Return the measurements so far."""
         return LagFigures(self._lag_s, self._peaks[0][1] if self._peaks else 0.0, self._stalls, self._lags)
 
     def _tick(self) -> None:
@@ -58,12 +58,12 @@ class LagProbe(RepeatingService):
             self._peaks.popleft()
         if lag_s >= STALL_MIN_S:
             self._stalls += 1
-            self._tell(lag_s, now)
+            self._warn(lag_s, now)
 
-    def _tell(self, lag_s: float, now: float) -> None:
+    def _warn(self, lag_s: float, now: float) -> None:
         if now - self._line_at < LINE_PAUSE_S and lag_s < 2 * self._logged_lag_s:
-            self._untold += 1
+            self._suppressed += 1
             return
-        more = f"; {self._untold} times since the last such line" if self._untold else ""
-        self._log.warn("this node stood still for {lag_s:.2f} s{more}", lag_s=lag_s, more=more)
-        self._line_at, self._logged_lag_s, self._untold = now, lag_s, 0
+        more = f"; {self._suppressed} more stalls since the last warning" if self._suppressed else ""
+        self._log.warn("this node stalled for {lag_s:.2f} s{more}", lag_s=lag_s, more=more)
+        self._line_at, self._logged_lag_s, self._suppressed = now, lag_s, 0

@@ -1,4 +1,4 @@
-"""What a node tells people about itself: in the log, on the live page, in `/v1/status` and to systemd."""
+"""A node's messages about itself: startup warnings, exposure, and the log of changes."""
 
 import re
 from collections.abc import Callable, Sequence
@@ -36,16 +36,15 @@ from onevalue.store.store import Change, Source, Store
 from onevalue.store.timer_changes import timer_changes
 
 TARGETS_SHOWN_MAX = 20
-"""Join addresses that the first line of the log names."""
+"""Join addresses listed in the startup line."""
 
 MEMBERS_SHOWN_MAX = 20
-"""Members that a debug line names. Of a larger cluster it gives the number of the others."""
+"""Members listed in a debug line. The rest are counted."""
 
 CHANGES_LOGGED_MAX = 20
-"""Changes of the value that the log tells in one period; the history has them all."""
+"""Rate limit: changes logged per CHANGES_PERIOD_S. The history has all of them."""
 
 CHANGES_PERIOD_S = 60.0
-"""Length of that period."""
 
 CONTAINER_ID = re.compile("[0-9a-f]{12}")
 
@@ -53,104 +52,94 @@ _LOG = Logger(namespace="onevalue")
 
 
 def exposure(config: NodeConfig, envelope: Envelope) -> list[str]:
-    """Return a sentence for each thing that other hosts can use or read without a key, except HTTP.
-
-    Args:
-        config: the options of the node.
-        envelope: the present keys of the cluster.
-    """
+    """Return a warning if other hosts can use or read gossip without a key. `envelope` has the current keys."""
     is_open = not is_loopback(config.bind[0])
     where = f"gossip on {host_port(*config.bind)}"
     sentences = []
     if is_open and envelope.keyring is None:
-        alike = "is neither encrypted nor authenticated: whoever reaches it can join"
-        sentences.append(f"{where} (UDP and TCP) {alike}. `onevalue init` makes the key that closes it")
+        risk = "is neither encrypted nor authenticated: anyone who can reach it can join"
+        sentences.append(f"{where} (UDP and TCP) {risk}. `onevalue init` creates a key to secure it")
     elif is_open and not envelope.requires_encryption:
-        sentences.append(f"{where} takes what is not encrypted too, until --verify-incoming is yes")
+        sentences.append(f"{where} also accepts unencrypted messages, until --verify-incoming is yes")
     elif is_open and not envelope.encrypts:
         sentences.append(f"{where} is sent unencrypted, until --verify-outgoing is yes")
     return sentences
 
 
 def renamed(config: NodeConfig) -> list[str]:
-    """Return a sentence if this host seems to have got another name, so that its node begins with an empty folder.
+    """Return a warning if the host seems to have been renamed, so that its node starts with an empty directory.
 
     Call this before the journal is opened.
     """
-    folder = config.data_dir
-    if folder is None or not folder.name == config.name == default_name(config.advertise[1]):
-        return []  # somebody has chosen the name or the folder
-    other = None if (folder / FILE_NAME).exists() else left_beside(folder, FILE_NAME)
-    if other is None or other.name.startswith(gethostname()):  # a node of this host that has another port
+    directory = config.data_dir
+    if directory is None or not directory.name == config.name == default_name(config.advertise[1]):
+        return []  # the name or directory was chosen explicitly
+    other = None if (directory / FILE_NAME).exists() else left_beside(directory, FILE_NAME)
+    if other is None or other.name.startswith(gethostname()):  # another node on this host, with a different port
         return []
-    remedy = f"If this host was called {other.name} before, `--data-dir {other}` goes on with its value and history"
-    return [f"{folder} is new, and this node begins without a value. {remedy}"]
+    remedy = f"If this host was called {other.name} before, use `--data-dir {other}` to keep its value and history"
+    return [f"{directory} is new, so this node starts without a value. {remedy}"]
 
 
 def named_by_container(config: NodeConfig) -> list[str]:
-    """Return a sentence if this node of a cluster has the name that Docker gives to a container: its id."""
+    """Return a warning if a cluster node is named after its Docker container's id."""
     if not config.join or config.name != default_name(config.advertise[1]) or not CONTAINER_ID.fullmatch(gethostname()):
         return []
-    why = "the next container will have another one, and the other hosts miss this one"
-    return [f"the name {config.name} looks like the id of a container: {why}. Give the node a --name (ONEVALUE_NAME)"]
+    why = "the next container will get a different name, and peers will report this one as down"
+    return [f"the name {config.name} looks like a container id: {why}. Set --name (ONEVALUE_NAME)"]
 
 
 def warn(sentences: Sequence[str]) -> None:
-    """Write a warning for each sentence to the log."""
+    """Log each sentence as a warning."""
     for sentence in sentences:
         _LOG.warn("{sentence}", sentence=sentence)
 
 
-def _reached(config: NodeConfig) -> str:
+def _reachability(config: NodeConfig) -> str:
     if config.finds_address and is_loopback(config.advertise[0]):
-        return "without a way to other hosts yet"
-    return f"reached at {host_port(*config.advertise)}"
+        return "with no route to other hosts yet"
+    return f"reachable at {host_port(*config.advertise)}"
 
 
 def log_start(config: NodeConfig, targets: Sequence[str], state: State) -> None:
-    """Log who this node is, what it holds, and whom it joins."""
+    """Log the node's identity, its state, and the addresses that it joins."""
     agent = None if config.agent is None else host_port(*config.agent)
     _LOG.info(
-        "OneValue {version}: {name}, {member}, holds {value} at generation {generation}, keeps it {where}{joins}",
+        "OneValue {version}: {name}, {member}, holds {value} at generation {generation}, stored {where}{joins}",
         version=__version__,
         name=config.name,
-        member=_reached(config) if agent is None else f"a member by the Serf agent at {agent}",
+        member=_reachability(config) if agent is None else f"using the Serf agent at {agent}",
         value=shown(state.text.decode()),
         generation=state.generation,
-        where="nowhere (--no-journal)" if config.data_dir is None else f"in {config.data_dir.absolute()}",
-        joins="" if agent else f", and joins {', '.join(targets[:TARGETS_SHOWN_MAX]) or 'nobody'}",
+        where="in memory (--no-journal)" if config.data_dir is None else f"in {config.data_dir.absolute()}",
+        joins="" if agent else f", joining {', '.join(targets[:TARGETS_SHOWN_MAX]) or 'no peers'}",
     )
 
 
-_MEETINGS = {Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY, Source.JOIN}
-"""Sources of states that may not follow from that of this node."""
+_REMOTE_SOURCES = {Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY, Source.JOIN}
+"""Sources of states that may be concurrent with this node's."""
 
 
 class ChangeLogger:
-    """Write a line to the log for each change of the value: who changed what, and why.
-
-    Args:
-        store: observed.
-        seconds: returns the seconds of the reactor.
-    """
+    """Logs each change in `store`: who changed what, and why. `seconds` is the reactor's clock."""
 
     def __init__(self, store: Store, seconds: Callable[[], float]) -> None:
         self._lines = LimitedLog(_LOG, seconds, CHANGES_LOGGED_MAX, CHANGES_PERIOD_S)
-        self._losses = LimitedLog(_LOG, seconds)  # many changes must not hide that one was lost
+        self._losses = LimitedLog(_LOG, seconds)  # a separate limit, so that changes cannot crowd out conflicts
         self._logged = store.current
         store.observe(self._changed)
         store.observe_explanations(self._explained)
 
     def _changed(self, change: Change) -> None:
         if change.old.text != change.new.text:
-            self._lines.info_of(lambda: _line_of(change))
+            self._lines.info_of(lambda: _change_line(change))
         elif not change.new.is_merged and (timers := timer_changes(change.old, change.new)):
             line = "{who} changed the TTL of {key}, generation {generation}: {why}"
             fields = {"who": _writer_of(change.new), "generation": change.new.generation, "why": change.new.message}
             self._lines.info(line, key=path_text(timers[0].path), **fields)
         is_reported = context_of(change.new).possibly_lost
-        if not is_reported and change.source in _MEETINGS and is_doubtful(change.old, change.got, change.new):
-            line = "{tag} met a write of an earlier release, which cannot merge; a concurrent change would be lost"
+        if not is_reported and change.source in _REMOTE_SOURCES and is_doubtful(change.old, change.got, change.new):
+            line = "{tag} cannot be merged with a write from an older release; any concurrent change was lost"
             self._lines.info(line, tag=min(change.old, change.got).tag)
         self._log_losses(change.new)
 
@@ -174,11 +163,11 @@ class ChangeLogger:
                 self._losses.error(f"{line}; compare `onevalue history` on the hosts", tag=tag)
         for each in overruled(state):
             if each.lost not in known.conflicts:
-                self._losses.info_of(partial(_loss_line, each))
+                self._losses.info_of(partial(_conflict_line, each))
 
 
-def _line_of(change: Change) -> tuple[str, dict[str, object]]:
-    """Return what says who did what, and its fields: "ann on n1 set .a to 2 (was 1) and 3 more, generation 5"."""
+def _change_line(change: Change) -> tuple[str, dict[str, object]]:
+    """Return the log format and fields for a change: "ann on n1 set .a to 2 (was 1) and 3 more, generation 5"."""
     old, new = change.old.value, change.new.value
     step = step_between(change.old, change.new)
     paths = [] if step == EVERYWHERE else [*changed_paths(old, new)]
@@ -197,48 +186,48 @@ def _line_of(change: Change) -> tuple[str, dict[str, object]]:
         return "{who}: rollout {step}, generation {generation}{colon}{why}", fields
     path, *more = paths or [()]
     fields |= {
-        "part": path_text(path) if path else "the value",
-        "new": _part_text(new, path),
-        "old": _part_text(old, path),
+        "key": path_text(path) if path else "the value",
+        "new": _value_text(new, path),
+        "old": _value_text(old, path),
         "more": f" and {len(more)} more" if more else "",
     }
     also = "; rollout {step}" if step else ""
-    line = "{who} set {part} to {new} (was {old}){more}{learnt}"
+    line = "{who} set {key} to {new} (was {old}){more}{learnt}"
     return f"{line}{also}, generation {{generation}}{{colon}}{{why}}", fields
 
 
-def _loss_line(each: ResolvedConflict) -> tuple[str, dict[str, object]]:
-    """Return what says that a change was lost, and how to bring it back, with its fields."""
+def _conflict_line(each: ResolvedConflict) -> tuple[str, dict[str, object]]:
+    """Return the log format and fields for a conflict, including how to restore the overwritten change."""
     path, text, stamp, for_s = each.lost
-    line = "two people changed {part} at the same time: {lost} by {who} is lost, {stands} by {winner} stands."
+    line = "conflict on {key}: {lost} by {who} was overwritten by a concurrent write, {current} by {winner}."
     fields: dict[str, object] = {
-        "part": path_text(path) if path else "the value",
+        "key": path_text(path) if path else "the value",
         "lost": "a long value" if text is None else text.decode() or "its removal",
         "who": _named(stamp),
-        "stands": each.stands.decode() or "its removal",
+        "current": each.stands.decode() or "its removal",
         "winner": _named(each.by),
     }
     if not each.repair:
-        return f"{line} The history of {{host}} has it", fields | {"host": stamp.host}
+        return f"{line} See the history on {{host}}", fields | {"host": stamp.host}
     command = command_for({key: value.decode() for key, value in each.repair.items()}, for_s)
-    return f"{line} To bring it back: {{command}}", fields | {"command": command}
+    return f"{line} To restore it: {{command}}", fields | {"command": command}
 
 
 def _named(stamp: Stamp) -> str:
-    return f"{stamp.author or 'somebody'}{' on ' if stamp.host else ''}{stamp.host}"
+    return f"{stamp.author or 'someone'}{' on ' if stamp.host else ''}{stamp.host}"
 
 
 def _writer_of(state: State) -> str:
     """Return who wrote a state and where, as "ann on n1"."""
-    return f"{state.author or 'somebody'}{' on ' if state.origin else ''}{state.origin}"
+    return f"{state.author or 'someone'}{' on ' if state.origin else ''}{state.origin}"
 
 
-def _part_text(value: Value, path: Path) -> str:
+def _value_text(value: Value, path: Path) -> str:
     return (text_at(path, value) or b"nothing").decode()
 
 
 class DebugLogger(RepeatingService):
-    """Write the members and the state to the log every `interval_s` seconds, as the original program does."""
+    """Logs the members and the state every `interval_s` seconds, as the original program does."""
 
     name = "debug line"
 

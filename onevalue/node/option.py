@@ -1,7 +1,7 @@
-"""The declaration of an option, and functions that read the texts of options.
+"""Option declarations, and parsers for option values.
 
-These functions return the value, or raise ValueError. The message continues a sentence that begins with the text: "is
-not an integer from 1 to 64".
+A parser returns the value or raises ValueError. The message is a predicate whose subject is the input: "is not an
+integer from 1 to 64".
 """
 
 import re
@@ -26,7 +26,7 @@ T = TypeVar("T")
 Number = TypeVar("Number", int, float)
 
 NAME_LENGTH_MAX = 128
-"""Bytes of the name of a node."""
+"""Maximum length of a node's name, in bytes."""
 
 _SETTINGS = {each.name: each.default for kind in (SwimSettings, SerfSettings) for each in fields(kind)}
 _YES, _NO = ("yes", "true", "1", "on", "y", "t"), ("no", "false", "0", "off", "n", "f")
@@ -38,20 +38,20 @@ _ORIGIN = re.compile(r"https?://([a-z0-9._-]{1,253}|\[[0-9a-f:]+\])(:[0-9]{1,5})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Option:
-    """How users set a field of `NodeConfig`.
+    """The command-line option for a field of `NodeConfig`.
 
     Attributes:
-        usage: `--history-max N`; of a flag `--no-journal`.
-        meaning: a cell of the table in docs/options.md, in Markdown.
-        read: reads the text.
-        default: the next cell of that table, with the range.
-        many: the largest number of values. Above 1, users may repeat the option, or give a comma list.
-        also: another variable of the environment; "" for none.
-        only_with: the option without which this one has no effect: `--rpc`.
+        usage: such as `--history-max N`, or `--no-journal` for a flag.
+        meaning: the description in docs/options.md, in Markdown.
+        read: the parser.
+        default: the default and range, as shown in that table.
+        many: the maximum number of values. Above 1, the option may be repeated or comma-separated.
+        also: an alternative environment variable, if any.
+        only_with: the option that this one requires, such as `--rpc`.
         beside_agent: False if the option has no effect with `--engine agent`.
-        verbatim: how to change the text on all hosts, if it says who a node is. A running cluster may count on quotes
-            and blanks in it, so they stay.
-        is_json: the text is JSON, so its quotes count.
+        verbatim: for identity options, advice on changing the value fleet-wide. Their quotes and whitespace are kept,
+            because a running cluster may depend on them.
+        is_json: the value is JSON, so its quotes are significant.
         feature: the directory in features/ that implements the option, if any (feature.py).
     """
 
@@ -78,43 +78,43 @@ class Option:
         return f"ONEVALUE_{self.name.replace('-', '_').upper()}"
 
     def cleaned(self, text: str) -> str:
-        """Return the text without what shells, Docker and habits leave around it.
+        """Strip the stray quotes and whitespace that shells, Docker and typing leave in a value.
 
         Raises:
-            ConfigError: the text has a variable that nobody has replaced.
+            ConfigError: it contains an unexpanded variable.
         """
-        if self.is_json or self._counts(text):
+        if self.is_json or self._is_literal(text):
             return text
-        plain = self._plain(text)
+        plain = self._normalized(text)
         if (name := variable_in(plain)) is not None:
             raise ConfigError(
-                f"--{self.name}: {text!r} has {name}, which no shell has replaced. Write what it stands for"
+                f"--{self.name}: {text!r} contains the unexpanded variable {name}. Pass its value instead"
             )
         return plain
 
     def warning(self, text: str) -> str:
-        """Return what may be wrong in a text that stays as it is, and how to change it; "" for most texts."""
-        if not self.verbatim or not self._counts(text):
+        """Return a warning if a value that is taken literally looks mistyped, or ""."""
+        if not self.verbatim or not self._is_literal(text):
             return ""
-        plain, read = self._plain(text), ",".join(self._parts(text)) if self.many > 1 else text
+        plain, read = self._normalized(text), ",".join(self._parts(text)) if self.many > 1 else text
         if plain == read and variable_in(text) is None:
             return ""
-        return f"--{self.name}: {text!r} counts as it is, with each quote, blank, ~ or $ in it. {self.verbatim}"
+        return f"--{self.name}: {text!r} is taken literally, including any quotes, spaces, ~ or $. {self.verbatim}"
 
-    def _plain(self, text: str) -> str:
-        """Return what the text most likely means."""
+    def _normalized(self, text: str) -> str:
+        """Return the normalized form of a value."""
         if self.many > 1 and not self.verbatim:
             return ",".join(items(text))
-        if self.many > 1:  # names and tags may have blanks in them
+        if self.many > 1:  # names and tags may contain spaces
             parts = (bare(part).strip(QUOTES) for part in self._parts(text))
             return ",".join(re.sub(r"\s*=\s*", "=", part, count=1) for part in parts)
         plain = bare(text)
         return str(Path(plain).expanduser()) if self._is_path and plain.startswith("~") else plain
 
-    def _counts(self, text: str) -> bool:
-        """Return whether a node may have been running with this text."""
+    def _is_literal(self, text: str) -> bool:
+        """Return whether a value must be taken literally, because a node may already be running with it."""
         if self._is_path:
-            with suppress(OSError, ValueError):  # no path can be so long, or has a zero in it
+            with suppress(OSError, ValueError):  # too long, or contains a NUL
                 return Path(text).exists()
             return False
         try:
@@ -124,23 +124,23 @@ class Option:
 
     @property
     def _is_path(self) -> bool:
-        return self.usage.endswith((" FILE", " FOLDER"))
+        return self.usage.endswith((" FILE", " DIR"))
 
     @staticmethod
     def _parts(text: str) -> list[str]:
         return [part.strip() for part in text.split(",") if part.strip()]
 
     def value_of(self, text: str) -> Any:
-        """Return the value of a text; a tuple of values if there may be many.
+        """Parse a value, or a tuple of values for a list option.
 
         Raises:
-            ConfigError: the text is wrong. The message names the option.
+            ConfigError: it is invalid. The message names the option.
         """
         if self.many == 1:
             return self._value(text)
         parts = self._parts(text)
         if len(parts) > self.many:
-            raise ConfigError(f"--{self.name}: at most {self.many}, not {len(parts)}")
+            raise ConfigError(f"--{self.name}: at most {self.many} values are allowed, not {len(parts)}")
         return tuple(map(self._value, parts))
 
     def _value(self, text: str) -> object:
@@ -151,14 +151,14 @@ class Option:
 
 
 def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", also: str = "", **more: Any) -> T:
-    """Declare a field of `NodeConfig` that users can set.
+    """Declare a field of `NodeConfig` as an option.
 
     Args:
-        text: `--history-max N: the number of states that the node keeps`, in Markdown.
-        read: reads what a user gives.
-        default: the value if no user gives any.
-        words: the default in words, if the value does not say it.
-        also: another variable of the environment with the same meaning.
+        text: usage and description, in Markdown: `--history-max N: the number of states kept`.
+        read: the parser.
+        default: the default value.
+        words: a description of the default, if the value does not speak for itself.
+        also: an alternative environment variable.
         more: see `Option`.
     """
     usage, _, meaning = text.partition(": ")
@@ -169,8 +169,8 @@ def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", 
 
 
 def option_list(text: str, read: Callable[[str], T], many: int, **more: Any) -> tuple[T, ...]:
-    """Declare a field with at most `many` values. Users repeat the option, or give a comma list."""
-    return option(text, read, (), many=many, **more)  # type: ignore[arg-type]  # `read` reads one of them
+    """Declare a list option with at most `many` values, which may be repeated or comma-separated."""
+    return option(text, read, (), many=many, **more)  # type: ignore[arg-type]  # `read` parses one element
 
 
 def _shown(default: object) -> str:
@@ -181,7 +181,7 @@ def _shown(default: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Within(Generic[Number]):
-    """Reads a number from `low` to `high`."""
+    """A parser for numbers from `low` to `high`."""
 
     kind: type[Number]
     low: Number
@@ -189,7 +189,7 @@ class Within(Generic[Number]):
     units: Mapping[str, float] = field(default_factory=dict)
 
     def __call__(self, text: str) -> Number:
-        """Return the number."""
+        """Parse the number."""
         with suppress(ValueError):
             number = self.kind(in_units(text, self.units))
             if "_" not in text and self.low <= number <= self.high:
@@ -201,18 +201,18 @@ class Within(Generic[Number]):
 
 
 def one_of(*words: str) -> Callable[[str], str]:
-    """Return a function that takes these words only."""
+    """Return a parser that accepts only these words."""
 
     def read(text: str) -> str:
         if text.lower() not in words:
-            raise ValueError(f"is none of {', '.join(words)}")
+            raise ValueError(f"is not one of {', '.join(words)}")
         return text.lower()
 
     return read
 
 
 def yes_or_no(text: str) -> bool:
-    """Read yes or no, also as systemd and YAML spell them."""
+    """Parse a boolean, including systemd's and YAML's spellings."""
     word = text.lower()
     if word not in {*_YES, *_NO}:
         raise ValueError("is neither yes nor no")
@@ -220,7 +220,7 @@ def yes_or_no(text: str) -> bool:
 
 
 def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T]]:
-    """Return a function that takes the path of a file of secrets, if the file can be used now."""
+    """Return a parser for the path of a secret file, which also checks that the file is usable."""
 
     def read(text: str) -> SecretFile[T]:
         file = kind(Path(text))
@@ -231,27 +231,27 @@ def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile
 
 
 def file_unless_none(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T] | None]:
-    """Return what `file_of` returns, but take a file with only the word `none` for no file.
+    """Like `file_of`, but a file that contains only the word `none` counts as no file.
 
-    The service reads that word where /etc has no such file: systemd cannot leave options out (deploy/onevalue.service).
+    systemd cannot omit an option, so the unit supplies that word when /etc lacks the file (deploy/onevalue.service).
     """
 
     def read(text: str) -> SecretFile[T] | None:
         file = kind(Path(text))
-        says = SecretFile(file.option, file.what, file.size_max, str.strip, file.path).read()
-        return None if says == "none" else file_of(kind)(text)
+        content = SecretFile(file.option, file.what, file.size_max, str.strip, file.path).read()
+        return None if content == "none" else file_of(kind)(text)
 
     return read
 
 
 @dataclass(frozen=True, slots=True)
 class SchemaFile:
-    """The file that `--schema` names. Its path is absolute, because a daemon changes its working directory."""
+    """The `--schema` file. Its path is absolute, because a daemon changes its working directory."""
 
     path: Path
 
     def read(self) -> Schema:
-        """Return the schema that is in the file now. Raise ConfigError if there is none, or one with a fault."""
+        """Read the schema. Raise ConfigError if it is missing or invalid."""
         with named(f"--schema: {self.path}"):
             with self.path.open("rb") as file:
                 text = file.read(SCHEMA_SIZE_MAX + 1)
@@ -259,57 +259,57 @@ class SchemaFile:
 
 
 def schema_file(text: str) -> SchemaFile:
-    """Take the path of a schema, if that can be used now."""
+    """Parse the path of a schema, and check that the schema is usable."""
     file = SchemaFile(Path(text).absolute())
     file.read()
     return file
 
 
 def join_address(text: str) -> str:
-    """Take HOST[:PORT] as it is, because the node looks the host up again and again."""
+    """Validate HOST[:PORT]. It is returned unresolved, because the node resolves it for each attempt."""
     if "://" in text:
-        raise ValueError(f"is a URL: write {text.partition('://')[2].partition('/')[0].partition(':')[0]}")
+        raise ValueError(f"is a URL: use {text.partition('://')[2].partition('/')[0].partition(':')[0]}")
     host, _ = split_host_port(text, GOSSIP_PORT_DEFAULT)
     if _NUMBERS.fullmatch(host) and not is_numeric(host):
-        raise ValueError("is no address: it has four numbers up to 255")
+        raise ValueError("is not a valid IPv4 address: expected four numbers up to 255")
     if _NO_HOST.search(host):
-        raise ValueError("has a character that no host name has")
+        raise ValueError("contains a character that is invalid in a host name")
     return text
 
 
 def node_name(text: str) -> str:
-    """Take the name of a node."""
+    """Validate a node name."""
     if not 0 < len(text.encode()) <= NAME_LENGTH_MAX or not text.isprintable() or "/" in text or text in {".", ".."}:
-        raise ValueError(f"is no name: 1 to {NAME_LENGTH_MAX} bytes, printable, no slash, and not only dots")
+        raise ValueError(f"is not a valid name: use 1 to {NAME_LENGTH_MAX} printable bytes, no slash, and not . or ..")
     return text
 
 
 def host_name(text: str) -> str:
-    """Take the name of a host."""
+    """Validate a host name."""
     if not _HOST_NAME.fullmatch(text):
-        raise ValueError("is no host name; give names without ports, and commas between")
+        raise ValueError("is not a valid host name: omit ports, and separate names with commas")
     return text
 
 
 def web_origin(text: str) -> str:
-    """Take the origin of a web site, and return it as browsers send it: without a slash and the usual port."""
+    """Normalize a web origin to what browsers send: no trailing slash, and no default port."""
     text = text.lower().removesuffix("/")
     text = text.removesuffix(":443" if text.startswith("https:") else ":80")
     if not _ORIGIN.fullmatch(text):
-        raise ValueError("is no origin, such as https://shop.example or http://localhost:3000")
+        raise ValueError("is not an origin such as https://shop.example or http://localhost:3000")
     return text
 
 
 def cluster_label(text: str) -> bytes:
-    """Read the label of a cluster."""
+    """Parse a cluster label."""
     found = text.encode("utf-8", "surrogateescape")
     if len(found) > LABEL_SIZE_MAX:
-        raise ConfigError(f"--label: at most {LABEL_SIZE_MAX} bytes, not {len(found)}")
+        raise ConfigError(f"--label: must be at most {LABEL_SIZE_MAX} bytes, not {len(found)}")
     return found
 
 
 def first_value(text: str) -> Value:
-    """Read the value before the first write."""
+    """Parse the initial value."""
     try:
         return parse_value(text.encode("utf-8", "surrogateescape"), VALUE_SIZE_MAX)
     except RemoteProtocolError as error:
@@ -317,11 +317,11 @@ def first_value(text: str) -> Value:
 
 
 def member_tag(text: str) -> tuple[str, str]:
-    """Read KEY=VALUE."""
+    """Parse KEY=VALUE."""
     key, separator, value = text.partition("=")
     if not separator or not key:
         raise ValueError("is not KEY=VALUE")
-    if not text.isprintable():  # lone surrogates too: what the command line could not decode
+    if not text.isprintable():  # includes lone surrogates, from undecodable arguments
         raise ValueError("is not printable")
     if key == HTTP_TAG:
         raise ValueError("is set by the node itself")
@@ -329,11 +329,11 @@ def member_tag(text: str) -> tuple[str, str]:
 
 
 def gossip_setting(text: str) -> tuple[str, float | int | bool]:
-    """Read NAME=VALUE, where NAME is a field of SwimSettings or SerfSettings."""
+    """Parse NAME=VALUE, where NAME is a field of SwimSettings or SerfSettings."""
     name, separator, value = text.partition("=")
     default: object = _SETTINGS.get(name)
     if not separator or not isinstance(default, float | int):
-        raise ValueError("is not NAME=VALUE with the name of a setting of gossip")
+        raise ValueError("is not NAME=VALUE with a known gossip setting")
     if isinstance(default, bool):
         if value.lower() not in {*_YES, *_NO}:
             raise ValueError("must be yes or no")

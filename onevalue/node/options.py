@@ -1,7 +1,6 @@
-"""Read the options of a node, from the command line and the environment, into one checked `NodeConfig`.
+"""Parse a node's options from the command line and the environment into a validated `NodeConfig`.
 
-`config` declares the options. One such as --data-dir may also stand in the environment, as ONEVALUE_DATA_DIR. The
-command line wins.
+`config` declares the options. Each has a variable, such as ONEVALUE_DATA_DIR for --data-dir; the command line wins.
 """
 
 import os
@@ -31,7 +30,7 @@ from onevalue.node.option import Option
 LONGEST_HTTP_TAG = "https:65535"
 
 OF_THE_COMMAND = ("ONEVALUE_URL", "ONEVALUE_TOKEN")
-"""Variables that only the command `onevalue` reads."""
+"""Variables that only the client subcommands read."""
 
 _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
@@ -42,7 +41,7 @@ class Options(usage.Options):
     synopsis = "[options]"
     longdesc = (
         "Every node holds the same value; read and write it over HTTP on any of them. Each option can also be given "
-        "in the environment as ONEVALUE_ and its name in capitals, e.g. ONEVALUE_DATA_DIR."
+        "in the environment as ONEVALUE_ and its name in upper case, e.g. ONEVALUE_DATA_DIR."
     )
     help_command = "twistd onevalue --help"
     debug_interval_s: ClassVar[float] = 5.0
@@ -51,7 +50,7 @@ class Options(usage.Options):
     def __init__(self, environ: Mapping[str, str] | None = None) -> None:
         super().__init__()
         self._environ = os.environ if environ is None else environ
-        self._variables: dict[str, str] = {}  # where those options come from that stand in the environment
+        self._variables: dict[str, str] = {}  # the variable that supplied each option
         self._refused = False
 
     def opt_version(self) -> None:
@@ -60,37 +59,29 @@ class Options(usage.Options):
         sys.exit(0)
 
     def parseArgs(self, *arguments: str) -> None:
-        """Refuse words that belong to no option.
-
-        Raises:
-            UsageError: names the first word.
-        """
+        """Reject positional arguments with UsageError."""
         if arguments:
-            raise usage.UsageError(f"{arguments[0]!r} belongs to no option")
+            raise usage.UsageError(f"unexpected argument {arguments[0]!r}")
 
     def parseOptions(self, options: Sequence[str] | None = None) -> None:
-        """Read the command line.
-
-        Raises:
-            UsageError: the message says what is wrong; `getUsage` is one line then.
-        """
+        """Parse the command line. After a UsageError, `getUsage` returns only one line."""
         try:
             super().parseOptions(options)
         except usage.UsageError as error:
             self._refused = True
-            raise usage.UsageError(f"{error}{self._meant_instead(str(error))}") from None
+            raise usage.UsageError(f"{error}{self._suggestion(str(error))}") from None
 
-    def _meant_instead(self, problem: str) -> str:
-        """Return ". Did you mean --join?" if the problem is an option that looks like another."""
+    def _suggestion(self, problem: str) -> str:
+        """Return a suggestion such as ". Did you mean --join?" for a misspelt option, or ""."""
         found = re.match(r"option --(\S+) not recognized", problem)
         close = get_close_matches(found[1], [name.rstrip("=") for name in self.longOpt], 1) if found else []
         return f". Did you mean --{close[0]}?" if close else ""
 
     def postOptions(self) -> None:
-        """Check all options, and keep them as `self["config"]`.
+        """Validate the options, and store them in `self["config"]`.
 
         Raises:
-            UsageError: names the option, the variable if there is one, and what is wrong.
+            UsageError: the message names the option, its variable if that was the source, and the problem.
         """
         try:
             self["config"] = self._config()
@@ -100,7 +91,7 @@ class Options(usage.Options):
             raise usage.UsageError(f"{option}{f' (from {variable})' if variable else ''}{colon}{what}") from None
 
     def getUsage(self, width: int | None = None) -> str:
-        """Return the help; after a mistake only where the help is, or its 90 lines would hide the mistake."""
+        """Return the help. After an error, return only a pointer to it, since 90 lines would bury the error."""
         if self._refused:
             return f"`{self.help_command}` lists all options.\n"
         return super().getUsage(width)
@@ -108,18 +99,18 @@ class Options(usage.Options):
     def _config(self) -> NodeConfig:
         given = {field: text for field, option in OPTIONS.items() if (text := self._text(option)) is not None}
         odd = tuple(filter(None, (OPTIONS[field].warning(text) for field, text in given.items())))
-        texts = {field: OPTIONS[field].cleaned(text) for field, text in given.items()}
-        _refuse_useless(texts)
-        values = {field: OPTIONS[field].value_of(text) for field, text in texts.items()}
-        refuse_overwriting(texts, OPTIONS)
+        raw = {field: OPTIONS[field].cleaned(text) for field, text in given.items()}
+        _reject_ineffective(raw)
+        values = {field: OPTIONS[field].value_of(text) for field, text in raw.items()}
+        refuse_overwriting(raw, OPTIONS)
         config = NodeConfig(**{"debug_interval_s": self.debug_interval_s, **values})
-        return replace(_completed(config, self._environ), ignored=_without_meaning(self._environ), odd=odd)
+        return replace(_completed(config, self._environ), ignored=_unknown_variables(self._environ), odd=odd)
 
     def _text(self, option: Option) -> str | None:
-        """Return what the command line says of an option, else what the environment says; None without either."""
+        """Return an option's raw value from the command line or else the environment, or None."""
         if option.name in self:
             text: str = ",".join(self[option.name]) if option.many > 1 else self[option.name][-1]
-            # An empty text counts as none. But an empty --initial is the value "" without its quotes, most likely.
+            # An empty value counts as unset, except for --initial, where it is probably "" without its quotes.
             return text if text or option.name == "initial" else None
         variable = next((each for each in (option.variable, option.also) if self._environ.get(each)), None)
         if variable is None:
@@ -129,7 +120,7 @@ class Options(usage.Options):
 
 
 def _collector(option: Option) -> Callable[..., None]:
-    """Return the method that Twisted calls when the command line has the option."""
+    """Return the method that Twisted calls for each occurrence of the option."""
 
     def collect(options: Options, text: str) -> None:
         options.setdefault(option.name, []).append(text)
@@ -148,37 +139,36 @@ for _option in OPTIONS.values():
     setattr(Options, f"opt_{_option.name.replace('-', '_')}", _collector(_option))
 
 
-def _refuse_useless(texts: Mapping[str, str]) -> None:
-    """Refuse options that have no effect beside the others, because users may rely on them.
+def _reject_ineffective(raw: Mapping[str, str]) -> None:
+    """Reject options that would have no effect in this combination, since users may be relying on them.
 
-    Args:
-        texts: by the field that the option sets.
+    `raw` maps field names to unparsed values.
     """
-    stated = [f"--{OPTIONS[field].name} {text} " for field, text in texts.items()]
-    for option in map(OPTIONS.__getitem__, texts):
+    stated = [f"--{OPTIONS[field].name} {text} " for field, text in raw.items()]
+    for option in map(OPTIONS.__getitem__, raw):
         if not option.beside_agent and "--engine agent " in stated:
-            of_agent = "`serf agent -help` lists what the agent takes instead"
-            why = "a strict cluster needs the embedded engine" if "voters" in option.name else of_agent
-            raise ConfigError(f"--{option.name}: not with --engine agent: {why}")
+            agent_help = "`serf agent -help` lists the agent's own options"
+            why = "a strict cluster needs the built-in engine" if "voters" in option.name else agent_help
+            raise ConfigError(f"--{option.name}: cannot be used with --engine agent: {why}")
         if option.only_with and not any(each.startswith(f"{option.only_with} ") for each in stated):
-            raise ConfigError(f"--{option.name}: only with {option.only_with}")
+            raise ConfigError(f"--{option.name}: requires {option.only_with}")
 
 
-def _without_meaning(variables: Iterable[str]) -> tuple[str, ...]:
-    """Return the variables that look like options and are none, sorted: spelling mistakes, most likely."""
+def _unknown_variables(variables: Iterable[str]) -> tuple[str, ...]:
+    """Return the unknown ONEVALUE_ variables, sorted. They are probably typos."""
     known = {*OF_THE_COMMAND, *(option.variable for option in OPTIONS.values())}
     return tuple(sorted(each for each in variables if each.startswith("ONEVALUE_") and each not in known))
 
 
 def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
-    """Return the options with what follows from several of them together."""
+    """Fill in the defaults and settings that depend on several options."""
     bind, advertise, finds_address = choose_addresses(given.bind, given.advertise, given.join)
     name = given.name or OPTIONS["name"].value_of(default_name(advertise[1]))
     data_dir = None if given.no_journal else given.data_dir or _default_data_dir(name, environ)
     check_copies(given.value_file, given.value_dir, data_dir)
-    tags = _with_own(given.tags)
+    tags = _with_own_tags(given.tags)
     if given.voters and given.forget_voters:
-        raise ConfigError("--forget-voters: not with --voters: start the node once without them")
+        raise ConfigError("--forget-voters: cannot be used with --voters: start the node once without --voters")
     _check_voters("--voters", given.voters, name, given)
     _check_voters("--task-voters", given.task_voters, name, given)
     swim, serf = _gossip_settings(given)
@@ -199,10 +189,10 @@ def _completed(given: NodeConfig, environ: Mapping[str, str]) -> NodeConfig:
     )
 
 
-def _with_own(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
-    """Return the tags of this node: those that are given, and its own as far as they fit beside them."""
+def _with_own_tags(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
+    """Return the user's tags, plus as many of the node's own as fit."""
     problem: Exception | None = None
-    # Tags that fitted before must not end the start.
+    # User tags that fitted in an earlier release must not prevent startup.
     own = ((VERSION_TAG, __version__), MERGES_BY_KEY, CALLS_AT_GOSSIP)
     for chosen in ((*tags, *own[dropped:]) for dropped in range(len(own) + 1)):
         try:
@@ -211,36 +201,36 @@ def _with_own(tags: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
             problem = error
         else:
             return chosen
-    raise ConfigError(f"--tag: too much for all members to carry: {problem}")
+    raise ConfigError(f"--tag: the tags are too large to gossip: {problem}")
 
 
 def _check_voters(option: str, voters: Sequence[str], name: str, given: NodeConfig) -> None:
-    """Raise ConfigError if these could not decide."""
+    """Raise ConfigError if a list of voters is unsuitable."""
     is_sole = option == "--task-voters" and len(voters) == 1  # for a laptop or a CI job
     if (0 < len(voters) < VOTERS_MIN and not is_sole) or len(set(voters)) < len(voters):
-        raise ConfigError(f"{option}: name at least {VOTERS_MIN} different nodes, or one failure would stop them all")
+        raise ConfigError(f"{option}: list at least {VOTERS_MIN} distinct nodes, or one failure would lose the quorum")
     if voters and len(voters) % 2 == 0:
         fewer, more = len(voters) - 1, len(voters) + 1
         raise ConfigError(
-            f"{option}: name {fewer} or {more} nodes. With {len(voters)}, no more may fail than with {fewer}"
+            f"{option}: list {fewer} or {more} nodes: {len(voters)} tolerate no more failures than {fewer}"
         )
     if name in voters and given.no_journal:
-        raise ConfigError("--no-journal: a voter keeps its promises on the disk")
+        raise ConfigError("--no-journal: cannot be used on a voter, which must store its votes on disk")
 
 
 def _gossip_settings(given: NodeConfig) -> tuple[SwimSettings, SerfSettings]:
-    """Return the settings of the profile, changed by those of --setting."""
+    """Return the profile's settings, with the overrides from --setting."""
     serf_names = {each.name for each in fields(SerfSettings)}
     changes = dict(given.settings)
-    of_serf = {name: changes.pop(name) for name in list(changes) if name in serf_names}
+    serf_changes = {name: changes.pop(name) for name in list(changes) if name in serf_names}
     try:
-        return replace(PROFILES[given.profile], **changes), SerfSettings(**of_serf)  # type: ignore[arg-type]  # `gossip_setting` has seen to the types
+        return replace(PROFILES[given.profile], **changes), SerfSettings(**serf_changes)  # type: ignore[arg-type]  # `gossip_setting` checked the types
     except ConfigError as error:
         raise ConfigError(f"--setting: {error}") from None
 
 
 def default_name(port: int) -> str:
-    """Return the name of a node that is given none."""
+    """Return a node's default name."""
     return gethostname() if port == GOSSIP_PORT_DEFAULT else f"{gethostname()}-{port}"
 
 
@@ -248,9 +238,9 @@ def _default_data_dir(name: str, environ: Mapping[str, str]) -> Path:
     if environ.get("STATE_DIRECTORY"):
         return Path(environ["STATE_DIRECTORY"].split(":")[0])
     home = Path(environ.get("XDG_STATE_HOME", ""))
-    if not home.is_absolute():  # then it counts as not set, says XDG
+    if not home.is_absolute():  # XDG says to ignore relative paths
         try:
             home = Path.home() / ".local" / "state"
         except RuntimeError as error:
-            raise ConfigError(f"--data-dir: {error}; give a folder, or --no-journal") from None
+            raise ConfigError(f"--data-dir: {error}; specify a directory, or use --no-journal") from None
     return home / "onevalue" / name

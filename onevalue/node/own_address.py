@@ -1,11 +1,10 @@
-"""Follow the address of this host: it may change by DHCP, or come only when the network does.
+"""Track this host's address, which can change through DHCP, or appear only once the network is up.
 
-A node to which nobody has said `--advertise` tells the others the address from which it speaks to them. It keeps that
-address as long as the host has it, and the others reach it there. So does a node with a name in `--advertise` until a
-name server knows the name; then it keeps that address. A node with the address of `--bind` joins the others as soon as
-the host has it.
+Without `--advertise`, a node advertises the source address of its route to its peers, and keeps it while the host has
+it and peers can reach it. A node with an unresolved name in `--advertise` does the same until the name resolves, and
+then keeps that address. A node whose `--bind` address is missing joins as soon as the host gets it.
 
-A node without members also follows changes of the routing table, such as a VPN that comes up after the start.
+A node without peers also follows changes of the routing table, such as a VPN that comes up after the start.
 """
 
 from collections.abc import Sequence
@@ -21,37 +20,37 @@ from onevalue.gossip.joining import Resolver
 from onevalue.gossip.service import GossipService
 from onevalue.node.config import NodeConfig
 
-LOOK_INTERVAL_S = 2.0
-"""Time between two looks. One takes some 30 microseconds, and sends nothing, unless it has to look up a name."""
+CHECK_INTERVAL_S = 2.0
+"""Interval between checks. Each takes about 30 microseconds and sends nothing, unless it must resolve a name."""
 
-ASKED_MAX = 8
-"""Members, and join addresses, towards which a look tries to find the address."""
+ROUTES_MAX = 8
+"""Maximum number of members, and of join addresses, to which a check looks up a route."""
 
 
 def own_address(config: NodeConfig, reactor: Reactor, engine: IEngine) -> Sequence["OwnAddress"]:
-    """Return what looks after the address of this node; nothing beside a Serf agent, which has an address itself."""
+    """Return the service that tracks this node's address; none with a Serf agent, which has its own address."""
     return [OwnAddress(config, reactor, engine)] if isinstance(engine, GossipService) else []
 
 
 class OwnAddress(RepeatingService):
-    """Tells the members when this host has another address, and the log when they do not reach this node at its own.
+    """Advertises this host's new address when it changes, and warns when peers cannot reach the node.
 
     Args:
-        config: the options of the node. If they name an address, it stays.
-        reactor: delayed calls.
-        engine: the node as a member.
+        config: the node's options. An explicit address is never changed.
+        reactor: the reactor.
+        engine: the built-in gossip engine.
     """
 
-    name = "search for this host's address"
+    name = "address tracker"
     _log = Logger()
 
     def __init__(self, config: NodeConfig, reactor: Reactor, engine: GossipService) -> None:
-        super().__init__(reactor, LOOK_INTERVAL_S)
+        super().__init__(reactor, CHECK_INTERVAL_S)
         self._http = config.http
         self._bind = config.bind[0]
         self._speaks_ipv6 = ":" in config.bind[0]
         hosts = [split_host_port(text, GOSSIP_PORT_DEFAULT)[0] for text in config.join]
-        self._join = [host for host in hosts if is_numeric(host)][:ASKED_MAX]  # names would ask the name server
+        self._join = [host for host in hosts if is_numeric(host)][:ROUTES_MAX]  # names would need DNS lookups
         self._follows = config.finds_address
         self._name = config.advertised_name
         self._resolver = Resolver(reactor)
@@ -59,7 +58,7 @@ class OwnAddress(RepeatingService):
         self._side = engine.serf_side
         self._side.lacks = None if has_address(self._bind) else self._bind
         self._unreached = engine.unreached()
-        self._answered: dict[bool, str] = {}  # who answered a join last, by whether that was over IPv6
+        self._responders: dict[bool, str] = {}  # the last host to accept a join, keyed by "over IPv6"
         self._sources: dict[str, str | None] = {}  # source address towards each host dialled while alone
         self._side.observe_joins(before=self._dialling, after=self._joined)
 
@@ -74,7 +73,7 @@ class OwnAddress(RepeatingService):
         host = address[0]
         self._follow_routes()
         self._find([host])
-        if self._follows and len(self._sources) < ASKED_MAX and self._is_alone():
+        if self._follows and len(self._sources) < ROUTES_MAX and self._is_alone():
             self._sources.setdefault(host, source_towards(host))
 
     def _follow_routes(self) -> None:
@@ -92,7 +91,7 @@ class OwnAddress(RepeatingService):
         return not any(each.is_present and each.name != self._side.name for each in self._side.members())
 
     def _tick(self) -> None:
-        self._look_for_bind()
+        self._check_bind_address()
         self._follow_routes()
         if self._name:
             self._resolver.resolve(self._name).addCallback(self._found)
@@ -100,52 +99,52 @@ class OwnAddress(RepeatingService):
         if self._unreached is not None and before is None:
             self._log.warn("{why}", why=self._unreached)
         others = (each.address for each in self._side.members() if each.name != self._side.name)
-        better = self._better_way()
+        better = self._other_family_peer()
         doubted = self._unreached is not None or bool(better)
-        self._find([*better, *islice(others, ASKED_MAX), *self._join], doubted=doubted)
+        self._find([*better, *islice(others, ROUTES_MAX), *self._join], doubted=doubted)
 
     def _joined(self, address: Address) -> None:
         host = address[0]
-        self._answered[":" in host] = host
+        self._responders[":" in host] = host
 
-    def _better_way(self) -> list[str]:
-        """Return who has answered over IPv4, if this node tells an IPv6 address and nobody has answered over that.
+    def _other_family_peer(self) -> list[str]:
+        """Return a peer that responded over the other IP version, if none has responded over the advertised one.
 
-        And the other way round. A name may have addresses of both kinds where the network carries only one.
+        A name may have both kinds of address on a network that carries only one.
         """
         is_ipv6 = ":" in self._side.address[0]
-        if is_ipv6 in self._answered or not self._answered or not self._speaks_ipv6:
+        if is_ipv6 in self._responders or not self._responders or not self._speaks_ipv6:
             return []
-        return [self._answered[not is_ipv6]]
+        return [self._responders[not is_ipv6]]
 
-    def _look_for_bind(self) -> None:
-        """Note whether this host has the address at which gossip listens. Once it is back, dial the others at once."""
+    def _check_bind_address(self) -> None:
+        """Check whether the host has the gossip bind address. When it reappears, rejoin immediately."""
         lacked, self._side.lacks = self._side.lacks, None if has_address(self._bind) else self._bind
         if lacked and not self._side.lacks:
-            self._log.info("this host has {bind} now: joining the others", bind=self._bind)
-            told = self._side.address[0]
-            self._side.move(told, self._http.tag(told))
+            self._log.info("this host now has the address {bind}; joining the cluster", bind=self._bind)
+            advertised = self._side.address[0]
+            self._side.move(advertised, self._http.tag(advertised))
 
     def _found(self, hosts: Sequence[str]) -> None:
-        """Take the address that the name in --advertise has now, and stay there."""
+        """Switch permanently to the address that the name in --advertise has resolved to."""
         found = next((host for host in hosts if self._speaks_ipv6 or ":" not in host), None)
         if found is None or not self._name or not self.running:
             return
-        self._log.info("{name} is {found}: telling the others", name=self._name, found=found)
+        self._log.info("{name} resolved to {found}; advertising it", name=self._name, found=found)
         self._name, self._follows = "", False
         self._side.move(found, self._http.tag(found))
 
     def _find(self, others: Sequence[str], *, doubted: bool = False) -> None:
-        """Take the address from which this host speaks to the first of these to which there is a way.
+        """Advertise the source address of the route to the first routable host in `others`.
 
-        Stay at the address that the node has told, if the host still has it, and nobody has `doubted` it.
+        The current address is kept if the host still has it, unless it is `doubted`.
         """
-        told = self._side.address[0]
-        is_good = not doubted and not is_loopback(told) and source_towards(told) == told
+        advertised = self._side.address[0]
+        is_good = not doubted and not is_loopback(advertised) and source_towards(advertised) == advertised
         if is_good or not self._follows:
             return
-        ways = (source_towards(other) for other in others if self._speaks_ipv6 or ":" not in other)
-        found = next((way for way in ways if way is not None and not is_loopback(way)), told)
-        if found != told:
-            self._log.info("this host is at {found} now: telling the others", found=found)
+        sources = (source_towards(other) for other in others if self._speaks_ipv6 or ":" not in other)
+        found = next((source for source in sources if source is not None and not is_loopback(source)), advertised)
+        if found != advertised:
+            self._log.info("this host's address is now {found}; advertising it", found=found)
             self._side.move(found, self._http.tag(found))

@@ -18,31 +18,31 @@ from twisted.logger import Logger
 from onevalue.common.types import Reactor
 
 SWITCH_INTERVAL_S = 0.0005
-"""Time that a computing thread may keep the reactor waiting. Python's default is ten times as long.
+"""How long a CPU-bound thread may hold the GIL. Python's default is ten times as long.
 
-The reactor may wait for this time after each system call: several times for each packet.
+The reactor can wait this long after each system call, which happens several times per packet.
 """
 
 SINCE_BOOT: Callable[[], float] = (
     partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else time.monotonic
 )
-"""Seconds of a clock that never goes back."""
+"""A monotonic clock, in seconds."""
 
 _LOG = Logger(namespace="onevalue")
 
 
 def use_monotonic_clock(reactor: Reactor) -> None:
-    """Give the reactor a clock that never goes back. Do nothing if delayed calls exist already.
+    """Give the reactor a monotonic clock, unless it already has delayed calls.
 
-    Twisted uses the wall clock. If somebody sets that back by an hour, no timer fires for an hour. Where the system can
-    tell, the clock also counts the time in which this host was suspended: what was heard before the night is old.
+    Twisted uses the wall clock, so setting that back by an hour would stop all timers for an hour. Where available, the
+    clock includes time spent suspended, so that information from before a suspend counts as old.
     """
     if not reactor.getDelayedCalls():
         reactor.seconds = SINCE_BOOT
 
 
 def open_files_max() -> int:
-    """Return how many files and sockets this process may have open."""
+    """Return this process's limit of open files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return sys.maxsize if soft == resource.RLIM_INFINITY else soft
 
@@ -55,7 +55,7 @@ def allow_open_files(wanted: int) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     allowed = wanted if hard == resource.RLIM_INFINITY else min(wanted, hard)
     if soft != resource.RLIM_INFINITY and soft < allowed:
-        with suppress(OSError, ValueError):  # the system has a lower limit; the old one stays
+        with suppress(OSError, ValueError):  # the system's limit is lower; keep the old one
             resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
 
 
@@ -65,7 +65,7 @@ def has_terminal() -> bool:
 
 
 def stop(reactor: Reactor) -> None:
-    """Stop the reactor, and with it the node, unless it stops already."""
+    """Stop the reactor, and with it the node, unless it is already stopping."""
     with suppress(ReactorNotRunning):
         reactor.stop()
 
@@ -110,7 +110,7 @@ class ProcessService(Service):
     def _handle(self) -> None:
         if self._had_terminal and not has_terminal():
             self._previous = signal.SIG_IGN  # the shell sends the signal again, which would kill the stopping node
-            _LOG.info("the terminal was closed, so this node stops")
+            _LOG.info("the terminal was closed, so this node is stopping")
             stop(self._reactor)
         elif self.running:
             self._reload()

@@ -38,7 +38,7 @@ class Reloader(Service):
         self.around: Callable[[], AbstractContextManager[None]] = nullcontext
         self._steps: list[tuple[Callable[[], None], str]] = []
 
-    def add(self, step: Callable[[], None], kept: str = "one part stays as it was") -> None:
+    def add(self, step: Callable[[], None], kept: str = "keeping the old configuration") -> None:
         """Add a step. For an invalid file it must raise ConfigError and change nothing; `kept` is then logged."""
         self._steps.append((step, kept))
 
@@ -46,7 +46,7 @@ class Reloader(Service):
         """Run all steps, and log their errors."""
         if not self.running:
             return
-        _LOG.info("SIGHUP: reading again what can change while the node runs")
+        _LOG.info("SIGHUP: reloading")
         self.errors = []
         with self.around():
             for step, kept in self._steps:
@@ -56,12 +56,12 @@ class Reloader(Service):
                     _LOG.error("{kept}: {why}", kept=kept, why=str(error))  # no traceback needed
                     self.errors.append(f"{kept}: {error}")
                 except Exception:  # noqa: BLE001  # the other steps must still run
-                    _LOG.failure("a part could not reload")
+                    _LOG.failure("a reload step failed")
 
     def problems(self, host: str) -> list[Problem]:
         """Report rejected files. SIGHUP has no exit status, and a revoked token may still be valid."""
         remedy = "correct the file and reload again"
-        return [Problem(f"the reload of {host} failed, {error}", remedy, here=True) for error in self.errors]
+        return [Problem(f"the reload on {host} failed, {error}", remedy, here=True) for error in self.errors]
 
 
 def make_reloader(config: NodeConfig, world: World, parts: Parts, web: WebService) -> Reloader:
@@ -69,33 +69,33 @@ def make_reloader(config: NodeConfig, world: World, parts: Parts, web: WebServic
     reloader = Reloader()
     parts.health.checks.append(partial(reloader.problems, config.name))
     if config.token_file is not None:
-        reloader.add(partial(_reload_tokens, config.token_file, parts), "the tokens stay as they were")
+        reloader.add(partial(_reload_tokens, config.token_file, parts), "keeping the old tokens")
         reloader.add(web.tokens_changed)
     for feature in parts.features:
         reloader.add(feature.reload, feature.kept)
     if config.schema is not None:
-        reloader.add(partial(_reload_schema, config.schema, parts), "the schema stays as it was")
+        reloader.add(partial(_reload_schema, config.schema, parts), "keeping the old schema")
     if config.agent is not None and config.key_file is not None:
-        reloader.add(partial(_reload_keys, config.key_file, world.envelope), "the keys stay as they were")
+        reloader.add(partial(_reload_keys, config.key_file, world.envelope), "keeping the old keys")
     return reloader
 
 
 def _reload_keys(file: KeyFile, envelope: Envelope) -> None:
     keys = file.read()
     envelope.keyring = Keyring(keys, secrets.token_bytes)
-    _LOG.info("keys from now on, the primary first: {keys}", keys=", ".join(map(fingerprint, keys)))
+    _LOG.info("reloaded the keys, primary first: {keys}", keys=", ".join(map(fingerprint, keys)))
 
 
 def _reload_schema(file: SchemaFile, parts: Parts) -> None:
     parts.writer.schema = schema = file.read()
-    _LOG.info("schema from now on: {path}, hash {hash}", **schema.facts)
+    _LOG.info("reloaded the schema: {path}, hash {hash}", **schema.facts)
     warn(schema.warnings)
     if (refusal := schema.refusal(parts.store.current.whole)) is not None:  # even writes of other keys will then fail
-        warn([f"the present value does not fit the schema: {refusal}"])
+        warn([f"the current value does not match the schema: {refusal}"])
 
 
 def _reload_tokens(file: TokenFile, parts: Parts) -> None:
     before = parts.exposure()
     parts.access.tokens = file.read()
-    _LOG.info("tokens from now on: {tokens}", tokens=str(parts.access.tokens))
+    _LOG.info("reloaded the tokens: {tokens}", tokens=str(parts.access.tokens))
     warn([warning for warning in parts.exposure() if warning not in before])

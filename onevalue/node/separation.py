@@ -17,17 +17,17 @@ from onevalue.store.store import Store
 
 
 class Separation:
-    """Refuses nodes with another cluster name, and reports merges of unrelated histories.
+    """Rejects nodes with a different cluster name, and reports merges of unrelated histories.
 
     Args:
-        home: the identity of this node, including its cluster name.
-        journal: remembers whether the name is enforced.
-        engine: asks before it accepts a member.
-        store: of this node.
-        seconds: of the reactor.
+        home: this node's identity, including its cluster name.
+        journal: records whether the name is enforced.
+        engine: gets a filter for new members.
+        store: this node's store.
+        seconds: the reactor's clock.
 
     Attributes:
-        name: for replication, which checks sync messages and events.
+        name: used by replication to check sync messages and events.
     """
 
     def __init__(
@@ -64,6 +64,6 @@ class Separation:
     def _mode_changed(self) -> None:
         self._journal.save_enforced("" if self.name.is_lenient else self._cluster)
         if self.name.is_lenient:
-            self._log.info("the cluster name is not enforced yet: the members are being upgraded, or have several")
+            self._log.info("the cluster name is not enforced yet: members are being upgraded, or use different names")
         else:
-            self._log.info("the cluster name {name} is enforced from now on", name=self._cluster)
+            self._log.info("the cluster name {name} is now enforced", name=self._cluster)

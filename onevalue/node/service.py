@@ -16,23 +16,24 @@ from twisted.python.failure import Failure
 from onevalue.node.assembly import Parts
 
 STOP_TIME_MAX_S = 1.0
-"""Time that a part may take to stop beyond its own budget. Then the next part stops all the same."""
+"""Time that a service may take to stop beyond its own budget, after which shutdown continues without it."""
 
 REMEDIES = {
     errno.EADDRINUSE: (
-        "Another program has it, a node or a Serf agent perhaps (`ss -lntup` tells): end that one, or give this node"
+        "Another program is using it, perhaps a node or a Serf agent (see `ss -lntup`). Stop it, or give this node"
         " another port (`--http 8081`, `--bind 127.0.0.1:7947`)"
     ),
     errno.EADDRNOTAVAIL: "This host does not have this address: correct it, or wait until the network is up",
-    errno.EACCES: "A port below 1024 wants root, or a socket of systemd (docs/systemd.md)",
+    errno.EACCES: "A port below 1024 needs root, or systemd socket activation (docs/systemd.md)",
 }
-"""What to do when the system refuses to listen, by its error number."""
+"""Advice for a failure to listen, by errno."""
 
 
 class StartError(SystemExit, Exception):
-    """The node cannot start. The process ends with status 1, without a traceback.
+    """The node cannot start. The process exits with status 1, without a traceback.
 
-    This is an Exception, too: as a daemon, `twistd` would wait without end for a child that raises SystemExit alone.
+    It is also an Exception, because a daemonizing `twistd` waits indefinitely for a child that raises a plain
+    SystemExit.
     """
 
     def __init__(self, message: str) -> None:
@@ -64,23 +65,23 @@ class Node(MultiService):
             child.setServiceParent(self)
 
     def privilegedStartService(self) -> None:
-        """Open ports that only root may open. Raise StartError as startService does."""
-        with self._one_clear_line():
+        """Open privileged ports. Raise StartError as `startService` does."""
+        with self._reporting_listen_errors():
             super().privilegedStartService()
 
     def startService(self) -> None:
-        """Start all parts.
+        """Start all services.
 
         Raises:
-            StartError: a port cannot be opened. One line of the log says which, and what to do.
+            StartError: a port cannot be opened. One log line says which, and what to do.
         """
-        with self._one_clear_line():
+        with self._reporting_listen_errors():
             super().startService()
 
     def stopService(self) -> Deferred[None]:
-        """Stop all parts; the Deferred fires at the end. A part that fails or hangs does not stop the others.
+        """Stop all services, even if some fail or hang. The Deferred fires once they have stopped.
 
-        A second call waits for the same end.
+        A second call waits for the same shutdown.
         """
         Service.stopService(self)
         waiter: Deferred[None] = Deferred()
@@ -102,24 +103,26 @@ class Node(MultiService):
 
     def _failed(self, failure: Failure) -> None:
         if failure.check(TimeoutError):
-            self.log.error("a part did not stop in time, and is left: {reason}", reason=failure.getErrorMessage())
+            self.log.error(
+                "a service did not stop in time, and was abandoned: {reason}", reason=failure.getErrorMessage()
+            )
         else:
-            self.log.failure("a part did not stop cleanly", failure)
+            self.log.failure("a service did not stop cleanly", failure)
 
     @contextmanager
-    def _one_clear_line(self) -> Iterator[None]:
-        # To the log, because a daemon has no standard error.
+    def _reporting_listen_errors(self) -> Iterator[None]:
+        # Use the log, because a daemon has no standard error.
         try:
             yield
         except (CannotListenError, OSError) as error:
-            why = _why_not(error)
+            why = _listen_error(error)
             self.log.critical("onevalue: {why}", why=why)
             raise StartError(why) from None
 
 
-def _why_not(error: CannotListenError | OSError) -> str:
-    """Return one line that says why the node cannot start, and what to do."""
-    if isinstance(error, OSError):  # of an endpoint that is no TCP port
+def _listen_error(error: CannotListenError | OSError) -> str:
+    """Explain in one line why the node cannot listen, and what to do."""
+    if isinstance(error, OSError):  # from a non-TCP endpoint
         return f"cannot listen: {error.strerror or error}"
     remedy = REMEDIES.get(getattr(error.socketError, "errno", 0))
     why = f"{error.socketError}. {remedy}" if remedy else f"{error.socketError}"

@@ -1,7 +1,7 @@
-"""Keep in the journal what this node learns from others: states, peers, and Lamport clocks.
+"""Persist what this node learns from others (states, peers and Lamport clocks), like Serf's snapshot.
 
-The journal writes them some milliseconds later. A crash may lose the last of them; the cluster has them. The functions
-at the end say what the next run makes of the peers.
+The journal writes them a few milliseconds later. A crash may lose the latest, which the cluster still has. The
+functions at the end turn the saved peers into the next run's join targets and members.
 """
 
 from collections.abc import Sequence
@@ -22,11 +22,11 @@ from onevalue.store.journal.records import PEERS_MAX, LamportClocks, Peer
 from onevalue.store.store import Change, Source, Store
 
 CLOCKS_INTERVAL_S = 0.5
-"""Time between two looks at the clocks, as in Serf's snapshot (gossip-wire.md 5.14)."""
+"""Interval between checks of the clocks, as in Serf's snapshot (gossip-wire.md 5.14)."""
 
 
 class Snapshotter(RepeatingService):
-    """Follow store and membership, and write changes to the journal."""
+    """Observes the store and the membership, and writes changes to the journal."""
 
     name = "snapshotter"
 
@@ -40,17 +40,17 @@ class Snapshotter(RepeatingService):
         self._seen: dict[str, Member] = {}  # the members at the last change
 
     def startService(self) -> None:
-        """Begin to follow."""
+        """Start observing."""
         super().startService()
-        self._store.observe(self._learnt)
+        self._store.observe(self._state_changed)
         self._store.observe_explanations(self._journal.explain)
         self._membership.observe_members(self._members_changed)
 
     def stopService(self) -> None:
-        """Stop following the members; learnt states still go to the journal.
+        """Stop recording membership changes. Received states are still recorded.
 
-        Call this before the node leaves its cluster. If all nodes stop at the same time, each must find the others in
-        its journal at the next start.
+        Call this before the node leaves its cluster: if all nodes stop together, each must still find the others in its
+        journal at the next start.
         """
         super().stopService()
         self.save_clocks()
@@ -58,14 +58,14 @@ class Snapshotter(RepeatingService):
     def save_clocks(self) -> None:
         """Write the clocks to the journal.
 
-        Call this after the node has left: its next join must have a later Lamport time than its leave.
+        Call this after the node has left, because its next join needs a later Lamport time than its leave.
         """
         self._tick()
 
-    def _learnt(self, change: Change) -> None:
+    def _state_changed(self, change: Change) -> None:
         if change.source is not Source.SET:
             self._journal.learn(change.new, change.source)
-        elif change.is_merge:  # own writes are durable before they are visible; what others have added is not
+        elif change.is_merge:  # a local write is already durable, but what was merged into it is not
             self._journal.learn(change.new, Source.EVENT)
 
     def _members_changed(self) -> None:
@@ -74,8 +74,8 @@ class Snapshotter(RepeatingService):
         others = [m for m in self._membership.members() if m.name != self._membership.local_name]
         others += self._membership.lost()
         seen = {member.name: member for member in others}
-        # Members that left are no peers any more. Members that failed are, however long ago. Peers of the last run
-        # stay until they are seen; a member that was forgotten after that is no peer either.
+        # Members that left are dropped; failed ones are kept indefinitely. A peer from the last run is kept until it is
+        # seen as a member, and is dropped if that member is later forgotten.
         peers = {m.name: self._peer(m) for m in islice((m for m in others if m.status is not Status.LEFT), PEERS_MAX)}
         known = {**self._seen, **seen}
         peers |= {name: peer for name, peer in self._peers.items() if name not in known}
@@ -85,11 +85,11 @@ class Snapshotter(RepeatingService):
             self._journal.save_peers(list(peers.values()))
 
     def _peer(self, member: Member) -> Peer:
-        """Return the peer of a member; the old object if the member has not changed: there may be thousands."""
+        """Return a member's `Peer`, reusing the old object if it is unchanged, since there may be thousands."""
         peer = self._peers.get(member.name)
         if peer is not None and self._seen.get(member.name) is member:
             return peer
-        known = "" if peer is None else peer.http  # a node beside a Serf agent removes its tag when it stops
+        known = "" if peer is None else peer.http  # a node that uses a Serf agent removes its tag when it stops
         return Peer(member.name, member.address, member.port, member.tags.get(HTTP_TAG, known))
 
     def _tick(self) -> None:
@@ -100,14 +100,14 @@ class Snapshotter(RepeatingService):
 
 
 def peer_targets(join: Sequence[str], peers: Sequence[Peer]) -> dict[str, Address]:
-    """Return the addresses of the peers of the last run that `join` does not name."""
+    """Return the addresses of the last run's peers that are not in `join`."""
     joined = {host_port(*split_host_port(text, GOSSIP_PORT_DEFAULT)) for text in join}
     known = {f"{peer.name}/{host_port(peer.address, peer.port)}": (peer.address, peer.port) for peer in peers}
     return {text: address for text, address in known.items() if host_port(*address) not in joined}
 
 
 def lost_members(peers: Sequence[Peer]) -> list[SerfMember]:
-    """Return the peers of the last run as missing members. Peers with a broken address are left out."""
+    """Return the last run's peers as lost members, skipping any with an invalid address."""
     found = []
     for peer in peers:
         with suppress(ValueError):
@@ -117,10 +117,7 @@ def lost_members(peers: Sequence[Peer]) -> list[SerfMember]:
 
 
 def remembered(peers: Sequence[Peer]) -> list[Member]:
-    """Return the peers of the last run as members that are alive, for a node beside a Serf agent.
-
-    Peers with a broken address are left out.
-    """
+    """Return the last run's peers as alive members, for the agent engine, skipping any with an invalid address."""
     found = []
     for peer in peers:
         with suppress(ValueError):

@@ -1,7 +1,7 @@
-"""What systemd and a node say to each other.
+"""systemd's notification protocol (sd_notify(3)).
 
-`SystemdNotifier` tells systemd that the node is ready, reloading or stopping, and how it is (sd_notify(3)). It feeds
-the watchdog by a timer of the reactor, so systemd restarts a node whose reactor stands still.
+`SystemdNotifier` reports readiness, reloads, shutdown and a status line. It pings the watchdog from a reactor timer, so
+systemd restarts a node whose reactor has stalled.
 """
 
 import os
@@ -19,50 +19,50 @@ from onevalue.common.services import RepeatingService
 from onevalue.node.assembly import Parts
 
 READY_TIME_MAX_S = 30.0
-"""Time after which a node that still learns is called ready. It serves reads, and systemd would kill it otherwise."""
+"""Time after which a node that is still syncing reports ready. It serves reads, and systemd would kill it otherwise."""
 
-READY_LOOK_S = 0.1
-"""Time between two looks whether the node is ready."""
+READY_INTERVAL_S = 0.1
+"""Interval between readiness checks."""
 
-STATUS_LOOK_S = 2.0
-"""Time between two looks at the status line. The line is sent if it has changed."""
+STATUS_INTERVAL_S = 2.0
+"""Interval between checks for a changed status line."""
 
 VALUE_SHOWN_MAX = 40
 """Characters of the value in the status line."""
 
 WATCHDOG_S_MIN = 0.01
-"""A shorter WATCHDOG_USEC is a mistake, and counts as none."""
+"""A shorter WATCHDOG_USEC is assumed to be a mistake, and ignored."""
 
 
 @dataclass(frozen=True, slots=True)
 class NotifySocket:
-    """The systemd that started this process.
+    """systemd's notification socket.
 
     Attributes:
-        address: of its datagram socket: a path, or an abstract name that begins with @.
-        watchdog_s: systemd restarts the node if it hears nothing for this time; None: there is no watchdog.
+        address: a path, or an abstract name that starts with @.
+        watchdog_s: the watchdog timeout, or None if there is no watchdog.
     """
 
     address: str
     watchdog_s: float | None = None
 
-    def tell(self, *assignments: str) -> bool:
-        """Send these in one datagram; return False if that fails."""
+    def send(self, *assignments: str) -> bool:
+        """Send the assignments in one datagram, and return whether that worked."""
         address = f"\0{self.address[1:]}" if self.address.startswith("@") else self.address
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
                 sender.setblocking(False)
                 sender.sendto("\n".join(assignments).encode("utf-8", "replace"), address)
-        except (OSError, ValueError):  # no socket there, a full queue, or no address
+        except (OSError, ValueError):  # no such socket, a full queue, or an invalid address
             return False
         return True
 
 
 def take_manager(environ: MutableMapping[str, str], pid: int | None = None) -> NotifySocket | None:
-    """Return the systemd that the environment names, and remove it there; None if there is none.
+    """Return the notification socket from the environment, or None, and remove its variables.
 
-    Programs that this process starts cannot speak for the node then. A watchdog of another process (WATCHDOG_PID) does
-    not count.
+    That keeps child processes from notifying on the node's behalf. A watchdog for another process (WATCHDOG_PID) is
+    ignored.
     """
     address = environ.pop("NOTIFY_SOCKET", "")
     usec, watched = environ.pop("WATCHDOG_USEC", ""), environ.pop("WATCHDOG_PID", "")
@@ -74,16 +74,16 @@ def take_manager(environ: MutableMapping[str, str], pid: int | None = None) -> N
 
 
 class SystemdNotifier(RepeatingService):
-    """Tell systemd how the node is, from its start to its stop.
+    """Reports the node's state to systemd, from startup to shutdown.
 
     Args:
-        reactor: feeds the watchdog.
-        manager: the systemd that started this process.
-        parts: of the node, which know how the node is.
-        monotonic: seconds of CLOCK_MONOTONIC.
+        reactor: runs the watchdog timer.
+        manager: systemd's notification socket.
+        parts: the node's components.
+        monotonic: returns CLOCK_MONOTONIC in seconds.
     """
 
-    name = "status for systemd"
+    name = "systemd notifier"
 
     def __init__(
         self,
@@ -92,60 +92,60 @@ class SystemdNotifier(RepeatingService):
         parts: Parts,
         monotonic: Callable[[], float] = time.monotonic,
     ) -> None:
-        super().__init__(reactor, READY_LOOK_S)
+        super().__init__(reactor, READY_INTERVAL_S)
         self._manager = manager
         self._parts = parts
         self._monotonic = monotonic
-        self._feeding = LoopingCall(self._tell, "WATCHDOG=1")
-        self._feeding.clock = reactor
+        self._watchdog = LoopingCall(self._notify, "WATCHDOG=1")
+        self._watchdog.clock = reactor
         self._ready_by = 0.0
-        self._is_ready = self._is_stopping = self._is_deaf = False
-        self._status_told = ""
+        self._is_ready = self._is_stopping = self._is_failing = False
+        self._last_status = ""
 
     def startService(self) -> None:
-        """Begin to feed the watchdog. Send READY=1 when the node takes writes, or after READY_TIME_MAX_S."""
+        """Start pinging the watchdog. Send READY=1 once the node accepts writes, or after READY_TIME_MAX_S."""
         super().startService()
         self._ready_by = self._reactor.seconds() + READY_TIME_MAX_S
-        self._is_ready, self._is_stopping, self._interval_s = False, False, READY_LOOK_S
+        self._is_ready, self._is_stopping, self._interval_s = False, False, READY_INTERVAL_S
         if self._manager.watchdog_s is not None:
-            self._feeding.start(self._manager.watchdog_s / 2, now=True)
+            self._watchdog.start(self._manager.watchdog_s / 2, now=True)
 
     def stopping(self) -> None:
-        """Say that the node stops. The watchdog is fed until `stopService`."""
+        """Report that the node is stopping. Watchdog pings continue until `stopService`."""
         self._is_stopping = True
-        self._tell("STOPPING=1", "STATUS=stopping: this node leaves its cluster")
+        self._notify("STOPPING=1", "STATUS=stopping: leaving the cluster")
 
     def stopService(self) -> None:
-        """Send nothing more."""
+        """Stop sending notifications."""
         super().stopService()
-        if self._feeding.running:
-            self._feeding.stop()
+        if self._watchdog.running:
+            self._watchdog.stop()
 
     @contextmanager
     def reloading(self) -> Iterator[None]:
-        """Say that the node reads its files again, and when that is over."""
+        """Report the start and end of a reload."""
         if self._is_ready and not self._is_stopping:
-            self._tell("RELOADING=1", f"MONOTONIC_USEC={int(self._monotonic() * 1e6)}")
+            self._notify("RELOADING=1", f"MONOTONIC_USEC={int(self._monotonic() * 1e6)}")
         try:
             yield
         finally:
             if self._is_ready and not self._is_stopping:
-                self._tell("READY=1")
+                self._notify("READY=1")
 
     def _tick(self) -> None:
-        """Send what has changed."""
+        """Send readiness and status changes."""
         if self._is_stopping:
             return
         due = self._parts.writer.not_ready is None or self._reactor.seconds() >= self._ready_by
         if not self._is_ready and due:
             status = self._status()
-            if self._tell("READY=1", f"STATUS={status}"):  # a datagram that could not be sent is sent again
-                self._is_ready, self._status_told, self._interval_s = True, status, STATUS_LOOK_S
-        elif (status := self._status()) != self._status_told and self._tell(f"STATUS={status}"):
-            self._status_told = status
+            if self._notify("READY=1", f"STATUS={status}"):  # on failure, the next tick retries
+                self._is_ready, self._last_status, self._interval_s = True, status, STATUS_INTERVAL_S
+        elif (status := self._status()) != self._last_status and self._notify(f"STATUS={status}"):
+            self._last_status = status
 
     def _status(self) -> str:
-        """Return how the node is, in one line, for `systemctl status`."""
+        """Return the status line for `systemctl status`."""
         current = self._parts.store.current
         value = shown(current.text[: 4 * VALUE_SHOWN_MAX].decode("utf-8", "replace"))
         value = value if len(value) <= VALUE_SHOWN_MAX else f"{value[: VALUE_SHOWN_MAX - 3]}..."
@@ -159,9 +159,9 @@ class SystemdNotifier(RepeatingService):
             ]
         )
 
-    def _tell(self, *assignments: str) -> bool:
-        told = self._manager.tell(*assignments)
-        if not told and not self._is_deaf:
-            self._log.error("systemd does not take messages at {address}", address=shown(self._manager.address))
-        self._is_deaf = not told
-        return told
+    def _notify(self, *assignments: str) -> bool:
+        is_sent = self._manager.send(*assignments)
+        if not is_sent and not self._is_failing:
+            self._log.error("cannot notify systemd at {address}", address=shown(self._manager.address))
+        self._is_failing = not is_sent
+        return is_sent

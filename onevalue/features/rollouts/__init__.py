@@ -1,4 +1,4 @@
-"""Staged rollouts: `onevalue rollout`, its routes, and the way back (docs/rollouts.md).
+"""Staged rollouts: the `onevalue rollout` command, its routes, and automatic rollback (docs/rollouts.md).
 
-`State.stage` in `store/state.py` is the part that all nodes need to know.
+Only `State.stage` in `store/state.py` is part of the core, because every node must understand it.
 """

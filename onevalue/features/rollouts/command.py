@@ -1,4 +1,4 @@
-"""The verb `rollout`: give a new value to some hosts first, and take it back if they do not work with it."""
+"""The `rollout` subcommand: give a new value to some hosts first, and roll it back if it fails there."""
 
 import argparse
 import io
@@ -40,31 +40,31 @@ from onevalue.store.state import State
 EVERY_DEFAULT = "1m"
 
 BACK_ATTEMPTS_MAX = 5
-"""How often the change is taken back anew because other nodes write too."""
+"""Attempts at a rollback while other nodes are writing."""
 
 
 def add_rollout_options(parser: argparse.ArgumentParser) -> None:
     """Add the description and the options of `rollout`."""
     parser.usage = "%(prog)s VALUE | .PATH=VALUE... [options]"
     parser.description = """\
-Give a new value to some hosts first. After a while, ask them whether they work with it, and go on with more hosts, or
-take the change back.
+Give a new value to some hosts first. After each stage, check that they work with it, then continue with more hosts or
+roll the change back.
 
   onevalue rollout .release='"v1.3"' --stages canary=yes,10%,100% --every 2m --check ./healthy.sh
-  onevalue rollout --back            take back a rollout that nobody looks after any more
+  onevalue rollout --back            roll back an abandoned rollout
 
-The first stage here has the hosts whose nodes run with `--tag canary=yes`, the second has a tenth of all hosts, and the
-third has all. Programs that run by `onevalue watch --exec` report whether they work with the new value. --check is a
-command of yours: it ends with status 0 if all is well, and finds the names of the hosts in ONEVALUE_HOSTS.
+Here the first stage is the hosts whose nodes run with `--tag canary=yes`, the second is a tenth of all hosts, and the
+third is all of them. Programs run by `onevalue watch --exec` report whether they work with the new value. --check is
+your own health check: it gets the stage's host names in ONEVALUE_HOSTS, and must exit with status 0.
 
 If a host fails, stops responding or does not report in time, or if you press Ctrl-C, the change is rolled back. Writes
 to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys ends it."""
-    parser.add_argument("value", nargs="*", default=(), metavar="VALUE", help="an object, or parts as .PATH=VALUE")
+    parser.add_argument("value", nargs="*", default=(), metavar="VALUE", help="an object, or keys as .PATH=VALUE")
     parser.add_argument(
         "--stages",
         action="append",
         metavar="STAGE,...",
-        help=f"KEY=VALUE for hosts with this tag, 10%% for a tenth, or names of hosts; repeatable (default: "
+        help=f"KEY=VALUE for hosts with this tag, 10%% for a tenth, or host names; repeatable (default: "
         f"{STAGES_DEFAULT.replace('%', '%%')})",
     )
     parser.add_argument(
@@ -72,67 +72,67 @@ to other keys reach all hosts at once and leave the rollout running. A write to 
         type=seconds,
         default=seconds(EVERY_DEFAULT),
         metavar="TIME",
-        help=f"time from one stage to the next: 30s, 2m, 1h (default: {EVERY_DEFAULT})",
+        help=f"time between stages: 30s, 2m, 1h (default: {EVERY_DEFAULT})",
     )
     parser.add_argument(
         "--check",
         action="append",
         metavar="COMMAND",
-        help="run this command before each next stage; repeatable. For shell syntax write --check 'sh -c \"...\"'",
+        help="run this command at the end of each stage; repeatable. For shell syntax, use --check 'sh -c \"...\"'",
     )
-    parser.add_argument("--force", action="store_true", help="begin even if the schema of the node refuses the value")
-    parser.add_argument("--back", action="store_true", help="take the present rollout back, and end")
+    parser.add_argument("--force", action="store_true", help="start even if the node's schema rejects the value")
+    parser.add_argument("--back", action="store_true", help="roll back the current rollout, and exit")
     add_message_option(parser)
     add_node_options(parser)
 
 
 def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Roll a value out in stages, or take a rollout back."""
+    """Roll out a value in stages, or roll back the current rollout."""
     if options.back == bool(options.value):
-        raise UsageError("a rollout needs a new value, and --back needs none")
+        raise UsageError("pass either a new value or --back")
     options.check = [split_command("--check", each, err) for each in options.check or ()]
     nodes = nodes_of(options, writes=True)
     if options.back:
-        take_back(nodes, options.message)
+        roll_back(nodes, options.message)
         out.write("All hosts have the old value again\n")
         return Exit.DONE
     before = nodes.whole()
     if before.state.stage is not None:
-        raise CommandError(f"a rollout is under way: {credit(before.state)}. Wait for its end, or: {BACK}")
-    before = before.without_rollout()  # a node of an older version may have left the rest of one
+        raise CommandError(f"a rollout is in progress: {credit(before.state)}. Wait for it to end, or run: {BACK}")
+    before = before.without_rollout()  # an older node may have left remnants of one
     try:
         assignments = assignments_in(options.value, err) if any(map(is_assignment, options.value)) else []
         new = _new_value(options.value, assignments, before.value, err)
     except (UsageError, CommandError) as error:
-        raise type(error)(_in_stages(str(error))) from None
+        raise type(error)(_suggest_rollout(str(error))) from None
     rolling = RunningRollout.prepare(nodes, before, new, options, err)
-    told = io.StringIO()
-    tell_cautions(rolling.new, "this is rolled out", told, before=before.value)
-    missed = tell_missed(assignments, before.value, told)
+    warnings = io.StringIO()
+    tell_cautions(rolling.new, "rolling out", warnings, before=before.value)
+    missed = tell_missed(assignments, before.value, warnings)
     others = [each for each in assignments if each not in missed]
-    told.writelines(
-        f"onevalue: this is rolled out, and {each}\n" for each in mistakes_in(others, before.value, new_parts=False)
+    warnings.writelines(
+        f"onevalue: rolling out, and {each}\n" for each in mistakes_in(others, before.value, new_parts=False)
     )
-    err.write(_in_stages(told.getvalue()))
+    err.write(_suggest_rollout(warnings.getvalue()))
     return rolling.carry_out()
 
 
-def take_back(nodes: Nodes, message: str | None) -> None:
-    """End any rollout, so that programs on all hosts read the old value again.
+def roll_back(nodes: Nodes, message: str | None) -> None:
+    """Roll back the current rollout, so that all hosts read the old value again.
 
     Raises:
-        CommandError: there is no rollout, or other writes were faster each time.
-        ClientError: the old value may not be back.
+        CommandError: there is no rollout, or every attempt lost to another write.
+        ClientError: the old value may not have been restored.
     """
     for _ in range(BACK_ATTEMPTS_MAX):
         whole = nodes.whole()
         if whole.state.stage is None:
-            raise CommandError("no rollout is under way")
+            raise CommandError("no rollout is in progress")
         request = write_request("DELETE /v1/rollout", b"", if_match=whole.tag, author=author(), message=message)
         if whole.state.stage.id:
             request = rollback_request(whole.state.stage.id, message)
         proposed = proposed_state(whole.tag, whole.value)
-        with suppress(ConditionFailedError):  # a stage or a return is being written: look again
+        with suppress(ConditionFailedError):  # a stage or rollback is being written; retry
             try:
                 document_of(nodes.write(request, proposed))
             except OutcomeOpenError:
@@ -142,7 +142,7 @@ def take_back(nodes: Nodes, message: str | None) -> None:
                 raise
             return
         time.sleep(ASK_PAUSE_S)
-    raise CommandError(f"other writes were faster. Try again: {BACK}")
+    raise CommandError(f"other writes kept interfering. Try again: {BACK}")
 
 
 def _is_rolled_back(before: State, after: State) -> bool:
@@ -151,22 +151,24 @@ def _is_rolled_back(before: State, after: State) -> bool:
     return before < after and after.stage is None and not is_promoted(before.stage, before.value, after.value)
 
 
-def _in_stages(advice: str) -> str:
-    """Return an advice with the present command in it. The other one would write to all hosts at once."""
+def _suggest_rollout(advice: str) -> str:
+    """Rewrite suggested `onevalue set` commands, which would reach all hosts at once, to `onevalue rollout`."""
     return advice.replace(f"{SET} ", "onevalue rollout ")
 
 
-def _new_value(texts: Sequence[str], assignments: Sequence[Assignment], old: Value, err: TextIO) -> dict[str, Value]:
+def _new_value(
+    arguments: Sequence[str], assignments: Sequence[Assignment], old: Value, err: TextIO
+) -> dict[str, Value]:
     """Return the value that the arguments describe. Raise UsageError if it cannot be rolled out."""
     if assignments:
         reject_mistakes(assignments, old)
         new = patched(old, patch_of(assignments, old))
     else:
-        new = whole_value(texts, err)
+        new = whole_value(arguments, err)
     if not isinstance(new, dict) or not isinstance(old, dict):
         raise UsageError("only an object can be rolled out in stages. Write the value with `onevalue set`")
     if is_same(new, old):
-        raise CommandError("the value is like this already")
+        raise CommandError("the value would not change")
     return new
 
 

@@ -1,4 +1,4 @@
-"""What the OpenAPI description says of rollouts."""
+"""The OpenAPI description of rollouts."""
 
 from onevalue.features.rollouts.routes import ETAG, ID
 from onevalue.store.heartbeats import STATES
@@ -20,30 +20,30 @@ from onevalue.web.openapi.schemas import (
 
 
 def description() -> Description:
-    """Return the routes, their bodies, and the member of /v1/status."""
+    """Return the routes, their request bodies, and the `rollout` field of /v1/status."""
     rollout_id = {"type": "string", "pattern": ID, "description": "identifies the rollout; use a new one for each"}
-    hosts = listed(NAME, minItems=1, description="names of hosts")
+    hosts = listed(NAME, minItems=1, description="host names")
     written = answer("the state that was written", ref("WrittenState"))
-    of_writes = ("If-Match", "If-None-Match", "ack", "timeout", *CREDIT)
+    write_parameters = ("If-Match", "If-None-Match", "ack", "timeout", *CREDIT)
     started = record({"time": {"type": "number"}, "generation": GENERATION, "origin": TEXT, "author": TEXT})
     return Description(
         operations=[
             operation(
                 "PUT /v1/rollout",
                 "beginStage",
-                "Begin a stage of a rollout: programs on the hosts in `on` read `next`, all others the old value",
+                "Start a rollout stage: the hosts in `on` read `next`, and all others read the old value",
                 written,
                 (409, 412, 422, 503, 504),
-                parameters=(*of_writes, "force"),
+                parameters=(*write_parameters, "force"),
                 body="Stage",
             ),
             operation(
                 "PATCH /v1/rollout",
                 "addRolloutHosts",
-                "Begin the next stage of a rollout by adding hosts to it",
+                "Start the next stage of a rollout by adding hosts to it",
                 written,
                 (404, 409, 412, 503, 504),
-                parameters=of_writes,
+                parameters=write_parameters,
                 body="RolloutHosts",
             ),
             operation(
@@ -52,29 +52,29 @@ def description() -> Description:
                 "Finish a rollout: its new value becomes the value of all hosts",
                 written,
                 (404, 409, 412, 503, 504),
-                parameters=of_writes,
+                parameters=write_parameters,
                 body="RolloutId",
             ),
             operation(
                 "DELETE /v1/rollout",
                 "takeRolloutBack",
-                "Take a rollout back: programs on all hosts read the old value again",
+                "Roll back a rollout: all hosts read the old value again",
                 written,
                 (404, 409, 412, 503, 504),
-                parameters=(*of_writes, "id"),
+                parameters=(*write_parameters, "id"),
             ),
             operation(
                 "POST /v1/applied",
                 "reportApplied",
-                "Say whether a program on this host works with the value. If the new value of a rollout fails, this"
-                " node takes the rollout back",
-                answer("the report, as the node keeps it", ref("Report")),
+                "Report whether a program on this host works with the value. If a rollout's new value fails, this"
+                " node rolls it back",
+                answer("the report as stored", ref("Report")),
                 body="Report",
             ),
             operation(
                 "POST /v1/heartbeat",
                 "reportHeartbeat",
-                "Report every 10 s whether a program that watches the value makes progress",
+                "Report every 10 s whether a program that watches the value is making progress",
                 answer("an empty object", OBJECT),
                 body="Heartbeat",
             ),
@@ -92,7 +92,7 @@ def description() -> Description:
                     "etag": {"type": "string", "pattern": ETAG, "description": "the ETag of /v1/value.json"},
                     "ok": {**FLAG, "description": "whether the program works with this value"},
                 },
-                {"reason": {**TEXT, "description": "why not; the node keeps the beginning"}},
+                {"reason": {**TEXT, "description": "the reason for a failure; truncated if long"}},
             ),
         },
         status={

@@ -1,4 +1,4 @@
-"""What every node does about rollouts."""
+"""The node's side of rollouts."""
 
 from functools import partial
 
@@ -12,14 +12,14 @@ from onevalue.node.feature import Feature
 from onevalue.node.world import World
 from onevalue.store.store import Store
 
-HOSTS = "Hosts that have the new value of a rollout; 0 without one."
+HOSTS = "Number of hosts with a rollout's new value; 0 if there is no rollout."
 
 
 def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Return the routes, and what takes a rollout back that fails on this host."""
-    way_back = AutoRollback(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
+    """Return the rollout routes, and the service that rolls back a rollout that fails on this host."""
+    rollback = AutoRollback(reactor=world.reactor, store=parts.store, writer=parts.writer, applied=parts.applied)
     return Feature(
-        services=[way_back],
+        services=[rollback],
         routes=lambda context, http: [RolloutRoutes(context, http.writes, world.wall_clock), Heartbeats(context)],
         status=partial(status, parts.store),
         gauges=lambda: {"onevalue_rollout_hosts": (HOSTS, len(hosts_of(parts.store) or ()))},
@@ -28,12 +28,12 @@ def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
 
 
 def hosts_of(store: Store) -> list[str] | None:
-    """Return the hosts that have the new value; None without a rollout."""
+    """Return the hosts that have the new value, or None if there is no rollout."""
     stage = store.current.stage
     return None if stage is None else [*stage.on]
 
 
 def status(store: Store) -> dict[str, object]:
-    """Return the rollout that is under way, for /v1/status; nothing without one."""
+    """Return the `rollout` field of /v1/status, if a rollout is in progress."""
     stage = store.current.stage
     return {} if stage is None else {"rollout": {"on": [*stage.on], **stage.identity()}}

@@ -14,14 +14,14 @@ from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, answer_json
 
 NAME_SIZE_MAX = 48
-"""Bytes that are kept of an id and of a program's name."""
+"""Watcher ids and program names are truncated to this many bytes."""
 
 _PROBLEMS = {
     "hung": ("hangs", "kill that run; if it is only slow, give `onevalue watch` a longer --stuck-after"),
     "failing": ("keeps failing", "see the log of `onevalue watch` there"),
     "silent": (
         "is frozen or was killed",
-        f"restart `onevalue watch` there; or this clears {FORGOTTEN_AFTER_S / 60:g} min after its last heartbeat",
+        f"restart `onevalue watch` there, or this clears {FORGOTTEN_AFTER_S / 60:g} min after its last heartbeat",
     ),
 }
 

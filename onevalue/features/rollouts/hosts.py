@@ -1,6 +1,6 @@
-"""Ask the hosts of a rollout what they hold, and whether a program there works with it.
+"""Query the hosts of a rollout for their state, and for whether their programs work with it.
 
-`/v1/fleet` says only where one has failed. A rollout goes on only where one has said that it works.
+`/v1/fleet` reports only failures, but a rollout needs positive confirmation to proceed.
 """
 
 from collections.abc import Collection
@@ -12,43 +12,43 @@ from onevalue.common.members import EVENT_NAME
 from onevalue.health.node_status import HostStatus, decode_host_status
 
 QUERY_TIME_S = 2.0
-"""Seconds in which the members answer a question."""
+"""Timeout of each query."""
 
-QUESTIONS_MAX = 3
-"""How often all members are asked before the first stage. Packets get lost, and who is silent gets the value last."""
+QUERIES_MAX = 3
+"""Queries before the first stage. Packets get lost, and a host that never responds gets the value last."""
 
 
 def members_of(nodes: Nodes) -> list[Document]:
-    """Return the members of the cluster. Raise RemoteProtocolError if the answer is none."""
+    """Return the cluster's members. Raise RemoteProtocolError if the response is invalid."""
     found = document_of(nodes.read("/v1/members")).get("members")
     try:
         return [each for each in found or () if each["name"] and each["status"] and each["tags"] is not None]
     except (KeyError, TypeError):
-        raise RemoteProtocolError("the answer is no list of members") from None
+        raise RemoteProtocolError("invalid response: expected a list of members") from None
 
 
-def ask(nodes: Nodes) -> dict[str, HostStatus]:
-    """Ask all members what they hold. Return the answers of those that know rollouts, by name. Raise as `Nodes.ask`."""
-    question = {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}
-    answers = document_of(nodes.ask("/v1/query", question, QUERY_TIME_S)).get("answers") or ()
-    found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in answers}
+def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
+    """Query all members, and return the status of those that support rollouts. Raises the errors of `Nodes.ask`."""
+    query = {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}
+    statuses = document_of(nodes.ask("/v1/query", query, QUERY_TIME_S)).get("answers") or ()
+    found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in statuses}
     return {name: each for name, each in found.items() if each is not None and each.knows_stages}
 
 
-def ask_often(nodes: Nodes, names: Collection[str]) -> dict[str, HostStatus]:
-    """Ask until all of these members have answered, or QUESTIONS_MAX times."""
-    answers: dict[str, HostStatus] = {}
-    for _ in range(QUESTIONS_MAX):
-        answers |= ask(nodes)
-        if answers.keys() >= set(names):
+def query_hosts_repeatedly(nodes: Nodes, names: Collection[str]) -> dict[str, HostStatus]:
+    """Repeat the query until all of these members have responded, at most QUERIES_MAX times."""
+    statuses: dict[str, HostStatus] = {}
+    for _ in range(QUERIES_MAX):
+        statuses |= query_hosts(nodes)
+        if statuses.keys() >= set(names):
             break
-    return answers
+    return statuses
 
 
 def failed_hosts(nodes: Nodes, rollout_id: str) -> list[str]:
-    """Return the hosts on which this rollout has failed, as far as they respond."""
+    """Return the responding hosts on which this rollout has failed."""
     try:
-        answers = ask(nodes)
+        statuses = query_hosts(nodes)
     except (ClientError, RemoteProtocolError):
         return []
-    return sorted(name for name, each in answers.items() if each.rollout == rollout_id and each.works is False)
+    return sorted(name for name, each in statuses.items() if each.rollout == rollout_id and each.works is False)

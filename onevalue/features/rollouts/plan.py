@@ -1,7 +1,8 @@
-"""The plan of a staged rollout: which hosts get the new value when, and when the change is taken back.
+"""The logic of a staged (canary) rollout: which hosts get the new value when, and when to roll back.
 
-`plan` is a generator, so that the command `onevalue rollout` and the simulator share it. It yields a step, and gets the
-outcome of the step by `send`. Silence never means yes: the next stage begins only if every host of this one says so.
+`plan` is a sans-I/O generator, shared by `onevalue rollout` and the simulator. It yields steps, and receives their
+outcomes through `send`. A missing response never counts as success: the next stage starts only after every host of the
+current one has confirmed.
 """
 
 import re
@@ -16,19 +17,19 @@ from onevalue.health.node_status import HostStatus
 from onevalue.store.state import ERA_SIZE, generation_of
 
 TAKEN_BACK = "rollout taken back: "
-"""What the message of a return begins with."""
+"""Prefix of a rollback's message in the history. Other nodes and releases match on it."""
 
 FAILS = "does not work with the new value"
 """Follows the name of a host whose program has reported a failure."""
 
 ANSWER_TIME_MAX_S = 10.0
-"""Seconds that the hosts of a stage have to say that they work with the new value."""
+"""Time that a stage's hosts get to confirm that they work with the new value."""
 
 ANSWER_AGE_MAX_S = 6.0
-"""Seconds for which an answer counts. Packets get lost, so of hundreds of hosts hardly ever all answer one question."""
+"""How long a response stays valid. With packet loss, hundreds of hosts rarely all respond to the same query."""
 
 ASK_PAUSE_S = 0.5
-"""Pause before each question to the members."""
+"""Delay before each query."""
 
 _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
 
@@ -39,14 +40,14 @@ class EmptyStageError(OneValueError):
 
 @dataclass(frozen=True, slots=True)
 class Begin:
-    """Step: let programs on these hosts read the new value. The outcome is the tag of the state."""
+    """Step: give the new value to these hosts. The outcome is the new state's tag."""
 
     on: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Observe:
-    """Step: wait, and then run the check of the user. The outcome says what is wrong; None if nothing is."""
+    """Step: wait, then run the user's checks. The outcome is the failure, or None."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,14 +64,14 @@ class Finish:
 
 @dataclass(frozen=True, slots=True)
 class RollBack:
-    """Step: let programs on all hosts read the old value again."""
+    """Step: restore the old value on all hosts."""
 
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class Abort:
-    """Step: do nothing more. Somebody else has written, and that has ended the rollout."""
+    """Step: stop, because another write has ended the rollout."""
 
 
 Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack | Abort
@@ -78,12 +79,12 @@ Step: TypeAlias = Begin | Observe | QueryMembers | Finish | RollBack | Abort
 
 @dataclass(frozen=True, slots=True)
 class MemberResponses:
-    """What the members have answered.
+    """The result of querying the members.
 
     Attributes:
-        now: when, in seconds.
-        answers: by the name of the member.
-        left: names of members that have left the cluster.
+        now: the time, in seconds.
+        answers: each responding member's status, by name.
+        left: the members that have left the cluster.
     """
 
     now: float
@@ -92,16 +93,16 @@ class MemberResponses:
 
 
 def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], value: bytes) -> list[tuple[str, ...]]:
-    """Return the hosts of each stage. Each stage has all hosts of the stage before, and at least one more.
+    """Return the hosts of each stage. Every stage is a strict superset of the previous one.
 
     Args:
-        wanted: `KEY=VALUE` for hosts with this tag, `10%` for a tenth of all hosts, rounded up, or the name of a host.
-        hosts: the tags of each host, by its name.
-        value: the JSON of the new value. It decides which hosts a percentage takes, so that they are not always the
-            same.
+        wanted: for each stage, a tag as `KEY=VALUE`, a percentage of all hosts such as `10%` (rounded up), or a host
+            name.
+        hosts: each host's tags, by name.
+        value: the new value as JSON. It seeds the choice of hosts for a percentage, so that the canaries vary.
 
     Raises:
-        EmptyStageError: no host is like the first one that is wanted.
+        EmptyStageError: no host matches the first stage.
     """
     in_order = sorted(hosts, key=lambda name: tag_of(value + name.encode()))
     stages: list[tuple[str, ...]] = []
@@ -114,7 +115,7 @@ def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], val
         else:
             on.update(_matching(text, hosts))
         if not on:
-            raise EmptyStageError(f"no host that answers is {text}")
+            raise EmptyStageError(f"no available host matches {text}")
         if len(on) > before:
             stages.append(tuple(sorted(on)))
     return stages
@@ -131,10 +132,10 @@ def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
 
 
 def without_era(tag: str) -> tuple[int, str]:
-    """Return the count of writes, and the hash of the value, that the tag of a state names.
+    """Return a tag's write count and value hash, without its epoch.
 
-    Both stay when the voters of a strict cluster begin a new era because one of them has a new disk. So two states that
-    differ in the era alone are of the same write.
+    Both survive when a strict cluster starts a new epoch after a voter loses its disk. States that differ only in the
+    epoch therefore come from the same write.
     """
     return generation_of(tag) % ERA_SIZE, tag.partition("-")[2]
 
@@ -147,18 +148,18 @@ class _Goal:
     tag: str
     next_tag: str
 
-    def is_ended_by(self, answer: HostStatus) -> bool:
-        return not self.rollout_id and generation_of(answer.tag) > generation_of(self.tag) and not self.is_held(answer)
+    def is_ended_by(self, status: HostStatus) -> bool:
+        return not self.rollout_id and generation_of(status.tag) > generation_of(self.tag) and not self.is_held(status)
 
-    def is_held(self, answer: HostStatus) -> bool:
+    def is_held(self, status: HostStatus) -> bool:
         if self.rollout_id:
-            return answer.rollout == self.rollout_id
-        return without_era(answer.tag) == without_era(self.tag)
+            return status.rollout == self.rollout_id
+        return without_era(status.tag) == without_era(self.tag)
 
-    def works(self, answer: HostStatus) -> bool | None:
+    def works(self, status: HostStatus) -> bool | None:
         if self.rollout_id:
-            return answer.works
-        return answer.report.ok if answer.report is not None and answer.report.etag == self.next_tag else None
+            return status.works
+        return status.report.ok if status.report is not None and status.report.etag == self.next_tag else None
 
 
 def plan(
@@ -168,15 +169,15 @@ def plan(
     reporting: Collection[str],
     rollout_id: str = "",
 ) -> Generator[Step, Any, None]:
-    """Go from stage to stage, and then give the new value to all hosts.
+    """Run the stages in order, and then give the new value to all hosts.
 
     Args:
-        stages: from `stages_of`.
-        hosts: all hosts that knew rollouts at the start.
+        stages: the result of `stages_of`.
+        hosts: all hosts that supported rollouts at the start.
         next_value: the new value.
-        reporting: those of them with a program that reports whether it works with the value.
+        reporting: those with a program that reports whether it works with the value.
         rollout_id: "" for a rollout that any write ends. With an id, newer states prove nothing, so the plan never
-            yields Stop: the caller must check at each step that the rollout is still in progress.
+            yields Abort: the caller must check at each step that the rollout is still in progress.
     """
     next_tag = tag_of(canonical(next_value))
     before: Collection[str] = ()
@@ -185,7 +186,7 @@ def plan(
         tag = yield Begin(on)
         checked = yield Observe()
         added = [name for name in on if name not in before]
-        why = yield from _doubt(on, added, hosts, reporting, _Goal(rollout_id, tag, next_tag), checked)
+        why = yield from _verify_stage(on, added, hosts, reporting, _Goal(rollout_id, tag, next_tag), checked)
         if why is not None:
             yield RollBack(why) if why else Abort()
             return
@@ -193,7 +194,7 @@ def plan(
     yield Finish()
 
 
-def _doubt(
+def _verify_stage(
     on: Sequence[str],
     added: Collection[str],
     hosts: Collection[str],
@@ -201,22 +202,22 @@ def _doubt(
     goal: _Goal,
     checked: str | None,
 ) -> Generator[Step, Any, str | None]:
-    """Ask the members until all hosts of a stage work with the new value, or time is up.
+    """Query the members until all hosts of a stage work with the new value, or the deadline passes.
 
-    Hosts outside of `added` cannot be silent because of this stage. So a network or a rack is down, and a write from
-    here could overwrite a kill switch on its other side. Then wait without end until they answer or have left, even if
-    `checked` says that something is wrong.
+    If a host outside `added` stops responding, this stage is not the cause. A partition is likely, and a write from
+    here could overwrite a kill switch on its other side. In that case, wait indefinitely until such hosts respond or
+    leave, even if `checked` reports a failure.
 
     Returns:
-        Why the change must be taken back; None if all is well; "" if somebody else has written.
+        The reason to roll back; None on success; "" if another write has ended the rollout.
     """
     silent: tuple[str, ...] = ()
     until: float | None = None
-    heard: dict[str, tuple[float, HostStatus]] = {}
+    received: dict[str, tuple[float, HostStatus]] = {}
     while True:
         cluster: MemberResponses = yield QueryMembers(silent)
-        heard.update({name: (cluster.now, answer) for name, answer in cluster.answers.items()})
-        answers = {name: answer for name, (at, answer) in heard.items() if cluster.now - at <= ANSWER_AGE_MAX_S}
+        received.update({name: (cluster.now, status) for name, status in cluster.answers.items()})
+        answers = {name: status for name, (at, status) in received.items() if cluster.now - at <= ANSWER_AGE_MAX_S}
         if any(map(goal.is_ended_by, answers.values())):
             return ""
         absent = [name for name in hosts if name not in answers and name not in cluster.left]
@@ -225,20 +226,20 @@ def _doubt(
             until = None
             continue
         until = cluster.now + ANSWER_TIME_MAX_S if until is None else until
-        there = [name for name in on if name in added or name not in cluster.left]
-        problems = {name: _problem(answers.get(name), name in reporting, goal) for name in there}
+        expected = [name for name in on if name in added or name not in cluster.left]
+        problems = {name: _problem(answers.get(name), name in reporting, goal) for name in expected}
         found = next((f"{name} {problem}" for name, problem in problems.items() if problem), None)
         if checked is not None or found is None or cluster.now >= until:
             return checked or found
 
 
-def _problem(answer: HostStatus | None, reports: bool, goal: _Goal) -> str:
-    """Return why a host of the stage is not known to work with the new value; "" if it does."""
-    if answer is None:
-        return "does not answer"
-    if not goal.is_held(answer):
+def _problem(status: HostStatus | None, reports: bool, goal: _Goal) -> str:
+    """Return why a host is not confirmed to work with the new value, or "" if it is."""
+    if status is None:
+        return "does not respond"
+    if not goal.is_held(status):
         return "does not have the new value"
-    if (works := goal.works(answer)) is None:
-        return "has not reported that it works with the new value" if reports or answer.report is not None else ""
+    if (works := goal.works(status)) is None:
+        return "has not reported that it works with the new value" if reports or status.report is not None else ""
     # Omit the report's reason: it may come from a client without a token, and this text goes into the history.
     return "" if works else FAILS

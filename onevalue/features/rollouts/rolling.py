@@ -29,7 +29,7 @@ from onevalue.common.errors import (
 from onevalue.common.limits import WAIT_MAX_S
 from onevalue.common.members import KEYS_TAG
 from onevalue.document.values import Value, canonical, is_same
-from onevalue.features.rollouts.hosts import ask, ask_often, failed_hosts, members_of
+from onevalue.features.rollouts.hosts import failed_hosts, members_of, query_hosts, query_hosts_repeatedly
 from onevalue.features.rollouts.plan import (
     ANSWER_TIME_MAX_S,
     ASK_PAUSE_S,
@@ -68,23 +68,23 @@ def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, s
 
 
 class _EndedError(BaseException):
-    """A signal has ended the command."""
+    """A signal has stopped the command."""
 
 
 @dataclass
 class RunningRollout:
-    """A rollout under way.
+    """A rollout in progress.
 
     Attributes:
-        nodes: the nodes to ask.
+        nodes: the client.
         new: the value to roll out.
-        hosts: the tags of each host that knows rollouts, by its name.
+        hosts: the tags of each host that supports rollouts, by name.
         stages: the hosts of each stage.
         reporting: hosts with a program that reports whether it works with the value.
-        writes: makes the writes, and knows the newest state.
-        options: of the command line.
-        err: gets a line for each step.
-        on: the hosts of the present stage.
+        writes: sends the writes, and tracks the newest state.
+        options: the command-line options.
+        err: receives a line for each step.
+        on: the hosts of the current stage.
     """
 
     nodes: Nodes
@@ -101,11 +101,12 @@ class RunningRollout:
     def prepare(
         cls, nodes: Nodes, before: Reading, new: dict[str, Value], options: argparse.Namespace, err: TextIO
     ) -> "RunningRollout":
-        """Look at the cluster, and find the hosts of all stages. Write nothing.
+        """Inspect the cluster and compute the stages, without writing anything.
 
         Raises:
-            UsageError: a stage has no host, the value does not fit, or nobody could say whether a host works with it.
-            CommandError: half of the hosts or more are down, so this may be the smaller part of a network that is cut.
+            UsageError: the first stage has no host, or nothing would detect a failure of the new value.
+            CommandError: the value is unsuitable, or at least half of the hosts are down, so this may be the minority
+                side of a partition.
         """
         present = [each for each in members_of(nodes) if "http" in each["tags"] and each["status"] != "left"]
         members = {each["name"]: each["tags"] for each in present}
@@ -113,30 +114,30 @@ class RunningRollout:
         expected = fleet_of(nodes, ANSWERS_TIME_S).expected
         if 2 * up <= expected and present:
             raise CommandError(
-                f"{expected - up} of {expected} hosts are down or cut off. A rollout could overwrite what is written"
-                " there. Begin it when they are back; `onevalue status` says what to do if a host is gone for good"
+                f"{expected - up} of {expected} hosts are down or unreachable. A rollout could overwrite changes made"
+                " there. Retry when they are back; `onevalue status` says how to remove a host permanently"
             )
-        answers = ask_often(nodes, names)
+        answers = query_hosts_repeatedly(nodes, names)
         strict = document_of(nodes.read("/v1/status")).get("strict") or {}
         voters = [each.get("name") for each in strict.get("voters", ())]  # they get the change last
         hosts = {name: members.get(name, {}) for name in answers if name not in voters}
         if older := sorted(set(names) - set(answers)):
-            err.write(f"Without an answer, or of an older version, so they get the new value last: {' '.join(older)}\n")
-        texts = [each.strip() for each in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
-        _warn_of_unmatched(texts[1:], hosts, err)  # an unmatched first stage is an error
+            err.write(f"These hosts did not respond or are too old, so they get the value last: {' '.join(older)}\n")
+        wanted = [each.strip() for each in ",".join(options.stages or [STAGES_DEFAULT]).split(",")]
+        _warn_of_unmatched(wanted[1:], hosts, err)  # an unmatched first stage is an error
         try:
-            stages = stages_of([*texts, "100%"], hosts, canonical(new))  # watch all hosts, too, whatever was named last
+            stages = stages_of([*wanted, "100%"], hosts, canonical(new))  # always end with a stage for all hosts
             staged(before.value, Stage(stages[-1], new))
         except EmptyStageError as error:
-            last = ". Voters do not count, as they get the change last: another node is needed" if voters else ""
+            last = ". Voters always get the change last, so a rollout needs at least one other node" if voters else ""
             raise UsageError(f"--stages: {error}{last}") from None
         except OneValueError as error:
             raise CommandError(f"{error}. Nothing was written") from None
         reporting = frozenset(name for name, answer in answers.items() if answer.report is not None)
         if not options.check and not reporting & set(stages[0]):
             raise UsageError(
-                "nobody would notice if the new value fails: no program on the first hosts reports it (`onevalue watch"
-                " --exec` does). Say how to find out: --check ./healthy.sh"
+                "a failure would go unnoticed: no program in the first stage reports its result (as `onevalue watch"
+                " --exec` does). Add a health check: --check ./healthy.sh"
             )
         for check in options.check:
             if missing := why_missing(" ".join(check[:1])):
@@ -146,7 +147,7 @@ class RunningRollout:
         return cls(nodes, new, hosts, stages, reporting, writes, options, err)
 
     def carry_out(self) -> int:
-        """Go through the plan. After any error or signal, take back what was written, or may still be."""
+        """Run the plan. On any error or signal, roll back everything that was or may yet be written."""
 
         def end(*_: object) -> None:
             raise _EndedError
@@ -157,13 +158,13 @@ class RunningRollout:
             with handling(dict.fromkeys(signals, end)):
                 return self._follow_plan()
         except ConditionFailedError as error:
-            return self._overtaken(reading_of(error.document.get("current")))
+            return self._report_ending(reading_of(error.document.get("current")))
         except BaseException as error:
             stopped = isinstance(error, _EndedError)
             if self.writes.needs_rollback:
                 with handling(dict.fromkeys(signals, lambda *_: None)):
-                    status = self._take_back("stopped by hand" if stopped else f"{error or type(error)}")
-                if isinstance(error, ClientError | CommandError):  # `_take_back` has said it
+                    status = self._roll_back("stopped manually" if stopped else f"{error or type(error)}")
+                if isinstance(error, ClientError | CommandError):  # `_roll_back` has reported it
                     return status
             if stopped:
                 return Exit.INTERRUPTED
@@ -181,26 +182,26 @@ class RunningRollout:
                 case Observe():
                     outcome = self._observe()
                 case QueryMembers(silent):
-                    outcome = self._cluster(silent)
+                    outcome = self._query_members(silent)
                 case Finish():
                     return self._finish()
                 case RollBack(why):
                     raise CommandError(why)
                 case Abort():
-                    self._wait(ANSWER_TIME_MAX_S)  # the node that is asked may not have the newer state yet
-                    return self._overtaken(self.nodes.whole())
+                    self._wait(ANSWER_TIME_MAX_S)  # the contacted node may not have the newer state yet
+                    return self._report_ending(self.nodes.whole())
 
     def _begin(self, on: tuple[str, ...]) -> str:
         """Write a stage, and return its tag."""
         count = f"{len(on)} of {len(self.hosts)} hosts"
         self.on = on
         written = self.writes.begin(on, self._message(f"rollout: {count}"))
-        self._say(f"{count} read the new value: {' '.join(on)}")
+        self._print(f"{count} read the new value: {' '.join(on)}")
         return written.tag
 
     def _finish(self) -> int:
         written = self.writes.finish(self._message("rollout: all hosts"))
-        self._say("All hosts have the new value")
+        self._print("All hosts have the new value")
         if self.options.json:
             write_json(written.document, sys.stdout)
         return Exit.DONE
@@ -209,7 +210,7 @@ class RunningRollout:
         return shortened(f"{step}: {self.options.message}" if self.options.message else step, MESSAGE_SIZE_MAX)
 
     def _observe(self) -> str | None:
-        """Wait until it is time for the next stage, and run the checks. Return what is wrong."""
+        """Wait for the stage's duration, then run the checks. Return the first failure, or None."""
         self._wait(self.options.every)
         return next(filter(None, map(self._run_check, self.options.check)), None)
 
@@ -223,7 +224,7 @@ class RunningRollout:
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            return f"{name} has not ended within {span(time_max_s)}"
+            return f"{name} timed out after {span(time_max_s)}"
         except OSError as error:
             return why_not_begun(name, error)
         return why_failed(name, ended.returncode)
@@ -234,69 +235,69 @@ class RunningRollout:
         while (left_s := until - time.monotonic()) > 0:
             wait_s = min(left_s, WAIT_MAX_S)
             try:
-                answer = self.nodes.read(f"/v1/value?wait={wait_s:.3f}", wait_s, self.writes.known.tag)
-            except UnreachableError:  # the plan finds out who is silent
+                response = self.nodes.read(f"/v1/value?wait={wait_s:.3f}", wait_s, self.writes.known.tag)
+            except UnreachableError:  # the plan detects unresponsive hosts
                 time.sleep(min(left_s, ASK_PAUSE_S))
                 continue
-            if answer.status != 304:
-                self.writes.hear(reading(answer))
+            if response.status != 304:
+                self.writes.observe(reading(response))
                 time.sleep(min(left_s, ASK_PAUSE_S))  # another key has changed, or this node is behind
 
-    def _cluster(self, silent: Sequence[str]) -> MemberResponses:
-        """Ask all members, and say for whom the rollout waits."""
+    def _query_members(self, silent: Sequence[str]) -> MemberResponses:
+        """Query all members, and report which ones the rollout is waiting for."""
         if silent:
             names = " ".join(silent)
-            self._say(f"Waiting, and writing nothing, until these hosts answer or have left: {names}", once=True)
+            self._print(f"Paused until these hosts respond or leave: {names}", once=True)
         time.sleep(ASK_PAUSE_S)
         answers: Mapping[str, HostStatus] = {}
         left: list[str] = []
         with suppress(UnreachableError):
-            answers = ask(self.nodes)
+            answers = query_hosts(self.nodes)
             if self.writes.rollout_id:
-                self.writes.hear(self.nodes.whole())
+                self.writes.observe(self.nodes.whole())
             present = {each["name"] for each in members_of(self.nodes) if each["status"] != "left"}
             left = [name for name in self.hosts if name not in present]
         return MemberResponses(time.monotonic(), answers, left)
 
-    _said = ""
+    _last_printed = ""
 
-    def _say(self, text: str, *, once: bool = False) -> None:
-        if not once or text != self._said:
+    def _print(self, text: str, *, once: bool = False) -> None:
+        if not once or text != self._last_printed:
             self.err.write(f"{text}\n")
             self.err.flush()
-        self._said = text
+        self._last_printed = text
 
-    def _take_back(self, why: str) -> int:
-        """Take the change back, and say so. If that fails, say what to do. Return the exit status."""
+    def _roll_back(self, why: str) -> int:
+        """Roll back, report the result or what to do on failure, and return the exit status."""
         with suppress(OSError):  # the terminal may be closed
-            self._say("Taking the change back")  # takes long while a disk hangs
+            self._print("Rolling back")  # can be slow if a disk hangs
         try:
             self.writes.restore(shortened(printable(f"{TAKEN_BACK}{why}"), MESSAGE_SIZE_MAX))
         except ConditionFailedError as error:
-            return self._overtaken(reading_of(error.document.get("current")))
+            return self._report_ending(reading_of(error.document.get("current")))
         except (ClientError, RemoteProtocolError) as error:
             raise CommandError(
-                f"{why}. The old value may not be back on all hosts: {error}\n"
-                f"Look with `onevalue status`. `{BACK}` ends a rollout, and `onevalue undo` any other write"
+                f"{why}. The old value may not be restored on all hosts: {error}\n"
+                f"Check `onevalue status`. `{BACK}` ends a rollout, and `onevalue undo` any other write"
             ) from None
         with suppress(OSError):  # the terminal may be closed
-            self._say(f"The old value is back on all hosts: {why}")
+            self._print(f"Rolled back on all hosts: {why}")
         return Exit.ERROR
 
-    def _overtaken(self, current: Reading) -> int:
+    def _report_ending(self, current: Reading) -> int:
         """Report the write that has ended the rollout. Return the exit status."""
         writes, message = self.writes, current.state.message
         if message.startswith(TAKEN_BACK) and (writes.rollout_id or is_same(current.value, writes.base)):
-            self._say(f"The old value is back on all hosts: {message.removeprefix(TAKEN_BACK)}")
+            self._print(f"Rolled back on all hosts: {message.removeprefix(TAKEN_BACK)}")
             return Exit.ERROR
         if isinstance(writes, WritesById) and writes.needs_rollback:
             if writes.has_new_value(current):
-                self._say(f"All hosts already have the new value. To revert it: onevalue undo {current.tag}")
+                self._print(f"All hosts already have the new value. To revert it: onevalue undo {current.tag}")
                 return Exit.CONDITION
             if failed := failed_hosts(self.nodes, writes.rollout_id):  # a merge drops the message of the rollback
-                self._say(f"The old value is back on all hosts: {failed[0]} {FAILS}")
+                self._print(f"Rolled back on all hosts: {failed[0]} {FAILS}")
                 return Exit.ERROR
-        self._say(f"The rollout has ended, as somebody else has written: {credit(current.state)}")
+        self._print(f"Another write has ended the rollout: {credit(current.state)}")
         for each in changes(writes.base, current.value):
-            self._say(f"    {each}")
+            self._print(f"    {each}")
         return Exit.CONDITION

@@ -1,4 +1,4 @@
-"""The routes of staged rollouts: begin a stage, take the rollout back, and report whether a program works with it."""
+"""The HTTP routes of staged rollouts, and the route on which programs report whether they work with the value."""
 
 import re
 from collections.abc import Callable, Collection
@@ -23,13 +23,13 @@ from onevalue.web.write_request import condition_of, forced
 from onevalue.web.writes import Write, Writes
 
 ETAG = r'^(W/)?"?[0-9a-f]{16}"?$'
-"""The form of the ETag of /v1/value.json. Its quotes may be missing."""
+"""The format of /v1/value.json's ETag, with optional quotes."""
 
 ID = r"^[A-Za-z0-9_-]{1,32}$"
-"""The form of a rollout's id. It must fit the response to a query."""
+"""The format of a rollout id, which must fit in a query response."""
 
-ASK_TIME_MAX_S = 1.0
-"""Seconds to wait until the hosts of a stage have said whether they know rollouts."""
+QUERY_TIME_MAX_S = 1.0
+"""How long to wait for a stage's hosts to report whether they support rollouts."""
 
 
 class RolloutRoutes:
@@ -44,7 +44,7 @@ class RolloutRoutes:
         """Register the routes on `app`."""
         app.route("/v1/rollout", methods=["PUT"])(self.begin_stage)
         app.route("/v1/rollout", methods=["PATCH"])(self.add_hosts)
-        app.route("/v1/rollout", methods=["DELETE"])(self.take_back)
+        app.route("/v1/rollout", methods=["DELETE"])(self.roll_back)
         app.route("/v1/rollout/promote", methods=["POST"])(self.promote)
         app.route("/v1/applied", methods=["POST"])(self.applied)
 
@@ -52,20 +52,20 @@ class RolloutRoutes:
         """Let programs on the hosts in `on` read `next`."""
         body, context = Body(request, ("on", "next", "id", "old")), self._context
         if not body.texts("on") or not body.has("next"):
-            raise ProblemError(400, "a stage has the names of hosts in `on`, and the new value, an object, in `next`")
+            raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
         rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
         old: Value = body.optional("old", (dict,), None)
         start = Stamp(self._wall_clock(), 0, context.store.writer)
         stage = Stage(self._hosts(body), body.optional("next", (dict,), {}), rollout_id, start)
-        context.writer.drafts.of(dict(stage.next))  # if it is too large, do not ask other hosts first
+        context.writer.drafts.of(dict(stage.next))  # reject an oversized value before querying hosts
         if not await self._can_read(stage.on):
             raise ProblemError(
                 409,
-                "none of these hosts would read the new value: each is no member, a Serf agent, or a node of an early"
-                " version without rollouts",
+                "none of these hosts would read the new value: each is a non-member, a Serf agent, or a node too old"
+                " for rollouts",
             )
         write = partial(begin_stage, context.writer, stage, condition_of(request), old=old, force=forced(request))
-        return await self._carry_out(request, write)
+        return await self._respond(request, write)
 
     async def add_hosts(self, request: IRequest) -> bytes:
         """Add the hosts in `on` to the rollout `id`."""
@@ -74,20 +74,20 @@ class RolloutRoutes:
         if not (hosts and all(hosts)):
             raise ProblemError(400, "on must list the names of the hosts to add")
         write = partial(add_hosts, self._context.writer, rollout_id, hosts, condition_of(request))
-        return await self._carry_out(request, write)
+        return await self._respond(request, write)
 
     async def promote(self, request: IRequest) -> bytes:
         """Give the new value of the rollout `id` to all hosts."""
         rollout_id = _valid_id(Body(request, ("id",)).text("id"))
-        return await self._carry_out(request, partial(promote, self._context.writer, rollout_id, condition_of(request)))
+        return await self._respond(request, partial(promote, self._context.writer, rollout_id, condition_of(request)))
 
-    async def take_back(self, request: IRequest) -> bytes:
+    async def roll_back(self, request: IRequest) -> bytes:
         """Roll back the rollout `id`, or any."""
         rollout_id = text(request.args, "id")
         key = None if rollout_id is None else _valid_id(rollout_id)
-        return await self._carry_out(request, partial(end_rollout, self._context.writer, key, condition_of(request)))
+        return await self._respond(request, partial(end_rollout, self._context.writer, key, condition_of(request)))
 
-    async def _carry_out(self, request: IRequest, write: Write) -> bytes:
+    async def _respond(self, request: IRequest, write: Write) -> bytes:
         try:
             return await self._writes.carry_out(request, write)
         except (NoRolloutError, UnfitRolloutError) as error:
@@ -97,35 +97,37 @@ class RolloutRoutes:
     def _hosts(self, body: Body) -> tuple[str, ...]:
         hosts = tuple(dict.fromkeys(body.texts("on")))
         if not set(hosts).isdisjoint(self._context.health.voters):
-            raise ProblemError(409, "a stage has no voters: they get the change last, or nobody could take it back")
+            raise ProblemError(
+                409, "a stage cannot include voters: they get the change last, so that it can be rolled back"
+            )
         return hosts
 
     async def _can_read(self, names: Collection[str]) -> bool:
-        """Return whether one of these hosts can have a new value before all others. Who does not answer perhaps can."""
+        """Return whether any of these hosts supports stages. One that does not respond is assumed to."""
         context, membership = self._context, self._context.membership
         if context.name in names or context.writer.not_ready or membership.problem():
-            return True  # a node that is not ready may not know the members yet, and the writer says why
+            return True  # it may not know the members yet; the writer reports why
         nodes = [each for each in membership.members() if each.name in names and HTTP_TAG in each.tags]
         if any(VERSION_TAG in each.tags for each in nodes):
             return True
         if not nodes:
             return False
         try:
-            asked = await membership.query(QueryRequest(EVENT_NAME, timeout_s=ASK_TIME_MAX_S))
-        except LocalProtocolError:  # too many queries are under way
+            asked = await membership.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_MAX_S))
+        except LocalProtocolError:  # too many queries in flight
             return True
-        holdings = {name: decode_host_status(answer) for name, answer in asked.answers}
-        old = [name for name, each in holdings.items() if each is None or not each.knows_stages]
+        statuses = {name: decode_host_status(answer) for name, answer in asked.answers}
+        old = [name for name, each in statuses.items() if each is None or not each.knows_stages]
         return any(each.name not in old for each in nodes)
 
     def applied(self, request: IRequest) -> bytes:
-        """Take the report of a program on this host."""
+        """Record the report of a program on this host."""
         body = Body(request, ("etag", "ok", "reason"))
         etag, ok = body.text("etag"), body.optional("ok", (bool,), None)
         if not re.fullmatch(ETAG, etag):
-            raise ProblemError(400, "etag must be the ETag that GET /v1/value.json has answered with")
+            raise ProblemError(400, "etag must be the ETag returned by GET /v1/value.json")
         if ok is None:
-            raise ProblemError(400, "ok is missing: true if the program has applied the value, else false")
+            raise ProblemError(400, "ok is missing: true if the program has applied the value, otherwise false")
         reason = "".join(char if char.isprintable() else " " for char in body.optional("reason", (str,), ""))
         context, tag = self._context, etag.removeprefix("W/").strip('"')
         report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous=context.access.is_anonymous(request))

@@ -1,4 +1,4 @@
-"""Takes a rollout back whose new value has failed on this host."""
+"""Automatic rollback of a rollout whose new value has failed on this host."""
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
@@ -17,22 +17,23 @@ from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 
 RETRY_S = 1.0
-"""Pause after a return that was not written: the disk fails for example, or another write is faster."""
+"""Delay before retrying a rollback, for example after a disk error or a competing write."""
 
 ANONYMOUS_REASON = "a client without a token reported a failure; see that node's log"
 """Replaces the reason in the history, which only clients with a token may write to."""
 
 
 class AutoRollback(Service):
-    """Looks at each report and after each change of the value, and writes the return.
+    """Rolls back when a local program reports a failure.
 
-    So the return is repeated if a stage was written at the same moment.
+    It checks after every report and every change of the value, so the rollback is repeated if a concurrent stage
+    revives the rollout.
 
     Args:
-        reactor: delayed calls.
+        reactor: the reactor.
         store: the value.
-        writer: writes the return.
-        applied: knows what a program on this host has reported.
+        writer: writes the rollback.
+        applied: the reports of local programs.
     """
 
     _log = Logger()
@@ -42,44 +43,44 @@ class AutoRollback(Service):
         self._store = store
         self._writer = writer
         self._applied = applied
-        self._next_look: IDelayedCall | None = None
-        self._writes = False
-        store.observe(lambda _: self._look_soon())
-        applied.observe(self._look_soon)
+        self._next_check: IDelayedCall | None = None
+        self._is_writing = False
+        store.observe(lambda _: self._schedule())
+        applied.observe(self._schedule)
 
     def stopService(self) -> None:
-        """Take nothing back any more."""
+        """Cancel any pending rollback."""
         super().stopService()
-        cancel(self._next_look)
-        self._next_look = None
+        cancel(self._next_check)
+        self._next_check = None
 
-    def _look_soon(self, pause_s: float = 0.0) -> None:
-        """Schedule the rollback if the rollout has failed here. An observer of the store must not write at once."""
-        idle = self.running and not self._writes and self._next_look is None
+    def _schedule(self, pause_s: float = 0.0) -> None:
+        """Schedule a rollback if the rollout has failed here. Store observers must not write synchronously."""
+        idle = self.running and not self._is_writing and self._next_check is None
         if idle and self._applied.failure is not None:
-            self._next_look = self._reactor.callLater(pause_s, self._look)
+            self._next_check = self._reactor.callLater(pause_s, self._check)
 
-    def _look(self) -> None:
-        self._next_look = None
+    def _check(self) -> None:
+        self._next_check = None
         if (report := self._applied.failure) is not None and (stage := self._store.current.stage) is not None:
-            self._writes = True
-            Deferred.fromCoroutine(self._take_back(stage.key, report)).addErrback(self._log_bug)
+            self._is_writing = True
+            Deferred.fromCoroutine(self._roll_back(stage.key, report)).addErrback(self._log_bug)
 
-    async def _take_back(self, key: str, report: Report) -> None:
+    async def _roll_back(self, key: str, report: Report) -> None:
         pause_s = 0.0
         reason = ANONYMOUS_REASON if report.is_anonymous else report.reason
         why = shortened(f"{TAKEN_BACK}{self._store.host}: {reason}", MESSAGE_SIZE_MAX)
         try:
             await end_rollout(self._writer, key, message=why)
-            self._log.info("the rollout was taken back, as its new value failed here: {why}", why=report.reason)
-        except NoRolloutError:  # somebody else was faster. That write may still wait for the disk, and fail
+            self._log.info("rolled back the rollout, because its new value failed here: {why}", why=report.reason)
+        except NoRolloutError:  # another write came first, but may still fail to reach the disk
             pause_s = RETRY_S
         except WriteRefusedError as error:
-            self._log.error("the rollout cannot be taken back yet, trying again: {why}", why=str(error))
+            self._log.error("cannot roll back the rollout, retrying: {why}", why=str(error))
             pause_s = RETRY_S
         finally:
-            self._writes = False
-        self._look_soon(pause_s)
+            self._is_writing = False
+        self._schedule(pause_s)
 
     def _log_bug(self, failure: Failure) -> None:
-        self._log.failure("A fault while taking a rollout back", failure=failure)
+        self._log.failure("unexpected error during a rollback", failure=failure)

@@ -1,4 +1,4 @@
-"""The writes of a rollout at a node: start it, add hosts, promote it, and roll it back.
+"""A node's rollout writes: start a rollout, add hosts, promote it, and roll it back.
 
 Each is derived from the newest state when the writer commits it, so none reverts a write to another key.
 """
@@ -109,10 +109,10 @@ async def end_rollout(
     author: str = "",
     message: str = "",
 ) -> State:
-    """Roll back the rollout with this `Stage.key`, or any. The schema never refuses a rollback.
+    """Roll back the rollout with this `Stage.key`, or any rollout. The schema never blocks a rollback.
 
     Raises:
-        WriteRefusedError: as `Writer.change`.
+        WriteRefusedError: as for `Writer.change`.
         NoRolloutError: that rollout is not in progress.
     """
 
@@ -133,7 +133,7 @@ def _check_promotion(base: State, stage: Stage) -> None:
 
 def _running(state: State, key: str | None) -> Stage:
     if state.stage is None:
-        raise NoRolloutError("no rollout is under way")
+        raise NoRolloutError("no rollout is in progress")
     if key not in {None, state.stage.key}:
         raise NoRolloutError(f"rollout {key} is not in progress; another one is")
     return state.stage

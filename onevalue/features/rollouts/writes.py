@@ -26,28 +26,28 @@ from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 
 OUTCOME_TIME_MAX_S = 30.0
-"""Seconds in which a node must say what has become of a write."""
+"""How long to keep trying to learn the outcome of a write."""
 
-LOOK_PAUSE_S = 0.1
-"""Pause before a node is asked again."""
+RETRY_PAUSE_S = 0.1
+"""Delay between retries."""
 
 
 def overtaken_by(state: Document) -> ConditionFailedError:
-    """Return the error that ends a rollout because of this state."""
-    return ConditionFailedError("somebody else has written", 412, {"current": state})
+    """Return the error that reports that this state has ended the rollout."""
+    return ConditionFailedError("another write has ended the rollout", 412, {"current": state})
 
 
 class WritesByTag:
-    """Makes the writes of one rollout.
+    """Sends the writes of one rollout.
 
     Args:
-        nodes: the nodes to ask.
+        nodes: the client.
         before: the state before the rollout.
         new: the value to roll out.
-        force: write even if the node's schema refuses the value.
+        force: bypass the node's schema.
 
     Attributes:
-        rollout_id: "" here.
+        rollout_id: always "" in this class.
         known: the newest state of the rollout that a node has reported.
         base: the value that hosts outside the stage last read during the rollout.
     """
@@ -57,7 +57,7 @@ class WritesByTag:
     def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
         self.known = before
         self.base = before.value
-        self._made: list[State] = []  # all states that were written, or may still be
+        self._made: list[State] = []  # every state that was, or may yet be, written
         self._nodes = nodes
         self._new = new
         self._force = force
@@ -68,44 +68,44 @@ class WritesByTag:
         return bool(self._made)
 
     def begin(self, on: tuple[str, ...], message: str) -> Reading:
-        """Write a stage. Raise as `_write`."""
+        """Write a stage. Raises the errors of `_write`."""
         body, makes = canonical({"on": list(on), "next": self._new}), staged(self.base, Stage(on, self._new))
         return self._write("/v1/rollout", body, makes, message, force=self._force)
 
     def finish(self, message: str) -> Reading:
-        """Give the new value to all hosts. Raise as `_write`."""
+        """Give the new value to all hosts. Raises the errors of `_write`."""
         written = self._write("/v1/value", canonical(self._new), self._new, message, force=self._force)
         self._made.clear()
         return written
 
     def _write(self, path: str, body: bytes, makes: Value, message: str, *, force: bool) -> Reading:
-        """Write, and return the new state. If the outcome is open, write again: that makes the same state.
+        """Write, and return the new state. An unknown outcome is retried, which produces the same state.
 
         Args:
-            path: of the route that takes the write by PUT.
-            body: for this route.
-            makes: the value that the write makes.
-            message: why.
-            force: write even if the schema of the node refuses the value.
+            path: the route to PUT to.
+            body: the request body.
+            makes: the resulting value.
+            message: the reason for the write.
+            force: bypass the node's schema.
 
         Raises:
-            ConditionFailedError: somebody else has written. The document has the newer state in `current`.
-            OutcomeOpenError: no node has said in time whether it was written.
+            ConditionFailedError: another write came first. The document's `current` is the newer state.
+            OutcomeOpenError: the outcome was still unknown at the deadline.
             UnreachableError, RefusedError: nothing was written.
         """
         proposed = State(Generation(self.known.generation + 1), makes)
         self._made.append(proposed)
-        is_open, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
+        is_uncertain, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
         while True:
-            tag = self.known.tag  # an attempt may find that the known state has a new one
+            tag = self.known.tag  # an attempt may have updated it
             request = write_request(f"PUT {path}", body, if_match=tag, author=author(), message=message, force=force)
             try:
                 self.known = self._attempt(request, proposed)
             except (OutcomeOpenError, UnreachableError, RefusedError) as error:
-                is_open = is_open or isinstance(error, OutcomeOpenError)
+                is_uncertain = is_uncertain or isinstance(error, OutcomeOpenError)
                 if not isinstance(error, RefusedError) and time.monotonic() < until:
-                    time.sleep(LOOK_PAUSE_S)
-                elif is_open:
+                    time.sleep(RETRY_PAUSE_S)
+                elif is_uncertain:
                     raise OutcomeOpenError(str(error)) from None
                 else:
                     self._made.remove(proposed)
@@ -114,12 +114,12 @@ class WritesByTag:
                 return self.known
 
     def _attempt(self, request: Request, proposed: State) -> Reading:
-        """Write once. If that fails, look whether the write was made all the same, or somebody else has written."""
+        """Write once. On failure, check whether the write was applied anyway, or another write came first."""
         try:
             written = reading(self._nodes.write(request, proposed))
         except ConditionFailedError as error:
             current = reading_of(error.document.get("current"))
-            # Or the node refuses because of a write that is not on its disk yet, or it has missed the last state.
+            # Unless another write is found below, the node has a write that is not yet durable, or is lagging.
             failure: ClientError = UnreachableError(f"the node is behind, or its disk is slow: {error}")
         except OutcomeOpenError as error:
             failure = error
@@ -133,14 +133,14 @@ class WritesByTag:
             return written
         if _is_same_write(current.state, proposed):
             return current
-        self.hear(current)
+        self.observe(current)
         raise failure
 
-    def hear(self, current: Reading) -> None:
-        """Take note of the state of a node. An older one than the known says nothing: that node is behind.
+    def observe(self, current: Reading) -> None:
+        """Record a node's state, ignoring an older one from a lagging node.
 
         Raises:
-            ConditionFailedError: somebody else has written.
+            ConditionFailedError: another write has ended the rollout.
         """
         if self.known.state < current.state:
             if not _is_same_write(current.state, self.known.state):
@@ -148,11 +148,11 @@ class WritesByTag:
             self.known = current
 
     def restore(self, message: str) -> None:
-        """Write the value from before the rollout in place of all that was written, or may still be.
+        """Restore the value from before the rollout, superseding everything that was or may yet be written.
 
         Raises:
-            ConditionFailedError: somebody else has written. The document has the newer state in `current`.
-            ClientError: the value may not be back.
+            ConditionFailedError: another write came first. The document's `current` is the newer state.
+            ClientError: the value may not have been restored.
         """
         while True:
             try:
@@ -161,12 +161,12 @@ class WritesByTag:
                 current = reading_of(error.document.get("current"))
                 if not any(_is_same_write(current.state, each) for each in self._made):
                     raise
-                self.known = current  # nobody had waited for the end of this write
+                self.known = current  # one of our own interrupted writes
             else:
-                if self.known.state >= max(self._made):  # else a write that turns up later would win
+                if self.known.state >= max(self._made):  # otherwise a delayed write could still win
                     return
 
 
 def _is_same_write(state: State, other: State) -> bool:
-    """Return whether both states are of one write, perhaps in different eras."""
+    """Return whether two states come from the same write, possibly in different epochs."""
     return without_era(state.tag) == without_era(other.tag)

@@ -27,13 +27,13 @@ from onevalue.common.errors import (
 )
 from onevalue.document.values import Value, canonical
 from onevalue.features.rollouts.plan import ANSWER_TIME_MAX_S
-from onevalue.features.rollouts.writes import LOOK_PAUSE_S, OUTCOME_TIME_MAX_S, overtaken_by
+from onevalue.features.rollouts.writes import OUTCOME_TIME_MAX_S, RETRY_PAUSE_S, overtaken_by
 from onevalue.store.crdt.rebasing import is_promoted, overlaps, owned_registers
 from onevalue.store.crdt.registers import changed_registers
 from onevalue.store.stage import Stage
 
 HISTORY_LIMIT = 1000
-"""States that are searched for the write that ended the rollout."""
+"""History entries to search for the write that ended the rollout."""
 
 
 def rollback_request(rollout_id: str, message: str | None) -> Request:
@@ -44,7 +44,7 @@ def rollback_request(rollout_id: str, message: str | None) -> Request:
 
 
 class WritesById:
-    """Has the interface of `writes.WritesByTag`, which documents it."""
+    """The same interface as `writes.WritesByTag`, where it is documented."""
 
     def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
         self.rollout_id = secrets.token_hex(8)
@@ -62,7 +62,7 @@ class WritesById:
         """Start the rollout, or add hosts to it."""
         fields: dict[str, Value] = {"id": self.rollout_id, "on": list(on)}
         if self._has_started:
-            self.hear(self._retry(self._request("PATCH /v1/rollout", fields, message), lambda _: False))
+            self.observe(self._retry(self._request("PATCH /v1/rollout", fields, message), lambda _: False))
         else:
             self._start(self._request("PUT /v1/rollout", {**fields, "old": self._old, "next": self._new}, message))
         return self.known
@@ -83,7 +83,7 @@ class WritesById:
         if self._pending_at not in {None, back.document.get("node")}:
             raise OutcomeOpenError(f"{self._pending_at} does not respond, and may still commit the previous write")
 
-    def hear(self, current: Reading) -> None:
+    def observe(self, current: Reading) -> None:
         """Record a node's state. Raise ConditionFailedError if it shows that the rollout has ended."""
         if self._is_running(current):
             self._has_started, self._missing_since = True, None
@@ -113,13 +113,13 @@ class WritesById:
         until = time.monotonic() + OUTCOME_TIME_MAX_S
         while not self._has_started:
             try:
-                self.hear(reading(self._nodes.write(request)))
+                self.observe(reading(self._nodes.write(request)))
             except OutcomeOpenError:
                 if not self._appears_before(until):
                     raise
             except ClientError as error:  # nothing was written
                 if _is_transient(error) and time.monotonic() < until:
-                    time.sleep(LOOK_PAUSE_S)
+                    time.sleep(RETRY_PAUSE_S)
                     continue
                 self.needs_rollback = False
                 if error.status == 409 and "current" in error.document and self._is_too_late(error.document["current"]):
@@ -135,34 +135,34 @@ class WritesById:
 
     def _appears_before(self, until: float) -> bool:
         while not self._has_started and time.monotonic() < until:
-            time.sleep(LOOK_PAUSE_S)
+            time.sleep(RETRY_PAUSE_S)
             with suppress(UnreachableError):
-                self.hear(self._nodes.whole())
+                self.observe(self._nodes.whole())
         return self._has_started
 
     def _retry(self, request: Request, is_done: Callable[[Reading], bool]) -> Reading:
         """Send an idempotent request until it succeeds.
 
-        `is_done` says whether a state without the rollout is what an attempt with an unknown outcome has produced.
+        `is_done` recognizes a state without the rollout as the result of an attempt whose outcome was unknown.
         """
-        is_open, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
+        is_uncertain, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
         while True:
             try:
                 return reading(self._nodes.write(request, self.known.state))  # any state permits a failover
             except ClientError as error:
                 if not _is_transient(error) and error.status != 404:
                     raise
-                failure, is_open = error, is_open or isinstance(error, OutcomeOpenError)
+                failure, is_uncertain = error, is_uncertain or isinstance(error, OutcomeOpenError)
             with suppress(UnreachableError):
                 current = self._nodes.whole()
                 is_over = not self._is_running(current) and self.known.state < current.state
                 never_started = failure.status == 404 and not self._has_started
-                if (never_started or (is_open and is_over)) and is_done(current):
+                if (never_started or (is_uncertain and is_over)) and is_done(current):
                     return current
-                self.hear(current)
+                self.observe(current)
             if time.monotonic() >= until:
-                raise OutcomeOpenError(str(failure)) if is_open else UnreachableError(str(failure))
-            time.sleep(LOOK_PAUSE_S)
+                raise OutcomeOpenError(str(failure)) if is_uncertain else UnreachableError(str(failure))
+            time.sleep(RETRY_PAUSE_S)
 
     def _ending_write(self, current: Reading) -> Reading:
         """Return the first state without the rollout; `current` if the node's history does not have it."""
