@@ -34,13 +34,13 @@ def reject_mistakes(assignments: Sequence[Assignment], value: Value) -> None:
             raise CommandError(f"{typed} would be written as {written}. For a string: {text}, for a number: {number}")
 
 
-def mistakes_in(assignments: Sequence[Assignment], value: Value, *, new_parts: bool) -> Iterator[str]:
+def mistakes_in(assignments: Sequence[Assignment], value: Value, *, new_keys: bool) -> Iterator[str]:
     """Yield warning clauses about completed assignments: changed types and misspelt names.
 
     Args:
         assignments: what was written.
         value: the previous value.
-        new_parts: also report every new key, because the user has not been shown a diff.
+        new_keys: also report every new key, because the user has not been shown a diff.
     """
     for path, new, typed in assignments:
         old = find(value, path)
@@ -48,7 +48,7 @@ def mistakes_in(assignments: Sequence[Assignment], value: Value, *, new_parts: b
         yield from _type_warnings(path, name, old, new, json_text(new) if typed.startswith(FILE_MARK) else typed)
         if (gone := _null_field(new, path)) is not None:
             yield f"{printable(path_text(gone))} does not exist, because null removes a key"
-        if old is ABSENT and new is not None and ((meant := _misspelt(value, path, typed)) or new_parts):
+        if old is ABSENT and new is not None and ((meant := _misspelt(value, path, typed)) or new_keys):
             yield f"{name} is new{meant}"
 
 
@@ -145,7 +145,7 @@ def _closest(value: Value, path: Path) -> tuple[Path, Path] | None:
     return None
 
 
-def part_meant(value: Value, path: Path) -> Path | None:
+def key_meant(value: Value, path: Path) -> Path | None:
     """Return the existing key that `path` probably means, or None."""
     found, _ = _closest(value, path) or (path, path)
     return _existing(value, path) or (None if find(value, found) is ABSENT else found)

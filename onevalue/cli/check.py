@@ -3,7 +3,7 @@
 import argparse
 from typing import TextIO
 
-from onevalue.cli.flag_warnings import tell_cautions
+from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.sources import content_of, value_from
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, printable
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
@@ -34,7 +34,7 @@ def check(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if refusal is not None:
         raise CommandError(refusal)
     out.write(f"{options.file}: a node would take this value\n")
-    tell_cautions(value, "valid", err)
+    warn_about_flags(value, "valid", err)
     return Exit.DONE
 
 

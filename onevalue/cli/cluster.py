@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, TextIO
 from urllib.parse import urlencode
 
-from onevalue.cli.fleet import ANSWERS_TIME_S, fleet_of, print_problems
+from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of, print_problems
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import (
     Exit,
@@ -64,7 +64,7 @@ def members(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     out.write(_members_table(document, out))
     out.flush()  # the health report may take a moment
     with suppress(ClientError, RemoteProtocolError):  # the report is optional
-        problems = fleet_of(nodes, ANSWERS_TIME_S).problems
+        problems = fleet_of(nodes, QUICK_SETTLE_TIME_S).problems
         if not out.isatty():  # scripts would read "n3 is down" as another member, and the table shows it anyway
             names = {cell(member.get("name")) for member in document["members"]}
             problems = tuple(each for each in problems if each.text.partition(" ")[0] not in names)

@@ -4,7 +4,7 @@ import argparse
 from importlib import import_module
 from typing import Any, TextIO
 
-from onevalue.cli.main import RUN, VERBS
+from onevalue.cli.main import RUN, SUBCOMMANDS
 from onevalue.cli.subcommand import Exit, Subcommand
 
 SHELLS = ("bash", "zsh", "fish")
@@ -28,7 +28,7 @@ def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
 
     command = argparse.ArgumentParser("onevalue", add_help=False)
     subparsers = command.add_subparsers()
-    for name, (module, attribute, what) in VERBS.items():
+    for name, (module, attribute, what) in SUBCOMMANDS.items():
         parser = subparsers.add_parser(name, help=what, add_help=False)
         if name == RUN:
             _add_run_options(parser, import_module(module).RunOptions())

@@ -12,8 +12,8 @@ from pathlib import Path as FilePath
 from typing import TextIO
 
 from onevalue.cli.changes import changes, credit, diff
-from onevalue.cli.flag_warnings import tell_cautions
-from onevalue.cli.get import part_in
+from onevalue.cli.flag_warnings import warn_about_flags
+from onevalue.cli.get import key_in
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
 from onevalue.cli.sources import value_from
@@ -22,8 +22,8 @@ from onevalue.cli.terminal import indented
 from onevalue.cli.writing import (
     Write,
     add_message_option,
-    carry_out_confirmed,
     replacement,
+    send_confirmed,
     warn_of_rollout,
 )
 from onevalue.client.responses import Reading, reading_of
@@ -33,9 +33,9 @@ from onevalue.document.paths import (
     Path,
     find,
     merged,
-    part_of,
     path_text,
-    with_part,
+    value_at_path,
+    with_key,
 )
 from onevalue.document.values import Value, is_same
 from onevalue.store.crdt.registers import diff as diff_of
@@ -77,12 +77,12 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("edit is interactive and needs a terminal. In scripts, use: onevalue set .percent=25")
     nodes = nodes_of(options, writes=True)
     base = nodes.whole()
-    part_in(base.value, path)
+    key_in(base.value, path)
     with _temporary_file(err) as file:
         value = _edited(file, base.value, path, err)
         while not is_same(value, base.value):
             err.write(diff(base.value, value, err))
-            tell_cautions(value, "valid", err, before=base.value)
+            warn_about_flags(value, "valid", err, before=base.value)
             write = replacement(value, base, options.message, force=options.force)
             warn_of_rollout(write, base, err)
             answer = ask("Write this? [y]es, [n]o, [e]dit again:", err)
@@ -92,7 +92,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
                 value = _edited(file, value, path, err)
             if answer == "y":
                 try:
-                    carry_out_confirmed(write, base, _rebased, nodes, out, err, as_json=options.json)
+                    send_confirmed(write, base, _rebased, nodes, out, err, as_json=options.json)
                 except ConditionFailedError as error:
                     newer = reading_of(error.document.get("current"))
                     value, base = _merged(base.value, value, newer, err), newer
@@ -128,11 +128,11 @@ def _temporary_file(err: TextIO) -> Iterator[FilePath]:
 
 def _edited(file: FilePath, value: Value, path: Path, err: TextIO) -> Value:
     """Let the user edit a key until it is valid JSON, and return the whole updated value."""
-    file.write_text(indented(part_of(value, path)) + "\n", "utf-8")
+    file.write_text(indented(value_at_path(value, path)) + "\n", "utf-8")
     while True:
         _open_editor(file)
         try:
-            return with_part(value, path, value_from(str(file), name="your edits", err=err))
+            return with_key(value, path, value_from(str(file), name="your edits", err=err))
         except RemoteProtocolError as error:
             err.write(f"Invalid value: {error}\n")
             if ask("Edit again? [Y/n]", err) == "n":
@@ -163,7 +163,7 @@ def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
         except MergeConflictError as conflict:
             err.write(f"You both changed {path_text(conflict.path)}. Yours is shown below; edit again to revise it.\n")
             # If we removed the key, pretend that they left it alone.
-            theirs = with_part(theirs, conflict.path, find(ours, conflict.path, find(base, conflict.path, None)))
+            theirs = with_key(theirs, conflict.path, find(ours, conflict.path, find(base, conflict.path, None)))
 
 
 EDIT = Subcommand(add_edit_options, edit)

@@ -21,7 +21,7 @@ def why_missing(program: str) -> str | None:
     return f"command {program!r} not found{here}"
 
 
-def why_not_begun(program: str, error: OSError) -> str:
+def why_not_started(program: str, error: OSError) -> str:
     """Explain an OSError from starting a program."""
     return f"cannot run {program}: {_shebang_problem(program) or error.strerror}"
 

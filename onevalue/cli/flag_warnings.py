@@ -21,7 +21,9 @@ REPLACED_FLAGS_MAX = 10
 """Maximum number of warnings about flags that plain values have replaced."""
 
 
-def tell_cautions(value: Value, done: str, err: TextIO, response: Document | None = None, before: Value = None) -> None:
+def warn_about_flags(
+    value: Value, done: str, err: TextIO, response: Document | None = None, before: Value = None
+) -> None:
     """Print warnings about the flags in a value.
 
     Args:
@@ -65,7 +67,7 @@ def _replaced(before: Mapping[str, Value], plain: Mapping[str, Value]) -> Iterat
         yield f"{what}, and keep their old flags. To fix it: {_set_command(right)}"
 
 
-def tell_missed(assignments: Sequence[Assignment], before: Value, err: TextIO) -> Sequence[Assignment]:
+def warn_about_missed_flags(assignments: Sequence[Assignment], before: Value, err: TextIO) -> Sequence[Assignment]:
     """Warn about assignments such as `.sale=false` that were probably meant for `.flags.sale`, and return them.
 
     `before` is the previous value.

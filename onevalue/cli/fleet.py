@@ -13,7 +13,7 @@ from onevalue.common.errors import RemoteProtocolError
 SETTLE_TIME_S = 1.0
 """How long hosts get to confirm that they are in sync. A dead host that is not yet detected uses all of it."""
 
-ANSWERS_TIME_S = 0.3
+QUICK_SETTLE_TIME_S = 0.3
 """A shorter wait, for commands in which the report is only supplementary."""
 
 NAMED_MAX = 100

@@ -17,7 +17,7 @@ from onevalue.cli.subcommand import (
 from onevalue.cli.terminal import write_json
 from onevalue.client.responses import reading
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
-from onevalue.document.paths import PartError, Path, part_of, path_text
+from onevalue.document.paths import Path, PathError, path_text, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.state import GENERATION_MAX
 
@@ -73,7 +73,7 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         err.write(
             "onevalue: this is only the value of --initial: the node has seen no write and has not reached a peer\n"
         )
-    selected = part_in(found.value, options.path)
+    selected = key_in(found.value, options.path)
     if options.json:
         write_json({**found.document, "value": selected}, out)
     elif options.raw and isinstance(selected, str):
@@ -84,14 +84,14 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     return Exit.DONE
 
 
-def part_in(value: Value, path: Path) -> Value:
+def key_in(value: Value, path: Path) -> Value:
     """Return the value at `path`. Raise CommandError, with a suggestion, if there is none."""
     try:
-        return part_of(value, path)
-    except PartError as error:
-        from onevalue.cli.assignment_checks import part_meant  # noqa: PLC0415  # only for the error message
+        return value_at_path(value, path)
+    except PathError as error:
+        from onevalue.cli.assignment_checks import key_meant  # noqa: PLC0415  # only for the error message
 
-        meant = part_meant(value, path)
+        meant = key_meant(value, path)
         hint = "" if meant is None else f". Did you mean {path_text(meant)}?"
         raise CommandError(printable(f"{error}{hint}")) from None
 

@@ -99,7 +99,7 @@ def _table(listed: Sequence[tuple[Reading, State | None]]) -> str:
     return table(("TAG", "WRITTEN", "BY", "CAME BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"), rows)
 
 
-def past(nodes: Nodes, wanted: str) -> Reading:
+def find_in_history(nodes: Nodes, wanted: str) -> Reading:
     """Return the history entry with this tag or generation.
 
     The full history is fetched only if the default page of recent entries is not conclusive.

@@ -28,7 +28,7 @@ from onevalue.common.errors import (
 RUN = "run"
 """The subcommand that starts a node. It shares the options of `twistd onevalue`, so Twisted parses them."""
 
-VERBS: dict[str, tuple[str, str, str]] = {
+SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     RUN: ("onevalue.run", "run", "start a node on this host"),
     "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
     "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
@@ -134,14 +134,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _dispatch(chosen: str, words: Sequence[str]) -> int:
-    if chosen not in VERBS:
+    if chosen not in SUBCOMMANDS:
         from onevalue.cli.suggestions import command_meant  # noqa: PLC0415  # only needed on errors
 
-        close = (f"onevalue {each}" for each in get_close_matches(chosen, VERBS, 1))
+        close = (f"onevalue {each}" for each in get_close_matches(chosen, SUBCOMMANDS, 1))
         line = command_meant(chosen) or next(close, None)
         meant = f" Did you mean `{line}`?" if line else ""
         return _fail(f"unknown command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
-    module, name, _ = VERBS[chosen]
+    module, name, _ = SUBCOMMANDS[chosen]
     try:
         found = getattr(import_module(module), name)
         status = int(found(words)) if chosen == RUN else _run_subcommand(chosen, found, words)
@@ -241,8 +241,8 @@ def _discard_output() -> None:
 
 
 def _subcommand_list() -> str:
-    width = max(map(len, VERBS)) + 2
-    return "".join(f"  {name:{width}}{what}\n" for name, (_, _, what) in VERBS.items())
+    width = max(map(len, SUBCOMMANDS)) + 2
+    return "".join(f"  {name:{width}}{what}\n" for name, (_, _, what) in SUBCOMMANDS.items())
 
 
 if __name__ == "__main__":

@@ -21,9 +21,9 @@ from onevalue.cli.subcommand import UsageError, json_text, shortened
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of
-from onevalue.client.subscription import Disconnected, Received, hear
+from onevalue.client.subscription import Disconnected, Received, subscribe
 from onevalue.common.errors import ClientError
-from onevalue.document.paths import differences, path_text, with_part_of
+from onevalue.document.paths import differences, path_text, with_key_from
 from onevalue.document.values import Value, is_same
 from onevalue.store.state import State
 
@@ -91,7 +91,7 @@ class LocalWrite:
         new = self.reading.state.newest
         old = None if self.before is None else self.before.newest
         for path in others_in(self.reading):
-            old = with_part_of(old, path, new)
+            old = with_key_from(old, path, new)
         return old, new
 
 
@@ -293,7 +293,7 @@ class WriteNotifier:
         return True
 
 
-def tell_own_writes(
+def run_for_own_writes(
     nodes: Nodes,
     program: Program,
     path: Path,
@@ -319,7 +319,7 @@ def tell_own_writes(
         suppress(EndedError),
         handling({**dict.fromkeys(stop_signals(), notifier.end), signal.SIGALRM: notifier.kill}),
     ):
-        for event in hear(nodes, follower, secrets.SystemRandom(), time.sleep):
+        for event in subscribe(nodes, follower, secrets.SystemRandom(), time.sleep):
             match event:
                 case Disconnected():
                     if event.refusal:

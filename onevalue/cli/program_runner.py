@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from onevalue.cli.exec_errors import why_failed, why_not_begun
+from onevalue.cli.exec_errors import why_failed, why_not_started
 from onevalue.client.responses import Reading
 from onevalue.common.escaping import escape_controls
 from onevalue.store.heartbeats import Progress
@@ -65,12 +65,12 @@ class Program:
         progress: records each run.
 
     Attributes:
-        told_to_end: whether `stop` was called.
+        is_stopping: whether `stop` was called.
     """
 
     def __init__(self, command: Sequence[str], environ: Mapping[str, str], progress: Progress | None = None) -> None:
         self.progress = progress or Progress(time.monotonic)
-        self.told_to_end = False
+        self.is_stopping = False
         self._command = list(command)
         self._environ = environ
         self._child: subprocess.Popen[bytes] | None = None
@@ -93,19 +93,19 @@ class Program:
                 start_new_session=True,  # a new process group, so that signals reach the whole run
             )
         except OSError as error:
-            return why_not_begun(self._command[0], error)
+            return why_not_started(self._command[0], error)
         self._child = child
-        if self.told_to_end:  # `stop` was called during startup
+        if self.is_stopping:  # `stop` was called during startup
             self._signal(signal.SIGTERM)
         child.communicate(text.encode() + b"\n")
-        while self.told_to_end and not self._killed and self._signal(0):  # other processes of the run remain
+        while self.is_stopping and not self._killed and self._signal(0):  # other processes of the run remain
             time.sleep(GROUP_POLL_INTERVAL_S)
         self._child = None
         return why_failed(self._command[0], child.returncode)
 
     def stop(self) -> None:
         """Send SIGTERM to all processes of the run. A signal handler may call this."""
-        self.told_to_end = True
+        self.is_stopping = True
         self._signal(signal.SIGTERM)
 
     def kill(self) -> None:

@@ -8,8 +8,8 @@ from typing import TextIO
 
 from onevalue.cli.assignment_checks import mistakes_in, reject_mistakes
 from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
-from onevalue.cli.flag_warnings import plain_flags, tell_missed
-from onevalue.cli.history import past
+from onevalue.cli.flag_warnings import plain_flags, warn_about_missed_flags
+from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.sources import STANDARD_INPUT
 from onevalue.cli.subcommand import (
@@ -24,7 +24,7 @@ from onevalue.cli.subcommand import (
 )
 from onevalue.cli.ttl import add_for_option
 from onevalue.cli.value_arguments import FILE_MARK, typed_value, whole_value
-from onevalue.cli.writing import Write, add_message_option, carry_out, confirm_rollout_end, replacement
+from onevalue.cli.writing import Write, add_message_option, confirm_rollout_end, replacement, send_and_report
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.common.errors import ClientError, RemoteProtocolError
@@ -132,13 +132,13 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     )
     if before is not None:
         confirm_rollout_end(write, before, err)
-    carry_out(write, before, nodes, out, err, as_json=options.json)
+    send_and_report(write, before, nodes, out, err, as_json=options.json)
     if before is not None:
-        missed = tell_missed(assignments, before.value, err)
+        missed = warn_about_missed_flags(assignments, before.value, err)
         others = [each for each in assignments if each not in missed]
-        new_parts = not out.isatty() or options.json  # a terminal already shows the diff
+        new_keys = not out.isatty() or options.json  # a terminal already shows the diff
         err.writelines(
-            f"onevalue: written, and {each}\n" for each in mistakes_in(others, before.value, new_parts=new_parts)
+            f"onevalue: written, and {each}\n" for each in mistakes_in(others, before.value, new_keys=new_keys)
         )
     return Exit.DONE
 
@@ -154,7 +154,7 @@ def _patch_write(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write
 def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
     """Return the write that restores an earlier value, and the current state."""
     before = nodes.whole()
-    write = replacement(past(nodes, wanted).value, before)
+    write = replacement(find_in_history(nodes, wanted).value, before)
     return replace(write, if_match=None) if force else write, before
 
 

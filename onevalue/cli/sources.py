@@ -36,11 +36,11 @@ def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err:
         value = parse_value(text, size_max)
     except NoJsonError as error:
         raise RemoteProtocolError(error.in_file(name)) from None
-    tell_lost_digits(text_of(text), name, err)
+    warn_about_lost_digits(text_of(text), name, err)
     return value
 
 
-def tell_lost_digits(text: str, name: str, err: TextIO | None) -> None:
+def warn_about_lost_digits(text: str, name: str, err: TextIO | None) -> None:
     """Warn about a number that loses digits when parsed, such as 1.10, which is probably an unquoted version."""
     if err is None:
         return

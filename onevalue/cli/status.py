@@ -14,7 +14,7 @@ from onevalue.cli.fleet import NAMED_MAX, SETTLE_TIME_S, FleetReport, fleet_of
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.subcommand import CELL_SHOWN_MAX, Exit, Subcommand, cell, json_text, pairs, shortened, utc
 from onevalue.cli.terminal import Style, ago, span, styled, write_json
-from onevalue.cli.ttl import lines_of
+from onevalue.cli.ttl import override_lines
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.document.paths import command_for, path_text
@@ -146,7 +146,7 @@ def _rollout(document: Document, fleet: FleetReport) -> dict[str, str]:
 
 
 def _temporary(temporary: Sequence[Document]) -> dict[str, str]:
-    lines = lines_of(temporary, time.time())
+    lines = override_lines(temporary, time.time())
     return _labelled("for now", lines)
 
 

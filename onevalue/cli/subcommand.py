@@ -20,7 +20,7 @@ from onevalue.client.failover import TAG
 from onevalue.common.escaping import ellipsized, escape_controls
 from onevalue.common.limits import ACK_WORDS, ACKS_MAX
 from onevalue.common.option_text import SECONDS, in_units
-from onevalue.document.paths import PartError, Path, path_of
+from onevalue.document.paths import Path, PathError, path_of
 
 _Number = TypeVar("_Number", int, float)
 
@@ -200,7 +200,7 @@ def key_path(text: str) -> Path:
     text = text if text.startswith(".") else f".{text}"
     try:
         return path_of(text)
-    except PartError as error:
+    except PathError as error:
         dotted = IN_BRACKETS.sub(r".\1", text)
         hint = f"{text!r}: use dots: {dotted.replace('..', '.')}"
         raise ArgumentTypeError(str(error) if dotted == text else hint) from None

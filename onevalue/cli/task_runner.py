@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TextIO
 
-from onevalue.cli.exec_errors import NOT_FOUND, missing_env_interpreter, why_not_begun
+from onevalue.cli.exec_errors import NOT_FOUND, missing_env_interpreter, why_not_started
 from onevalue.cli.process_tree import TERMINATING, USER_DEFINED, ProcessTree, signals
 from onevalue.cli.program_runner import EndedError, handling, not_ignored
 from onevalue.client.nodes import Nodes
@@ -134,7 +134,7 @@ class TaskRunner:
         try:
             tree = ProcessTree(self._command)
         except OSError as error:
-            self._print(why_not_begun(self._command[0], error))
+            self._print(why_not_started(self._command[0], error))
             return NOT_FOUND if isinstance(error, FileNotFoundError) else CANNOT_RUN
         self._tree = tree
         for number in self._received:  # received while the command was starting

@@ -31,7 +31,7 @@ def add_for_option(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def lines_of(temporary: Sequence[Document], now: float) -> list[str]:
+def override_lines(temporary: Sequence[Document], now: float) -> list[str]:
     """Return a line per temporary override."""
     lines = []
     for each in temporary:

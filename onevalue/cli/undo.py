@@ -8,7 +8,7 @@ from functools import partial
 from typing import TextIO
 
 from onevalue.cli.changes import brief, credit, diff
-from onevalue.cli.history import entries_in, past
+from onevalue.cli.history import entries_in, find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.prompts import ask
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, json_text, tag_or_generation, utc
@@ -16,8 +16,8 @@ from onevalue.cli.ttl import timer_lines
 from onevalue.cli.writing import (
     Write,
     add_message_option,
-    carry_out_confirmed,
     replacement,
+    send_confirmed,
     warn_of_rollout,
 )
 from onevalue.client.nodes import Nodes
@@ -58,7 +58,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     nodes = nodes_of(options, writes=True)
     wanted = options.tag
     if wanted is not None and wanted.isdigit():
-        wanted = past(nodes, wanted).tag
+        wanted = find_in_history(nodes, wanted).tag
     proposal = _proposal(nodes, wanted)
     current, undone = reading_of(proposal.get("current")), reading_of(proposal.get("undoes"))
     # The newest change in a merged state has no tag: the state's tag means everything that the other side brought.
@@ -82,7 +82,7 @@ def undo(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         _confirm(again, err)
     try:
         rebase = partial(_rebased, nodes, proposal)
-        carry_out_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
+        send_confirmed(write, current, rebase, nodes, out, err, as_json=options.json)
     except ConditionFailedError as error:
         why = f"someone else has just written, so nothing was undone. Try again: {again}"
         raise ConditionFailedError(why, error.status, error.document) from None

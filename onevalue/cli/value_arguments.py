@@ -7,12 +7,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TextIO
 
-from onevalue.cli.sources import STANDARD_INPUT, tell_lost_digits, value_from
+from onevalue.cli.sources import STANDARD_INPUT, value_from, warn_about_lost_digits
 from onevalue.cli.subcommand import UsageError, path_in, printable, shortened
 from onevalue.common.errors import NoJsonError, RemoteProtocolError
 from onevalue.common.option_text import variable_in
 from onevalue.document.non_json_literals import SPELLINGS, meanings
-from onevalue.document.values import AS_TEXT, VALUE_SIZE_MAX, Value, parse_value
+from onevalue.document.values import USE_STRING, VALUE_SIZE_MAX, Value, parse_value
 
 FILE_MARK = "@"
 """Prefix of a file name, as in curl. JSON never starts with it."""
@@ -56,7 +56,7 @@ def typed_value(text: str, argument: Callable[[str], str] = str, also: str = "",
     except RemoteProtocolError as error:
         raise UsageError(error) from None
     if isinstance(value, dict | list):
-        tell_lost_digits(text, "the value", err)
+        warn_about_lost_digits(text, "the value", err)
     return value
 
 
@@ -109,7 +109,7 @@ def _remedy(text: str, error: NoJsonError, argument: Callable[[str], str], also:
         repaired = _repaired(word)
         right = f"\nDid you mean {argument(repaired)}" if repaired else ""
         return f"{error.in_file('the value')}{right}"
-    if error.what.endswith(AS_TEXT):
+    if error.what.endswith(USE_STRING):
         return f"{shown}: {error.what}: {argument(json.dumps(word))}"
     if _is_file(word):
         return f"{shown} is not valid JSON. To write this file's contents: {argument(FILE_MARK + word)}"

@@ -19,7 +19,7 @@ from onevalue.cli.changes import changes_by, entry
 from onevalue.cli.exec_errors import why_missing
 from onevalue.cli.heartbeat import Heartbeat
 from onevalue.cli.nodes import add_node_options, nodes_of
-from onevalue.cli.own_writes import tell_own_writes
+from onevalue.cli.own_writes import run_for_own_writes
 from onevalue.cli.program_runner import (
     ENVIRONMENT_VALUE_MAX,
     STOP_TIME_MAX_S,
@@ -35,7 +35,7 @@ from onevalue.cli.terminal import indented
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
-from onevalue.client.subscription import AFTER_FILES, EVENTS, Disconnected, Received, hear
+from onevalue.client.subscription import AFTER_FILES, EVENTS, Disconnected, Received, subscribe
 from onevalue.common.errors import UnreachableError
 from onevalue.common.types import Rng
 from onevalue.store.heartbeats import STUCK_AFTER_S, Progress
@@ -121,7 +121,9 @@ def watch(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         heartbeat = Heartbeat(nodes, options.command[0], progress)
         if options.own_writes is not None:
             program = Program(options.command, inherited(), progress)
-            tell_own_writes(nodes, program, options.own_writes, log, heartbeat.connected, all_writes=options.all_writes)
+            run_for_own_writes(
+                nodes, program, options.own_writes, log, heartbeat.connected, all_writes=options.all_writes
+            )
         else:
             reports = Reports(nodes)
             runner = Runner(
@@ -220,7 +222,7 @@ def states(
     behind: Reading | None = None
     refusals = 0
     lost = was_connected = False
-    for event in hear(nodes, follower, rng, sleep, path):
+    for event in subscribe(nodes, follower, rng, sleep, path):
         match event:
             case Received():
                 refusals = 0
@@ -368,7 +370,7 @@ class Runner:
             self._done = reading.state if why is None else None
             if why is not None:
                 self._log(f"{why} (state {reading.tag})")
-            if not self._program.told_to_end:
+            if not self._program.is_stopping:
                 self._report(reading, why)
 
     def run(self, reading: Reading) -> str | None:

@@ -13,8 +13,8 @@ from typing import TextIO
 
 from onevalue.cli.changes import brief, changes
 from onevalue.cli.conflicts import check_overwritten
-from onevalue.cli.flag_warnings import tell_cautions
-from onevalue.cli.fleet import ANSWERS_TIME_S, FleetReport, fleet_of, print_problems
+from onevalue.cli.flag_warnings import warn_about_flags
+from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, FleetReport, fleet_of, print_problems
 from onevalue.cli.prompts import ask
 from onevalue.cli.subcommand import CommandError, printable
 from onevalue.cli.terminal import span, write_json
@@ -143,7 +143,7 @@ def replacement(value: Value, current: Reading, message: str | None = None, *, f
     return Write(value, value, if_match=current.tag, message=message, force=force)
 
 
-def carry_out(
+def send_and_report(
     write: Write, before: Reading | None, nodes: Nodes, out: TextIO, err: TextIO, *, as_json: bool = False
 ) -> None:
     """Send a write, and print the new state: its tag, or a summary on a terminal.
@@ -154,7 +154,7 @@ def carry_out(
     try:
         written = write.send(nodes)
     except UnconfirmedError as error:  # the write was still applied
-        tell_cautions(write.makes, "written", err, before=old)
+        warn_about_flags(write.makes, "written", err, before=old)
         raise UnconfirmedError(f"{error}{_problems_suffix(nodes)}", error.status, error.document) from None
     depends_on_state = before is not None and (write.method == "PATCH" or write.if_match is not None)
     waits = (out.isatty() and not as_json) or depends_on_state or _may_be_partitioned(written)
@@ -175,10 +175,10 @@ def carry_out(
         err.write(f"onevalue: written, and superseded by {newer}\n")
     if notice:
         err.write(f"onevalue: {notice}\n")
-    tell_cautions(written.value, "written", err, written.document, old)
+    warn_about_flags(written.value, "written", err, written.document, old)
 
 
-def carry_out_confirmed(
+def send_confirmed(
     write: Write,
     base: Reading,
     rebase: Callable[[Write, Reading, ConditionFailedError], tuple[Write, Reading] | None],
@@ -191,11 +191,11 @@ def carry_out_confirmed(
     """Send a write that the user confirmed against `base`, retrying if other writes intervene.
 
     `rebase` returns the equivalent write for a newer state, and that state, or None. A retry happens only if it makes
-    exactly the confirmed change. Raises the errors of `carry_out`.
+    exactly the confirmed change. Raises the errors of `send_and_report`.
     """
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         try:
-            return carry_out(write, base, nodes, out, err, as_json=as_json)
+            return send_and_report(write, base, nodes, out, err, as_json=as_json)
         except ConditionFailedError as error:
             retry = rebase(write, base, error) if attempts_left else None
             if retry is None or _effect(write, base) != _effect(*retry):
@@ -238,7 +238,7 @@ def _may_be_partitioned(written: Reading) -> bool:
 def _problems_suffix(nodes: Nodes) -> str:
     """Return the fleet's problems as a suffix such as " (n2 is down)", or ""."""
     with suppress(ClientError, RemoteProtocolError):
-        if problems := fleet_of(nodes, ANSWERS_TIME_S).problems:
+        if problems := fleet_of(nodes, QUICK_SETTLE_TIME_S).problems:
             return f" ({'; '.join(problem.text for problem in problems)})"
     return ""
 

@@ -33,7 +33,7 @@ from twisted.web.iweb import IPolicyForHTTPS, IResponse
 
 from onevalue.client import failover
 from onevalue.client.failover import Lost, NotSent, Outcome, Plan, Request
-from onevalue.client.responses import ANSWER_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
+from onevalue.client.responses import RESPONSE_SIZE_MAX, HostIdentity, Reading, Response, reading, refusal
 from onevalue.client.watched_value import Watched
 from onevalue.client.write_request import plan_write
 from onevalue.common.deferreds import InFlight
@@ -184,7 +184,7 @@ class Client:
         try:
             response = await self._send(url, request, time_s)
             left_s = max(0.0, deadline - self._reactor.seconds())
-            content = await read_body(response, ANSWER_SIZE_MAX).addTimeout(left_s, self._reactor)
+            content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(left_s, self._reactor)
         except (ConnectError, DNSLookupError) as error:
             return NotSent(str(error))
         except ConnectingCancelledError:
@@ -214,7 +214,7 @@ class Client:
     async def _open_stream(self, url: str, headers: Mapping[str, str]) -> IResponse:
         response = await self._send(url, Request("GET", "/v1/watch", headers=headers), self._timeout_s)
         if response.code != 200:
-            content = await read_body(response, ANSWER_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
+            content = await read_body(response, RESPONSE_SIZE_MAX).addTimeout(self._timeout_s, self._reactor)
             raise refusal(Response(response.code, None, content))
         return response
 

@@ -20,7 +20,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from onevalue.client.failover import Lost, NotSent, Outcome, Request
-from onevalue.client.responses import ANSWER_SIZE_MAX, Response
+from onevalue.client.responses import RESPONSE_SIZE_MAX, Response
 from onevalue.common.text_files import certificates_in
 
 CHUNK_SIZE = 65536
@@ -58,9 +58,9 @@ def exchange(url: str, request: Request, timeout_s: float, ca_file: str | None =
     with sock:
         try:
             response = send_request(sock, deadline, url, request)
-            body = response.read(ANSWER_SIZE_MAX + 1)
-            if len(body) > ANSWER_SIZE_MAX:
-                return Lost(f"the response exceeds {ANSWER_SIZE_MAX} bytes")
+            body = response.read(RESPONSE_SIZE_MAX + 1)
+            if len(body) > RESPONSE_SIZE_MAX:
+                return Lost(f"the response exceeds {RESPONSE_SIZE_MAX} bytes")
             if response.length:  # truncated body, which http.client does not report
                 return Lost(TRUNCATED)
             return Response(response.status, response.getheader("ETag"), body)

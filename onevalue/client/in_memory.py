@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator
 
 from onevalue.client.event_stream import StateFollower
 from onevalue.client.responses import Reading
-from onevalue.client.subscription import Disconnected, Received, Streams, hear
+from onevalue.client.subscription import Disconnected, Received, Streams, subscribe
 from onevalue.common.errors import UnreachableError
 from onevalue.common.signals import Signal
 from onevalue.document.values import Value
@@ -150,7 +150,7 @@ class Watched:
 
     def _follow(self) -> None:
         failures, is_streaming = 0, False
-        for event in hear(self._nodes, StateFollower(), secrets.SystemRandom(), self._stopping.wait):
+        for event in subscribe(self._nodes, StateFollower(), secrets.SystemRandom(), self._stopping.wait):
             if self._stopping.is_set():
                 return
             match event:

@@ -19,7 +19,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import GENERATION_MAX, State
 
-ANSWER_SIZE_MAX = 32 * 1024 * 1024
+RESPONSE_SIZE_MAX = 32 * 1024 * 1024
 """Maximum size of a response, in bytes. A very large member list or a long history needs this much."""
 
 TAG_LENGTH_MAX = 64

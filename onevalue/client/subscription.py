@@ -49,7 +49,7 @@ class Disconnected:
     refusal: ClientError | None = None
 
 
-def hear(
+def subscribe(
     nodes: Streams, follower: StateFollower, rng: Rng, sleep: Callable[[float], object], path: str = EVENTS
 ) -> Iterator[Received | Disconnected]:
     """Yield events from the nodes indefinitely.

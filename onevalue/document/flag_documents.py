@@ -17,7 +17,7 @@ from onevalue.document.values import Value
 
 WARNINGS_MAX = 10
 
-FIELDS: Mapping[str, tuple[type, ...]] = {
+FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
     "state": (str,),
     "variants": (dict,),
     "defaultVariant": (str, bool),
@@ -149,15 +149,15 @@ def _faults_of_metadata(metadata: Value) -> Iterator[str]:
 
 def _misspelt(flag: Mapping[str, Value]) -> dict[str, str]:
     """Map each missing field of a flag to the field that is probably its misspelling."""
-    others = [name for name in flag if name not in FIELDS]
-    lacking = [name for name in FIELDS if name not in flag] if others else []
+    others = [name for name in flag if name not in FLAG_FIELDS]
+    lacking = [name for name in FLAG_FIELDS if name not in flag] if others else []
     found: dict[str, str] = {}
     for wrong in others:
         for name in lacking:
             few_letters_differ = (
                 len(set(wrong.lower()) ^ set(name.lower())) <= CHARACTERS_DIFFERENT_MAX
             )  # cheap prefilter
-            if few_letters_differ and isinstance(flag[wrong], FIELDS[name]) and _is_close(wrong, name):
+            if few_letters_differ and isinstance(flag[wrong], FLAG_FIELDS[name]) and _is_close(wrong, name):
                 found.setdefault(name, wrong)
     return found
 

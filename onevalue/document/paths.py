@@ -25,7 +25,7 @@ _STEP = re.compile(r'\.(?:([^\s."=\[\]]+)|("(?:[^"\\]|\\.)*"))')
 _INDEX = re.compile(r"0|[1-9][0-9]{0,8}")
 
 
-class PartError(OneValueError):
+class PathError(OneValueError):
     """A key does not exist, or a path or pointer is malformed."""
 
 
@@ -53,10 +53,10 @@ def take_path(text: str) -> tuple[Path, str]:
 
 
 def path_of(text: str) -> Path:
-    """Parse a dotted path such as `.flags.checkout`. Raise PartError if it is malformed."""
+    """Parse a dotted path such as `.flags.checkout`. Raise PathError if it is malformed."""
     path, rest = take_path(text)
     if rest or not text.startswith("."):
-        raise PartError(f'invalid path {text!r}. Use .flags.checkout, and quote names with dots: .flags."a.b"')
+        raise PathError(f'invalid path {text!r}. Use .flags.checkout, and quote names with dots: .flags."a.b"')
     return path
 
 
@@ -76,10 +76,10 @@ def path_of_pointer(text: str) -> Path:
     """Parse a JSON pointer (RFC 6901): `/a~1b` is the field `a/b`, and the empty string is the whole value.
 
     Raises:
-        PartError: the pointer is malformed.
+        PathError: the pointer is malformed.
     """
     if (text and not text.startswith("/")) or re.search("~(?![01])", text):
-        raise PartError(f"invalid JSON pointer {text!r}. Use a form such as /flags/checkout")
+        raise PathError(f"invalid JSON pointer {text!r}. Use a form such as /flags/checkout")
     return tuple(name.replace("~1", "/").replace("~0", "~") for name in text.split("/")[1:])
 
 
@@ -96,26 +96,26 @@ def find(value: Value, path: Path, default: Any = ABSENT) -> Any:
     return value
 
 
-def part_of(value: Value, path: Path) -> Value:
-    """Return the value at `path`. If there is none, raise PartError naming the first missing key."""
+def value_at_path(value: Value, path: Path) -> Value:
+    """Return the value at `path`. If there is none, raise PathError naming the first missing key."""
     found: Value = find(value, path)
     if found is ABSENT:
         end = next(end for end in range(1, len(path) + 1) if find(value, path[:end]) is ABSENT)
-        raise PartError(f"the value has no {path_text(path[:end])}")
+        raise PathError(f"the value has no {path_text(path[:end])}")
     return found
 
 
-def with_part(value: Value, path: Path, item: Value) -> Value:
+def with_key(value: Value, path: Path, item: Value) -> Value:
     """Return a copy of `value` with `item` at `path`, which may be a new field of an existing object.
 
     Raises:
-        PartError: the parent or the list index does not exist.
+        PathError: the parent or the list index does not exist.
     """
     if not path:
         return item
     name, rest = path[0], path[1:]
     if rest or not isinstance(value, dict):
-        item = with_part(part_of(value, (name,)), rest, item)
+        item = with_key(value_at_path(value, (name,)), rest, item)
     match value:
         case dict():
             return {**value, name: item}
@@ -125,22 +125,22 @@ def with_part(value: Value, path: Path, item: Value) -> Value:
             raise AssertionError("part_of raises for scalars")
 
 
-def with_part_of(value: Value, path: Path, other: Value) -> Value:
+def with_key_from(value: Value, path: Path, other: Value) -> Value:
     """Return a copy of `value` with the key at `path` taken from `other`, or removed if `other` lacks it."""
     item: Value = find(other, path)
     if item is ABSENT:
         return patched(value, patch_at(path, None))
     if not path:
         return item
-    parent = value if isinstance(find(value, path[:-1]), dict) else with_part_of(value, path[:-1], other)
-    return with_part(parent, path, item)
+    parent = value if isinstance(find(value, path[:-1]), dict) else with_key_from(value, path[:-1], other)
+    return with_key(parent, path, item)
 
 
 def with_json(value: Value, path: Path, text: bytes) -> Value:
     """Return a copy of `value` with the JSON `text` at `path`. Empty text removes the key."""
     if not text:
         return patched(value, patch_at(path, None)) if path else value
-    return with_part_of(value, path, patch_at(path, json.loads(text)))
+    return with_key_from(value, path, patch_at(path, json.loads(text)))
 
 
 def patch_at(path: Path, value: Value) -> Value:

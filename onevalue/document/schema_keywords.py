@@ -60,7 +60,7 @@ _TYPES_ELSEWHERE: Final = {
 }
 
 
-def idle_words(schema: object) -> list[str]:
+def unknown_keywords(schema: object) -> list[str]:
     """Return a warning for each unknown keyword in a schema, up to WARNINGS_MAX."""
     if not isinstance(schema, dict):
         return []
@@ -94,7 +94,7 @@ def _suggestion(name: str) -> str:
     return f"Use {lower[close[0]]}" if close else f"If it is an annotation, name it {_EXTENSION}{name}"
 
 
-def no_type(given: object) -> str:
+def explain_invalid_type(given: object) -> str:
     """Explain an invalid value of "type", with a suggestion."""
     names = given if isinstance(given, list) else [given]
     wrong = next((each for each in names if each not in _TYPES), None)

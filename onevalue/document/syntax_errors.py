@@ -123,12 +123,12 @@ _PUNCTUATION = (
 """Missing or extra punctuation between valid tokens."""
 
 
-def no_json(text: str, error: json.JSONDecodeError) -> NoJsonError:
+def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
     """Turn an error of Python's parser into a descriptive one."""
     return _located(text, *_mistake(text, error))
 
 
-def unfit(text: str, what: str, *, token: str = "", name: str = "") -> NoJsonError:
+def rejected_token(text: str, what: str, *, token: str = "", name: str = "") -> NoJsonError:
     """Return a located error for a rejected token, such as NaN, or for a duplicate key."""
     places = (at for at, each in _repeated_names(text) if each == name)
     if token:

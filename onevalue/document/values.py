@@ -38,7 +38,7 @@ VALUE_DEPTH_MAX = 64
 NAME_SHOWN_MAX = 40
 """Characters of a key to quote in an error."""
 
-AS_TEXT = "write it as a string"
+USE_STRING = "write it as a string"
 """Advice for a number that many programs would misread."""
 
 _INTEGER_LENGTH_MAX = 20  # digits and sign of 64 bits
@@ -126,8 +126,8 @@ def _decoded(text: str) -> Value:
         from onevalue.document import syntax_errors  # noqa: PLC0415  # `onevalue get` must start quickly
 
         if isinstance(error, json.JSONDecodeError):
-            raise syntax_errors.no_json(text, error) from None
-        raise syntax_errors.unfit(text, error.what, token=error.token, name=error.name) from None
+            raise syntax_errors.syntax_error(text, error) from None
+        raise syntax_errors.rejected_token(text, error.what, token=error.token, name=error.name) from None
     return found
 
 
@@ -194,14 +194,14 @@ def _object(pairs: list[tuple[str, Value]]) -> dict[str, Value]:
 def _integer(text: str) -> int:
     number = int(text) if len(text) <= _INTEGER_LENGTH_MAX else VALUE_MAX + 1
     if not VALUE_MIN <= number <= VALUE_MAX:
-        raise _AmbiguousError(f"an integer must be from {VALUE_MIN} to {VALUE_MAX}; {AS_TEXT}", token=text)
+        raise _AmbiguousError(f"an integer must be from {VALUE_MIN} to {VALUE_MAX}; {USE_STRING}", token=text)
     return number
 
 
 def _float(text: str) -> float:
     number = float(text)
     if not isfinite(number):
-        raise _AmbiguousError(f"a number is too large for a 64-bit float; {AS_TEXT}", token=text)
+        raise _AmbiguousError(f"a number is too large for a 64-bit float; {USE_STRING}", token=text)
     return number
 
 

@@ -21,7 +21,7 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
-from onevalue.node.copy_paths import check_folder, check_path
+from onevalue.node.copy_paths import check_directory, check_path
 from onevalue.node.http_endpoint import everywhere, read_http
 from onevalue.node.option import (
     Option,
@@ -30,9 +30,9 @@ from onevalue.node.option import (
     cluster_label,
     file_of,
     file_unless_none,
-    first_value,
     gossip_setting,
     host_name,
+    initial_value,
     join_address,
     member_tag,
     node_name,
@@ -201,12 +201,14 @@ class NodeConfig:
         words="the system's CAs",
     )
     host_names: tuple[str, ...] = option_list(
-        "--host-names NAME: additional names of this host, comma-separated, for"\n        " [browsers](access.md#host-names-and-cors)",
+        "--host-names NAME: additional names of this host, comma-separated, for"
+        " [browsers](access.md#host-names-and-cors)",
         host_name,
         HOST_NAMES_MAX,
     )
     cors_origins: tuple[str, ...] = option_list(
-        "--cors-origin ORIGIN: a website whose pages may read the value, such as `https://shop.example`; may be"\n        " repeated",
+        "--cors-origin ORIGIN: a website whose pages may read the value, such as `https://shop.example`; may be"
+        " repeated",
         web_origin,
         HOST_NAMES_MAX,
     )
@@ -227,8 +229,8 @@ class NodeConfig:
     # The value
     initial: Value = option(
         "--initial VALUE: the value before the first write, as JSON. Use the same on all nodes",
-        first_value,
-        first_value("42"),
+        initial_value,
+        initial_value("42"),
         is_json=True,
     )
     value_size_max: int = option(
@@ -252,7 +254,7 @@ class NodeConfig:
     value_dir: Path | None = option(
         "--value-dir DIR: a directory with a file for each top-level key of the value, laid out like a mounted"
         " ConfigMap ([value-file.md](value-file.md#configmap-style-directory))",
-        check_folder,
+        check_directory,
         None,
         feature="files",
     )

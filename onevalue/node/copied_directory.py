@@ -41,11 +41,11 @@ _LOG = Logger(namespace="onevalue")
 def identity_of(config: NodeConfig) -> DirectoryIdentity:
     """Return the identity that a node records in its data directory."""
     return DirectoryIdentity(
-        config.name, machine_mark(MACHINE_ID), config.cluster_name, config.label.decode(errors="replace")
+        config.name, machine_fingerprint(MACHINE_ID), config.cluster_name, config.label.decode(errors="replace")
     )
 
 
-def machine_mark(file: Path) -> str:
+def machine_fingerprint(file: Path) -> str:
     """Return a fingerprint of this machine, or "" if it has no id, as in many containers.
 
     It is a keyed hash, because machine-id(5) requires the id to be kept confidential.

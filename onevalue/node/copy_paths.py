@@ -19,7 +19,7 @@ def check_path(text: str) -> Path:
     """
     with _explaining_os_errors():
         path = _absolute_path(text)
-        target = end_of_link(path)
+        target = resolve_link(path)
         if _is_directory(target):
             raise ValueError("is a directory. Specify a file")
         if not _is_directory(target.parent):
@@ -29,7 +29,7 @@ def check_path(text: str) -> Path:
     return path
 
 
-def check_folder(text: str) -> Path:
+def check_directory(text: str) -> Path:
     """Like `check_path`, for a directory."""
     with _explaining_os_errors():
         path = _absolute_path(text)
@@ -38,7 +38,7 @@ def check_folder(text: str) -> Path:
     return path
 
 
-def end_of_link(path: Path) -> Path:
+def resolve_link(path: Path) -> Path:
     """Resolve `path` if it is a symlink, and otherwise return it unchanged."""
     return Path(os.path.realpath(path)) if path.is_symlink() else path
 

@@ -308,7 +308,7 @@ def cluster_label(text: str) -> bytes:
     return found
 
 
-def first_value(text: str) -> Value:
+def initial_value(text: str) -> Value:
     """Parse the initial value."""
     try:
         return parse_value(text.encode("utf-8", "surrogateescape"), VALUE_SIZE_MAX)

@@ -58,7 +58,7 @@ class NotifySocket:
         return True
 
 
-def take_manager(environ: MutableMapping[str, str], pid: int | None = None) -> NotifySocket | None:
+def take_notify_socket(environ: MutableMapping[str, str], pid: int | None = None) -> NotifySocket | None:
     """Return the notification socket from the environment, or None, and remove its variables.
 
     That keeps child processes from notifying on the node's behalf. A watchdog for another process (WATCHDOG_PID) is

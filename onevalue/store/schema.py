@@ -100,10 +100,10 @@ class Schema:
         self._parts: ValidatorMap | dict[str, Validator] = {}
         with suppress(jsonschema_rs.ValidationError):  # a reference may lead to what has moved
             self._parts = jsonschema_rs.validator_map_for(_without_lists_of_faults(document), **settings)
-        from onevalue.document.schema_keywords import idle_words  # noqa: PLC0415  # few nodes have a schema
+        from onevalue.document.schema_keywords import unknown_keywords  # noqa: PLC0415  # few nodes have a schema
 
         self.warnings = [
-            f"{path or 'the schema'}: {ellipsized(each, FAULT_LENGTH_MAX)}" for each in idle_words(document)
+            f"{path or 'the schema'}: {ellipsized(each, FAULT_LENGTH_MAX)}" for each in unknown_keywords(document)
         ]
         title = document.get("title") if isinstance(document, dict) else None
         self.facts = {"path": path, "title": title if isinstance(title, str) else None, "hash": tag_of(text)}
@@ -215,9 +215,9 @@ def _fault_of_schema(error: "ValidationError") -> str:
     """Return why the library does not take a schema, to continue a sentence that begins with the path."""
     path = tuple(map(str, error.instance_path))
     if path[-1:] == ("type",) and error.kind.name == "anyOf":
-        from onevalue.document.schema_keywords import no_type  # noqa: PLC0415  # few schemas are wrong
+        from onevalue.document.schema_keywords import explain_invalid_type  # noqa: PLC0415  # few schemas are wrong
 
-        return f"is no JSON Schema: {path_text(path)}: {no_type(error.instance)}"
+        return f"is no JSON Schema: {path_text(path)}: {explain_invalid_type(error.instance)}"
     if error.message.startswith("Unknown meta-schema"):
         draft = ellipsized(error.message.partition(": ")[2].partition(". Custom")[0], FAULT_LENGTH_MAX)
         return f"is of a draft that nodes do not know, by its $schema: {draft}. {_DRAFT}"

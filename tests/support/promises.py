@@ -61,7 +61,7 @@ def difference(recorded: set[str], today: set[str]) -> str:
 
 def commands() -> Iterator[str]:
     """Yield the verbs of the command with their options and arguments, and the exit statuses."""
-    for verb, (module, name, _) in main.VERBS.items():
+    for verb, (module, name, _) in main.SUBCOMMANDS.items():
         yield f"onevalue {verb}"
         if verb != main.RUN:
             parser = main._parser(verb, getattr(import_module(module), name))

@@ -30,8 +30,8 @@ class GoneTests(SynchronousTestCase):
         """Miss the command, and the flag of another."""
         before = {*promises.commands()}
         bare = Subcommand(lambda _: None, cluster.members)
-        with patch.dict(main.VERBS), patch.object(cluster, "MEMBERS", bare):
-            del main.VERBS["undo"]
+        with patch.dict(main.SUBCOMMANDS), patch.object(cluster, "MEMBERS", bare):
+            del main.SUBCOMMANDS["undo"]
             gone = self.gone(before, {*promises.commands()})
         assert {"onevalue undo", "onevalue members --json"} <= gone
         assert "onevalue members" not in gone

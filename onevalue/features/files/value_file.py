@@ -25,7 +25,7 @@ from onevalue.common.deferreds import Waiters
 from onevalue.common.logs import reason
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
-from onevalue.node.copy_paths import end_of_link
+from onevalue.node.copy_paths import resolve_link
 from onevalue.store.journal.storage import daemon_thread_pool
 from onevalue.store.state import State
 from onevalue.store.store import Store
@@ -287,7 +287,7 @@ def replace_text(path: Path, text: bytes) -> None:
         OSError: the system refused. The old file is as it was.
     """
     old = status_of(path)  # first: the system refuses links that another user has put into a folder such as /tmp
-    place = end_of_link(path)
+    place = resolve_link(path)
     new = place.with_name(f".{place.name}.new")
     try:
         new.unlink(missing_ok=True)

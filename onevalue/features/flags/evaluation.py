@@ -18,7 +18,7 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, ParseError
 from openfeature.flag_evaluation import FlagResolutionDetails
 
-from onevalue.document.flag_documents import MEMBERS, faults_of, flags_by_name
+from onevalue.document.flag_documents import FLAG_FIELDS, faults_of, flags_by_name
 from onevalue.document.flag_rules import Rules
 from onevalue.document.values import Value
 
@@ -39,7 +39,7 @@ ERROR_CODES = {ErrorCode.PARSE_ERROR, ErrorCode.INVALID_CONTEXT, ErrorCode.FLAG_
 # Otherwise the library logs to stderr whenever a rule needs an attribute that the client omitted.
 logging.getLogger("openfeature.contrib").addHandler(logging.NullHandler())
 
-KNOWN = (*MEMBERS, "default_variant")
+KNOWN = (*FLAG_FIELDS, "default_variant")
 """The fields of a flag that the library accepts, including its own alias. It rejects a flag with any other."""
 
 Response = tuple[int, bytes]

@@ -10,7 +10,7 @@ from typing import TextIO
 from onevalue.cli.assignment_checks import mistakes_in, reject_mistakes
 from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
 from onevalue.cli.changes import credit
-from onevalue.cli.flag_warnings import tell_cautions, tell_missed
+from onevalue.cli.flag_warnings import warn_about_flags, warn_about_missed_flags
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, seconds
@@ -107,14 +107,14 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise type(error)(_suggest_rollout(str(error))) from None
     rolling = RunningRollout.prepare(nodes, before, new, options, err)
     warnings = io.StringIO()
-    tell_cautions(rolling.new, "rolling out", warnings, before=before.value)
-    missed = tell_missed(assignments, before.value, warnings)
+    warn_about_flags(rolling.new, "rolling out", warnings, before=before.value)
+    missed = warn_about_missed_flags(assignments, before.value, warnings)
     others = [each for each in assignments if each not in missed]
     warnings.writelines(
-        f"onevalue: rolling out, and {each}\n" for each in mistakes_in(others, before.value, new_parts=False)
+        f"onevalue: rolling out, and {each}\n" for each in mistakes_in(others, before.value, new_keys=False)
     )
     err.write(_suggest_rollout(warnings.getvalue()))
-    return rolling.carry_out()
+    return rolling.run()
 
 
 def roll_back(nodes: Nodes, message: str | None) -> None:

@@ -131,7 +131,7 @@ def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
     return {name for name, tags in hosts.items() if (tags.get(key) == tag if is_tag else name == text)}
 
 
-def without_era(tag: str) -> tuple[int, str]:
+def without_epoch(tag: str) -> tuple[int, str]:
     """Return a tag's write count and value hash, without its epoch.
 
     Both survive when a strict cluster starts a new epoch after a voter loses its disk. States that differ only in the
@@ -154,7 +154,7 @@ class _Goal:
     def is_held(self, status: HostStatus) -> bool:
         if self.rollout_id:
             return status.rollout == self.rollout_id
-        return without_era(status.tag) == without_era(self.tag)
+        return without_epoch(status.tag) == without_epoch(self.tag)
 
     def works(self, status: HostStatus) -> bool | None:
         if self.rollout_id:

@@ -12,8 +12,8 @@ from difflib import get_close_matches
 from typing import Any, TextIO
 
 from onevalue.cli.changes import changes, credit
-from onevalue.cli.exec_errors import why_failed, why_missing, why_not_begun
-from onevalue.cli.fleet import ANSWERS_TIME_S, fleet_of
+from onevalue.cli.exec_errors import why_failed, why_missing, why_not_started
+from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.program_runner import handling, inherited
 from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable
 from onevalue.cli.terminal import span, write_json
@@ -111,7 +111,7 @@ class RunningRollout:
         present = [each for each in members_of(nodes) if "http" in each["tags"] and each["status"] != "left"]
         members = {each["name"]: each["tags"] for each in present}
         names, up = list(members), sum(each["status"] != "failed" for each in present)
-        expected = fleet_of(nodes, ANSWERS_TIME_S).expected
+        expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
         if 2 * up <= expected and present:
             raise CommandError(
                 f"{expected - up} of {expected} hosts are down or unreachable. A rollout could overwrite changes made"
@@ -146,7 +146,7 @@ class RunningRollout:
         writes = (WritesById if has_ids else WritesByTag)(nodes, before, new, force=options.force)
         return cls(nodes, new, hosts, stages, reporting, writes, options, err)
 
-    def carry_out(self) -> int:
+    def run(self) -> int:
         """Run the plan. On any error or signal, roll back everything that was or may yet be written."""
 
         def end(*_: object) -> None:
@@ -226,7 +226,7 @@ class RunningRollout:
         except subprocess.TimeoutExpired:
             return f"{name} timed out after {span(time_max_s)}"
         except OSError as error:
-            return why_not_begun(name, error)
+            return why_not_started(name, error)
         return why_failed(name, ended.returncode)
 
     def _wait(self, seconds: float) -> None:

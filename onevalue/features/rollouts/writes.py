@@ -21,7 +21,7 @@ from onevalue.common.errors import (
 )
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, canonical
-from onevalue.features.rollouts.plan import without_era
+from onevalue.features.rollouts.plan import without_epoch
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 
@@ -169,4 +169,4 @@ class WritesByTag:
 
 def _is_same_write(state: State, other: State) -> bool:
     """Return whether two states come from the same write, possibly in different epochs."""
-    return without_era(state.tag) == without_era(other.tag)
+    return without_epoch(state.tag) == without_epoch(other.tag)

@@ -16,7 +16,7 @@ from onevalue.common.limits import (
 )
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
-from onevalue.document.paths import PartError, part_of, patched, path_of_pointer
+from onevalue.document.paths import PathError, patched, path_of_pointer, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
 from onevalue.store.journal.journal import Journal
@@ -201,11 +201,11 @@ class ValueRoutes:
 def _part(value: Value, pointer: str) -> Value:
     try:
         path = path_of_pointer(pointer)
-    except PartError as error:
+    except PathError as error:
         raise ProblemError(400, f"pointer: {error}") from None
     try:
-        return part_of(value, path)
-    except PartError as error:
+        return value_at_path(value, path)
+    except PathError as error:
         raise ProblemError(404, str(error)) from None
 
 

@@ -36,7 +36,7 @@ class EndError(Exception):
 class ReportsTests(SynchronousTestCase):
     """How the node of this host learns whether a run has ended well."""
 
-    def test_a_report_that_the_node_cannot_take_yet_is_sent_again(self) -> None:
+    def test_a_failed_report_is_retried(self) -> None:
         refusals: list[Outcome] = [Response(503, None, b""), Lost("no answer in time")]
         sent = SimpleQueue[object]()
 
@@ -74,10 +74,10 @@ class ScriptedNodes:
         yield stream if isinstance(stream, Response) else iter(stream)
 
 
-class HearingTests(SynchronousTestCase):
+class SubscriptionTests(SynchronousTestCase):
     """`states`: the states that nodes send."""
 
-    def hear(self, nodes: ScriptedNodes) -> tuple[list[int], list[float], list[str], type[Exception]]:
+    def subscribe(self, nodes: ScriptedNodes) -> tuple[list[int], list[float], list[str], type[Exception]]:
         """Return generations, pauses, messages, and the error at the end."""
         heard: list[int] = []
         pauses: list[float] = []
@@ -89,7 +89,7 @@ class HearingTests(SynchronousTestCase):
             return heard, pauses, told, type(error)
         raise AssertionError
 
-    def test_the_next_node_is_heard_when_one_falls_silent(self) -> None:
+    def test_it_fails_over_when_a_node_disconnects(self) -> None:
         """Continue after the last state, skip older ones, and report each loss once."""
         nodes = ScriptedNodes(
             ["a", "b"],
@@ -99,23 +99,23 @@ class HearingTests(SynchronousTestCase):
             Response(503, None, b"{}"),
             [event(3, 0) + event(6, 3)],
         )
-        heard, pauses, told, _ = self.hear(nodes)
+        heard, pauses, told, _ = self.subscribe(nodes)
         assert heard == [4, 5, 6]
         tag = state_json(5, 2)["tag"]
         assert nodes.asked[:5] == [("a", None), *((url, tag) for url in "baba")][:5]
         assert told[:2] == ["a is not heard any more, trying again and again: the connection ended", "a is heard again"]
         assert all(0 < pause <= RETRY_MAX_S for pause in pauses)
 
-    def test_a_node_that_was_never_heard_is_not_lost(self) -> None:
+    def test_a_first_connection_is_not_called_a_reconnection(self) -> None:
         """Write "cannot be heard" first, and "is heard" later."""
-        _, _, told, _ = self.hear(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
+        _, _, told, _ = self.subscribe(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
         assert told[:2] == ["a cannot be heard, trying again and again: no", "a is heard"]
-        _, _, told, _ = self.hear(ScriptedNodes(["a"], IncompleteRead(b"")))
+        _, _, told, _ = self.subscribe(ScriptedNodes(["a"], IncompleteRead(b"")))
         assert told == [
             "a cannot be heard, trying again and again: the connection was closed in the middle of the answer"
         ]
 
-    def test_a_cluster_that_was_reset_is_told_once(self) -> None:
+    def test_a_cluster_reset_is_reported_once(self) -> None:
         """Warn of a node that stays at a lower generation, but not of one that catches up."""
         beat = b": beat\n\n"
         for later, is_told in [
@@ -126,26 +126,26 @@ class HearingTests(SynchronousTestCase):
             ([event(5, 0), beat], False),
             ([event(4, 1)], False),
         ]:
-            heard, _, told, _ = self.hear(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
+            heard, _, told, _ = self.subscribe(ScriptedNodes(["a"], [event(5, 2)], later, [beat], later))
             sentences = [each for each in told if "reset" in each]
             assert (len(sentences), heard[0]) == (is_told, 5), later
 
-    def test_pauses_are_short_again_after_something_came(self) -> None:
+    def test_the_backoff_resets_after_data(self) -> None:
         """Come back fast to a node that restarts, however often it does."""
         bad: list[Exception | Response | list[bytes]] = [OSError("reset") for _ in range(8)]
-        _, pauses, _, _ = self.hear(ScriptedNodes(["a"], *bad, [b": beat\n\n"]))
+        _, pauses, _, _ = self.subscribe(ScriptedNodes(["a"], *bad, [b": beat\n\n"]))
         assert pauses[7] > PAUSE_MAX_S / 2 - 1e-9
         assert pauses[8] <= RETRY_MIN_S
 
-    def test_refusals_of_all_nodes_end_it(self) -> None:
+    def test_it_exits_if_all_nodes_reject_it(self) -> None:
         """Go on while one node does not refuse. Status 503 is no refusal."""
         refusal = Response(401, None, b"{}")
         unable = Response(503, None, b"{}")
-        assert self.hear(ScriptedNodes(["a"], refusal))[3] is RefusedError
-        assert self.hear(ScriptedNodes(["a", "b"], refusal, refusal))[3] is RefusedError
+        assert self.subscribe(ScriptedNodes(["a"], refusal))[3] is RefusedError
+        assert self.subscribe(ScriptedNodes(["a", "b"], refusal, refusal))[3] is RefusedError
         others: list[Exception | Response | list[bytes]] = [unable, OSError("reset"), [event(1, 1)], [b"data: 5\n\n"]]
         for other in others:
-            assert self.hear(ScriptedNodes(["a", "b"], refusal, other, refusal))[3] is EndError
+            assert self.subscribe(ScriptedNodes(["a", "b"], refusal, other, refusal))[3] is EndError
 
     def test_a_state_is_one_line(self) -> None:
         """Print generation, time, origin and value."""
@@ -162,7 +162,7 @@ class HearingTests(SynchronousTestCase):
 class LatestTests(SynchronousTestCase):
     """`Latest`: the state that waits for a run."""
 
-    def test_the_latest_state_takes_the_place_of_what_waited(self) -> None:
+    def test_a_new_state_replaces_the_waiting_one(self) -> None:
         """Return each state at most once."""
         latest = Latest()
         readings = [reading_of(state_json(number, number)) for number in range(4)]
@@ -173,7 +173,7 @@ class LatestTests(SynchronousTestCase):
         assert latest.take() is readings[3]
         assert latest._bell.empty()  # else the next `take` would not wait
 
-    def test_the_end_comes_before_what_waits(self) -> None:
+    def test_end_takes_priority_over_a_waiting_state(self) -> None:
         """Return None, or raise the error of the end."""
         latest = Latest()
         latest.put(reading_of(state_json(1, 1)))
@@ -224,7 +224,7 @@ class RunnerTests(SynchronousTestCase):
         stdin, environ = json.loads(self.path.read_text())
         return stdin, {name: value for name, value in environ.items() if name.startswith("ONEVALUE_")}
 
-    def test_a_run_has_the_state(self) -> None:
+    def test_a_run_receives_the_state(self) -> None:
         """Pass the value on standard input, and the whole state in the environment."""
         reading = reading_of({**state_json(5, {"a": "é"}), "author": "ann@web1", "message": "INC-4"})
         assert self.see(reading) == (
@@ -253,7 +253,7 @@ class RunnerTests(SynchronousTestCase):
             stdin, environ = self.see(reading_of(state_json(5, "x" * size)))
             assert (len(stdin), "ONEVALUE_VALUE" in environ) == (size + 3, there)
 
-    def test_a_run_that_fails_is_told_and_is_all(self) -> None:
+    def test_a_failed_run_is_only_logged(self) -> None:
         """Report the failure, also if the program has not read its input."""
         reading = reading_of(state_json(5, "x" * 1_000_000))
         self.runner("import sys; sys.exit(3)").receive(reading)
@@ -265,7 +265,7 @@ class RunnerTests(SynchronousTestCase):
             f"cannot be run: No such file or directory, with {reading.tag}",
         ]
 
-    def test_a_value_that_is_not_new_starts_no_run(self) -> None:
+    def test_an_unchanged_value_starts_no_run(self) -> None:
         """Run again if the last run has failed. A value that is back after another is new."""
         runner = self.runner(
             "import sys; value = input(); open(sys.argv[1], 'a').write(value + ' '); sys.exit(value == '13')"
@@ -274,7 +274,7 @@ class RunnerTests(SynchronousTestCase):
             runner.receive(reading_of(state_json(generation, value)))
         assert self.path.read_text().split() == ["42", "7", "42", "13", "13", "42"]
 
-    def test_each_write_starts_a_run_if_all_writes_count(self) -> None:
+    def test_all_writes_runs_for_every_write(self) -> None:
         """Run the program again with the same value."""
         runner = self.runner("import sys; open(sys.argv[1], 'a').write(input() + ' ')", all_writes=True)
         for generation, value in enumerate([42, 42, 7]):
@@ -293,7 +293,7 @@ class RunnerTests(SynchronousTestCase):
         runner.receive(reading_of(state_json(7, 42)))
         assert reported == [(5, None), (6, f"{sys.executable} failed with status 1")]
 
-    def test_a_run_that_begins_when_it_should_end_is_told_so(self) -> None:
+    def test_a_run_that_starts_after_stop_is_terminated(self) -> None:
         """Send SIGTERM to a run that was starting. Without a run, do nothing."""
         runner = self.runner("import time; time.sleep(60)")
         runner.kill()
@@ -301,7 +301,7 @@ class RunnerTests(SynchronousTestCase):
         runner.receive(reading_of(state_json(5, 1)))
         assert "signal 15" in self.told[0]
 
-    def test_all_processes_of_a_run_are_told_to_end(self) -> None:
+    def test_stop_signals_all_processes_of_a_run(self) -> None:
         """Wait also for a child that lives longer than the program."""
         runner = self.runner(
             PARENT.format(child=CHILD.format(end="time.sleep(0.2); open(path, 'w').close(); sys.exit()", late=""))
@@ -311,7 +311,7 @@ class RunnerTests(SynchronousTestCase):
         assert self.path.exists()
         assert "signal 15" in self.told[0]
 
-    def test_no_process_of_a_run_is_left_when_it_was_killed(self) -> None:
+    def test_kill_leaves_no_process_behind(self) -> None:
         """Kill a child that ignores SIGTERM: the other end of its pipe shows the end."""
         os.mkfifo(self.path)
         child = "import sys; pipe = open(sys.argv[1], 'w')" + CHILD

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue import __version__
 from onevalue.cli import main as cli
-from onevalue.cli.main import EXITS, EXITS_AT
+from onevalue.cli.main import EPILOG, EXITS
 from onevalue.cli.nodes import token_in
 from onevalue.cli.subcommand import cell, json_text, table, utc
 from onevalue.client.failover import NotSent
@@ -45,14 +45,14 @@ class GetTests(CommandTestCase):
                 self.script = {"GET /v1/value": [answer(200, state_json(4, value))]}
                 assert self.run_("get", *option) == (0, wanted + "\n", "")
 
-    def test_a_text_does_not_steer_the_terminal(self) -> None:
+    def test_control_characters_are_escaped_on_a_terminal(self) -> None:
         """In a pipe, --raw prints it as it is."""
         self.script = {"GET /v1/value": [answer(200, state_json(4, "a\x1b[2J\nb\u202e\xa0é")) for _ in range(3)]}
         assert self.at_terminal("get", "--raw")[1] == "a\\u001b[2J\nb\\u202e\xa0é\n"
         assert self.run_("get", "--raw")[1] == "a\x1b[2J\nb\u202e\xa0é\n"
         assert self.run_("get")[1] == '"a\\u001b[2J\\nb\\u202e\xa0é"\n'
 
-    def test_a_value_that_nobody_wrote_is_told_apart(self) -> None:
+    def test_an_initial_value_gets_a_warning(self) -> None:
         """Only if no other node was heard: it may have another value. Older nodes do not say whether they heard any."""
         for generation, contact, told in [
             (0, {"last_contact_s": None}, True),
@@ -64,7 +64,7 @@ class GetTests(CommandTestCase):
             status, out, err = self.run_("get")
             assert (status, out, "--initial" in err) == (0, "42\n", told), (generation, contact)
 
-    def test_freshness_is_asked_of_the_node(self) -> None:
+    def test_freshness_options_are_sent_to_the_node(self) -> None:
         """Give the node the time of --wait on top of --timeout."""
         self.run_("get", "--consistent")
         assert self.asked.pop()[1].path == "/v1/value?consistent=yes"
@@ -73,13 +73,13 @@ class GetTests(CommandTestCase):
         assert request.path == "/v1/value?max_stale=2.5&min_generation=3&wait=4"
         assert timeout_s == 5.0
 
-    def test_what_no_node_would_wait_for_is_a_usage_error(self) -> None:
+    def test_an_out_of_range_option_is_a_usage_error(self) -> None:
         """Ask no node."""
         for wrong in ["--wait=100", "--wait=0", "--max-stale=1e10", "--min-generation=-1", "--min-generation=x"]:
             assert f"argument {wrong.partition('=')[0]}: " in self.usage("get", wrong)
 
 
-class WhereTests(CommandTestCase):
+class ConnectionOptionTests(CommandTestCase):
     """Which node is asked, with which token."""
 
     def test_urls_come_from_options_or_the_environment(self) -> None:
@@ -102,14 +102,14 @@ class WhereTests(CommandTestCase):
             assert (status, [url for url, _, _ in self.asked]) == (1, urls)
             assert all(url in err for url in urls)
 
-    def test_what_docker_and_habits_leave_in_options_does_not_count(self) -> None:
+    def test_stray_quotes_and_whitespace_are_stripped(self) -> None:
         self.environ = {"ONEVALUE_URL": '"a:81"\r', "ONEVALUE_TOKEN": "'write eee'\n"}
         self.script = {"GET /v1/value": [answer(200, state_json(4, 1))]}
         assert self.run_("get", "--timeout", "1500ms")[0] == 0
         [(url, request, timeout_s)] = self.asked
         assert (url, request.headers["Authorization"], timeout_s) == ("http://a:81", "Bearer eee", 1.5)
 
-    def test_a_url_without_a_port_is_named(self) -> None:
+    def test_a_url_without_a_port_gets_a_hint(self) -> None:
         """Nodes do not have the port of the web."""
         self.script = {"GET /v1/value": [NotSent("refused")] * 2}
         assert "port 80, and nodes have 8080" in self.run_("get", "--url", "http://a")[2]
@@ -117,7 +117,7 @@ class WhereTests(CommandTestCase):
         self.script = {"GET /v1/value": [NotSent("no answer in time")]}
         assert "write http:// there" in self.run_("get", "--url", "https://a:8080")[2]
 
-    def test_what_is_no_url_is_a_usage_error(self) -> None:
+    def test_an_invalid_url_is_a_usage_error(self) -> None:
         """Name the option."""
         for url in [
             "a/b",
@@ -158,25 +158,25 @@ class WhereTests(CommandTestCase):
         self.usage("get")
         assert token_in("bare\nwrite w", writes=True) == "bare"
 
-    def test_who_has_no_token_is_told_where_the_command_takes_one_from(self) -> None:
+    def test_a_401_says_how_to_pass_a_token(self) -> None:
         """Name the option and the variable, because the node's text names a header."""
         self.script["GET /v1/value"] = [answer(401, {"detail": "this needs a token"})]
         told = "onevalue: 401 this needs a token (here: ONEVALUE_TOKEN or --token-file)\n"
         assert self.run_("get") == (1, "", told)
 
-    def test_who_has_named_no_node_is_told_how_to(self) -> None:
+    def test_an_unreachable_default_node_gets_a_hint(self) -> None:
         """Name --url if no node answers at the default address."""
         advice = ". Start a node with `onevalue run`, or name another with --url"
         for arguments, hint in ((), advice), (("--url", URL), ""):
             self.script["GET /v1/value"] = [NotSent("Connection refused")]
             assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")
 
-    def test_a_node_that_refuses_need_not_be_started(self) -> None:
+    def test_a_503_gets_no_hint_to_start_a_node(self) -> None:
         """Add nothing to its reason."""
         self.script["GET /v1/value"] = [answer(503, {"detail": "the disk is full"})]
         assert self.run_("get") == (1, "", f"onevalue: {URL}: 503 the disk is full\n")
 
-    def test_certificates_to_trust_are_looked_at_before(self) -> None:
+    def test_the_ca_file_is_validated_first(self) -> None:
         """Refuse a file without certificates. Use the variable only with https."""
         self.script = {"GET /v1/value": [NotSent("refused")]}
         with TemporaryDirectory() as folder:
@@ -203,22 +203,22 @@ class WhereTests(CommandTestCase):
         ]:
             assert self.run_("get", out=FullOutput(error)) == (1, "42\n", told)
 
-    def test_the_help_tells_what_the_statuses_mean(self) -> None:
+    def test_the_help_lists_the_exit_statuses(self) -> None:
         """List all exit statuses in `onevalue help`. Each verb's help begins with what it does, and names that list."""
         status, out, _ = self.run_("--help")
-        assert (status, EXITS in out, all(verb in out for verb in cli.VERBS)) == (0, True, True)
-        for verb in cli.VERBS:
+        assert (status, EXITS in out, all(verb in out for verb in cli.SUBCOMMANDS)) == (0, True, True)
+        for verb in cli.SUBCOMMANDS:
             if verb == cli.RUN:
                 continue
             status, out, _ = self.run_(verb, "--help")
             assert self.run_("help", verb)[1] == out
             intro, usage, _ = out.partition(f"\nusage: onevalue {verb} ")
-            assert (status, bool(usage), out.endswith(EXITS_AT)) == (0, True, True)
+            assert (status, bool(usage), out.endswith(EPILOG)) == (0, True, True)
             assert f"\n  onevalue {verb}" in intro
             assert ("--url" in out) == (verb not in {"simulate", "init", "completion", "check", "version"})
         assert self.run_() == self.run_("help") == self.run_("--help")
 
-    def test_a_mistake_gets_two_lines(self) -> None:
+    def test_a_usage_error_has_two_lines(self) -> None:
         """Say what is wrong and what may be meant, then where help is."""
         for words, said in [
             (["gte"], "onevalue: there is no command 'gte'. Did you mean `onevalue get`?"),
@@ -231,11 +231,11 @@ class WhereTests(CommandTestCase):
             assert (status, out, first) == (2, "", said)
             assert "help" in second
 
-    def test_where_only_the_client_is_installed_a_node_says_what_to_do(self) -> None:
+    def test_missing_dependencies_get_an_install_hint(self) -> None:
         """The other packages were left out by `pip install --no-deps`."""
         for verb in (cli.RUN, "simulate"):
             with patch.dict(sys.modules, {"twisted.logger": None}):
-                sys.modules.pop(cli.VERBS[verb][0], None)  # another test may have loaded it
+                sys.modules.pop(cli.SUBCOMMANDS[verb][0], None)  # another test may have loaded it
                 status, out, err = self.run_(verb)
             assert (status, out) == (1, "")
             assert f"{sys.executable} -m pip install onevalue" in err
@@ -244,7 +244,7 @@ class WhereTests(CommandTestCase):
         """Print the version for the verb and for the option."""
         assert self.run_("version") == self.run_("--version") == (0, f"onevalue {__version__}\n", "")
 
-    def test_an_answer_that_makes_no_sense_is_an_error(self) -> None:
+    def test_an_invalid_response_is_an_error(self) -> None:
         """Check this for every verb that reads an answer."""
         for verb, path in [("get", "value"), ("members", "members"), ("history", "history"), ("status", "status")]:
             for body in [b"", b"[]", b"<html>"]:
@@ -268,17 +268,17 @@ class FullOutput(io.StringIO):
 class TableTests(SynchronousTestCase):
     """Tables and JSON for people."""
 
-    def test_columns_are_as_wide_as_they_must(self) -> None:
+    def test_columns_are_aligned(self) -> None:
         """Leave no space at the end of a line."""
         assert table(("A", "B"), [("long", "x"), ("y", "")]) == "A     B\nlong  x\ny\n"
 
-    def test_cells_are_for_people(self) -> None:
+    def test_cells_are_readable(self) -> None:
         """Print no control characters."""
         cells = [None, True, 0.5, "a\nb", {"a": 1, "b": [2, "c"]}, 7]
         assert [cell(each) for each in cells] == ["-", "yes", "0.500", r"a\nb", "a 1, b 2, c", "7"]
         assert (utc(0.0), utc(1e300), utc(1.0)) == ("-", "-", "1970-01-01T00:00:01Z")
 
-    def test_json_is_readable_where_that_is_harmless(self) -> None:
+    def test_json_escapes_only_unsafe_characters(self) -> None:
         """Escape a text with unprintable characters."""
         assert json_text("é") == '"é"'
         for text in ["\x9b2J", "\ud800", "\u202e"]:

@@ -55,7 +55,7 @@ class ClusterTests(CommandTestCase):
         self.run_("members", "--rtt-from", "n 2")
         assert self.asked[-1][1].path == "/v1/members?rtt_from=n+2"
 
-    def test_below_the_members_is_what_does_not_work(self) -> None:
+    def test_problems_follow_the_member_list(self) -> None:
         """Scripts count the lines that begin with a name, so a pipe gets no more of them."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no database")
         self.others_answer(
@@ -67,13 +67,13 @@ class ClusterTests(CommandTestCase):
         assert self.at_terminal("members")[1].splitlines()[5:] == [disk, program, "n3 has an older value"]
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 
-    def test_the_members_are_listed_even_if_the_node_does_not_say_how_they_are(self) -> None:
+    def test_members_are_listed_without_a_health_report(self) -> None:
         for outcome in (Lost("reset"), answer(403, {}), answer(200, {}), answer(200, {"health": {"troubles": [7]}})):
             self.script = {"GET /v1/fleet": [outcome]}
             status, out, err = self.run_("members")
             assert (status, len(out.splitlines()), err) == (0, 2, "")
 
-    def test_what_is_open_is_named(self) -> None:
+    def test_an_unknown_outcome_is_status_5(self) -> None:
         """End with status 5, and ask no other node. A query changes nothing, so go on with it."""
         for path, arguments, what in [
             ("event", ["event", "deploy"], "whether the event was sent is not known"),
@@ -91,7 +91,7 @@ class ClusterTests(CommandTestCase):
         self.asked.clear()
         self.usage("query", "load", "--query-timeout", "26")
 
-    def test_query_asks_and_shows_the_answers(self) -> None:
+    def test_query_prints_the_responses(self) -> None:
         """Send all options, and print an answer that is no UTF-8 in base64."""
         self.node.membership.query_result.callback(QueryResult(("n1", "n2"), (("n1", b"yes"), ("n2", b"\xff"))))
         asked = ["query", "load", "now", "--ack", "--node", "n1", "--node", "n2", "--tag", "role=web.*"]
@@ -108,7 +108,7 @@ class ClusterTests(CommandTestCase):
         assert (query.ack, query.relay_factor, query.timeout_s) == (True, 1, 2.0)
         assert "NAME=REGEX" in self.run_("query", "load", "--tag", "role")[2]
 
-    def test_event_tells_all(self) -> None:
+    def test_event_is_sent_to_all_members(self) -> None:
         """Send bytes from standard input, if asked to."""
         assert self.run_("event", "deploy", "7") == (0, "sent deploy\n", "")
         assert self.run_("event", "deploy", "-", "--coalesce", stdin=b"\x00\xff")[0] == 0
@@ -134,27 +134,27 @@ class KeysTests(CommandTestCase):
         dial = self.node.dial
         self.patch(self.node, "dial", lambda data, _peer: dial(data, peer="127.0.0.1"))
 
-    def answer_with(self, **fields: Any) -> None:
+    def respond_with(self, **fields: Any) -> None:
         """Let all members answer this."""
         said = {"nodes": 2, "answers": 2, "errors": 0, "messages": {}, "keys": {}, "primary_keys": {}, **fields}
         self.node.membership.key_result.callback(KeyResult(**said))
 
     def test_a_key_comes_from_standard_input(self) -> None:
         """Accept the line that `serf keygen` prints."""
-        self.answer_with()
+        self.respond_with()
         status, out, _ = self.run_("keys", "install", stdin=encode_key(KEY).encode() + b"\n")
         assert (status, out) == (0, "done by all 2 members\n")
         assert self.node.membership.key_changes == [("install", KEY, 0)]
 
     def test_a_key_may_come_through_powershell(self) -> None:
         """Which writes UTF-16 with a mark."""
-        self.answer_with()
+        self.respond_with()
         assert self.run_("keys", "install", stdin=f"# new\r\n{encode_key(KEY)}\r\n".encode("utf-16"))[0] == 0
         assert self.node.membership.key_changes == [("install", KEY, 0)]
 
     def test_a_key_comes_from_a_private_file(self) -> None:
         """Accept a file with one key. Name the file in errors, but never show a key."""
-        self.answer_with()
+        self.respond_with()
         with TemporaryDirectory() as folder:
             path = Path(folder) / "key"
             path.write_text(encode_key(KEY))
@@ -177,14 +177,14 @@ class KeysTests(CommandTestCase):
 
     def test_keys_are_listed_by_fingerprint(self) -> None:
         """Show how many members have each key."""
-        self.answer_with(keys={"aa": 2, "bb": 1}, primary_keys={"aa": 2})
+        self.respond_with(keys={"aa": 2, "bb": 1}, primary_keys={"aa": 2})
         status, out, _ = self.run_("keys", "list")
         assert status == 0
         assert [line.split() for line in out.splitlines()[1:]] == [["aa", "2", "2"], ["bb", "1", "0"]]
 
-    def test_an_agent_that_does_not_tell_primary_keys_is_not_taken_at_its_word(self) -> None:
+    def test_primary_keys_are_unknown_if_an_agent_omits_them(self) -> None:
         """Print "unknown" beside `--engine agent`: zero would mean that nobody encrypts."""
-        self.answer_with(keys={"aa": 2, "bb": 1}, primary_keys={})
+        self.respond_with(keys={"aa": 2, "bb": 1}, primary_keys={})
         _, out, _ = self.run_("keys", "list")
         assert [line.split() for line in out.splitlines()[1:]] == [
             ["aa", "2", "unknown"],
@@ -193,33 +193,33 @@ class KeysTests(CommandTestCase):
 
     def test_members_that_refused_are_an_error(self) -> None:
         """Print the reason of each on a line, and with --json in the answer."""
-        self.answer_with(errors=2, messages={"n2": "no", "n3": "not\nI"})
+        self.respond_with(errors=2, messages={"n2": "no", "n3": "not\nI"})
         status, out, err = self.run_("keys", "remove", "--force", "--json", stdin=encode_key(KEY).encode())
         assert (status, json.loads(out)["messages"]) == (1, {"n2": "no", "n3": "not\nI"})
         assert err.splitlines()[:2] == ["n2: no", r"n3: not\nI"]
         assert err.splitlines()[2].startswith("onevalue: 409 2 of 2 members refused")
 
-    def test_too_few_answers_are_an_error_not_open(self) -> None:
+    def test_too_few_responses_are_a_definite_error(self) -> None:
         """Trust the node's own status 504, and not that of a proxy."""
-        self.answer_with(answers=1)
+        self.respond_with(answers=1)
         status, _, err = self.run_("keys", "use", stdin=encode_key(KEY).encode())
         assert (status, err) == (1, "onevalue: 504 only 1 of 2 members answered in time; ask again\n")
         self.script = {"POST /v1/keys/use": [Response(504, None, b"<html>")]}
         status, _, err = self.run_("keys", "use", stdin=encode_key(KEY).encode())
         assert (status, "whether all members did it is not known" in err) == (5, True)
 
-    def test_the_advice_is_that_of_the_command(self) -> None:
+    def test_the_advice_names_the_force_option(self) -> None:
         """Name the option --force where the node names a JSON field."""
         self.node.membership.set_members(make_member("n1"), make_member("n3", status=Status.FAILED))
         status, _, err = self.run_("keys", "remove", stdin=encode_key(KEY).encode())
         assert (status, "or say --force" in err, '"force"' in err) == (1, True, False)
 
-    def test_one_of_several_keys_is_not_picked(self) -> None:
+    def test_several_keys_are_rejected(self) -> None:
         """Refuse two keys, but ignore comments and blank lines."""
         one, other = encode_key(KEY), encode_key(KEY[::-1])
         assert "it holds 2 keys" in self.usage("keys", "install", stdin=f"{one}\n{other}\n".encode())
         assert "more than" in self.usage("keys", "install", stdin=b"#" * 20_000)
         self.usage("keys", "install", stdin=b"\xff")
-        self.answer_with()
+        self.respond_with()
         assert self.run_("keys", "install", stdin=f"# new\n\n{one}\n\n".encode())[0] == 0
         assert self.node.membership.key_changes == [("install", KEY, 0)]

@@ -20,28 +20,28 @@ BROKEN: dict[str, Any] = {"flags": {"sale": {**ON, "state": "enabled"}}}
 FAULT = "but programs cannot use flag sale: state must be ENABLED or DISABLED\n"
 
 
-class CautionTests(CommandTestCase):
+class FlagWarningTests(CommandTestCase):
     """Each verb that writes."""
 
     def hold(self, value: Value) -> None:
         """Have the node hold this value."""
         self.node = WebNode(state=State(Generation(4), value, "n2", 1_700_000_000.0))
 
-    def test_set_writes_and_says_what_is_wrong(self) -> None:
+    def test_set_writes_and_warns(self) -> None:
         """Standard output and status are those of any write."""
         status, out, err = self.run_("set", json.dumps(BROKEN))
         assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", f"onevalue: written, {FAULT}")
         status, out, err = self.run_("set", '.flags.sale.state="ENABLED"')
         assert (status, out, err) == (0, f"{self.node.store.current.tag}\n", "")
 
-    def test_a_write_that_too_few_nodes_confirm_is_judged_too(self) -> None:
+    def test_an_unconfirmed_write_still_warns(self) -> None:
         """It stands."""
         problem = {"detail": "too few", "acks": {"needed": 2, "held": 1}, "written": state_json(5, 1)}
         self.script = {"PUT /v1/value": [answer(504, problem)]}
         status, _, err = self.run_("set", json.dumps(BROKEN), "--ack", "2")
         assert (status, err.splitlines(keepends=True)[0]) == (4, f"onevalue: written, {FAULT}")
 
-    def test_a_node_may_know_more(self) -> None:
+    def test_the_warnings_of_the_node_take_precedence(self) -> None:
         """With --ofrep, each object in `flags` is for programs of OpenFeature. Say what the node says, and once."""
         value = json.dumps({"flags": {"sale": {"enabled": True}}})
         assert self.run_("set", value)[2] == ""
@@ -52,7 +52,7 @@ class CautionTests(CommandTestCase):
         err = self.run_("set", "1")[2]
         assert (err.startswith(r"onevalue: written, but a\u001b[2Jb"), len(err) < 600) == (True, True)
 
-    def test_edit_says_so_before_it_asks(self) -> None:
+    def test_edit_warns_before_it_prompts(self) -> None:
         """The user can then edit again."""
         self.hold({"flags": {"sale": ON}})
         self.environ["EDITOR"] = "sed -i s/ENABLED/enabled/"
@@ -60,7 +60,7 @@ class CautionTests(CommandTestCase):
         assert (status, self.node.store.current.value) == (0, BROKEN)
         assert err.index(FAULT) < err.index("Write this?")
 
-    def test_check_says_so(self) -> None:
+    def test_check_warns(self) -> None:
         """A node would take the value, so the status is 0."""
         with TemporaryDirectory() as folder:
             path = Path(folder) / "flags.json"
@@ -82,12 +82,12 @@ class CautionTests(CommandTestCase):
         for right in ('.release="v2"', ".limit.cpu=2", ".flags.limit=2"):
             assert self.run_("set", right)[2] == ""
 
-    def test_the_line_for_a_plain_flag_is_plain(self) -> None:
+    def test_the_suggestion_for_a_plain_flag_is_plain(self) -> None:
         """Nothing but OFREP reads it."""
         self.hold({"flags": {"sale": True}})
         assert self.run_("set", ".sale=false")[2].endswith("To change it: onevalue set .flags.sale=false\n")
 
-    def test_the_line_takes_rules_away_and_undo_brings_them_back(self) -> None:
+    def test_the_suggestion_removes_targeting_and_undo_restores_it(self) -> None:
         """Rules come before the default variant."""
         rules: Value = {"if": [True, "on"]}
         self.hold({"flags": {"sale": {**ON, "targeting": rules}}})
@@ -117,12 +117,12 @@ class CautionTests(CommandTestCase):
         assert self.run_("set", ".flags.sale=null")[2] == ""
         assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"
 
-    def test_a_write_is_not_held_up_by_a_caution(self) -> None:
+    def test_a_failed_read_for_warnings_does_not_block_the_write(self) -> None:
         """The value before may be unreadable."""
         self.script = {"GET /v1/value": [answer(503, {"detail": "not now"})] * 9}
         assert self.run_("set", '{"flags": {"sale": false}}')[0] == 0
 
-    def test_flags_are_not_loaded_in_vain(self) -> None:
+    def test_flag_modules_are_imported_lazily(self) -> None:
         """`onevalue get`, and writes of other values, load no judge of flags."""
         program = (
             "import sys, onevalue.cli.set; from io import StringIO\n"

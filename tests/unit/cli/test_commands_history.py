@@ -27,13 +27,13 @@ OFF: dict[str, Value] = {"flags": {"checkout": False}, "percent": 10}
 class HistoryTests(CommandTestCase):
     """`onevalue history`."""
 
-    def tell(self, *entries: dict[str, Any]) -> None:
+    def serve_history(self, *entries: dict[str, Any]) -> None:
         """Let the node answer with these entries, the newest first."""
         self.script = {"GET /v1/history": [answer(200, {"history": entries, "history_max": 9})]}
 
     def test_a_terminal_shows_who_changed_what_and_why(self) -> None:
         """Name the node if the author is not known."""
-        self.tell(written(7, OFF, "INC-412"), written(6, ON, author=""), written(5, {**OFF, "percent": 5}))
+        self.serve_history(written(7, OFF, "INC-412"), written(6, ON, author=""), written(5, {**OFF, "percent": 5}))
         status, out, _ = self.at_terminal("history")
         assert (status, out.splitlines()) == (
             0,
@@ -48,10 +48,10 @@ class HistoryTests(CommandTestCase):
             ],
         )
 
-    def test_a_rollout_is_told_in_words(self) -> None:
+    def test_a_rollout_step_is_described(self) -> None:
         """Show what changes with the first stage, or if the rollout is taken back."""
         first, second = (staged(OFF, Stage(on, ON)) for on in (("n1",), ("n1", "n2")))
-        self.tell(*(written(9 - at, value) for at, value in enumerate((OFF, second, first, OFF))))
+        self.serve_history(*(written(9 - at, value) for at, value in enumerate((OFF, second, first, OFF))))
         lines = [line.strip() for line in self.at_terminal("history")[1].splitlines() if line.startswith("  ")]
         assert lines == [
             "rollout: taken back",
@@ -62,16 +62,16 @@ class HistoryTests(CommandTestCase):
             '{"flags": {"checkout": false}, "percent": 10}',
         ]
 
-    def test_a_copied_folder_has_generations_of_its_own(self) -> None:
+    def test_a_copied_directory_has_its_own_generations(self) -> None:
         """Compare each state with what stood before it on the same host."""
         copied = [{**written(generation, value), "source": "copy"} for generation, value in ((3, 30), (2, 20))]
-        self.tell(written(3, 3), written(2, 2), *copied)
+        self.serve_history(written(3, 3), written(2, 2), *copied)
         lines = [line.strip() for line in self.at_terminal("history")[1].splitlines() if line.startswith("  ")]
         assert lines == ["2 -> 3", "30 -> 2", "20 -> 30", "20"]
 
     def test_a_pipe_gets_a_table(self) -> None:
         """Keep the first columns as they were, and cut long values."""
-        self.tell(written(4, "x" * 200, "why"), written(3, 7))
+        self.serve_history(written(4, "x" * 200, "why"), written(3, 7))
         _, out, _ = self.run_("history")
         head, first, second = out.splitlines()
         assert head.split() == ["TAG", "WRITTEN", "BY", "CAME", "BY", "VALUE", "AUTHOR", "MESSAGE", "CHANGED"]
@@ -79,30 +79,30 @@ class HistoryTests(CommandTestCase):
         tag = written(3, 7)["tag"]
         assert second.split() == [tag, "2023-11-14T22:13:20Z", "n1", "set", "7", "ann@web1", "-", "7"]
 
-    def test_the_last_line_says_too_what_changed(self) -> None:
+    def test_the_last_entry_also_shows_its_changes(self) -> None:
         """Ask for one state more than are shown. With --json, print the node's answer to what was asked."""
-        self.tell(written(4, 2), written(3, 1))
+        self.serve_history(written(4, 2), written(3, 1))
         _, out, _ = self.at_terminal("history", "--limit", "1")
         assert out.splitlines()[1:] == ["    1 -> 2"]
-        self.tell(written(4, 2))
+        self.serve_history(written(4, 2))
         _, out, _ = self.run_("history", "--limit", "1", "--json")
         assert json.loads(out) == {"history": [written(4, 2)], "history_max": 9}
         assert [request.path for _, request, _ in self.asked] == ["/v1/history?limit=2", "/v1/history?limit=1"]
 
-    def test_nobody_is_blamed_for_a_write_that_is_missing(self) -> None:
+    def test_missing_writes_are_pointed_out(self) -> None:
         """Say that others may have made the change. Of two writes of one generation, the larger one won."""
-        self.tell(written(9, 1), written(6, 5), written(5, 4), written(5, 3))
+        self.serve_history(written(9, 1), written(6, 5), written(5, 4), written(5, 3))
         _, out, _ = self.at_terminal("history")
         lines = [line.strip() for line in out.splitlines() if line.startswith("  ")]
         assert lines == ["5 -> 1", "(or 2 earlier writes that this node has not seen)", "4 -> 5", "4", "3"]
 
-    def test_a_new_era_is_no_gap(self) -> None:
+    def test_a_new_epoch_is_not_a_gap(self) -> None:
         """A strict cluster begins one when a voter has a new disk."""
-        self.tell(written(3 * ERA_SIZE + 7, 5), written(3 * ERA_SIZE + 6, 4), written(ERA_SIZE + 6, 4))
+        self.serve_history(written(3 * ERA_SIZE + 7, 5), written(3 * ERA_SIZE + 6, 4), written(ERA_SIZE + 6, 4))
         _, out, _ = self.at_terminal("history")
         assert [line.strip() for line in out.splitlines() if line.startswith("  ")] == ["4 -> 5", "no change", "4"]
 
-    def test_a_part_has_a_history_of_its_own(self) -> None:
+    def test_history_can_be_filtered_by_key(self) -> None:
         """Look through all that the node keeps. The first write that is known counts, if it has the part."""
         entries = [
             written(9, {**OFF, "percent": 7}),
@@ -111,20 +111,20 @@ class HistoryTests(CommandTestCase):
             written(6, ON),
         ]
         for options, messages in (([], ["INC-4", ""]), (["--limit", "1"], ["INC-4"])):
-            self.tell(*entries)
+            self.serve_history(*entries)
             _, out, _ = self.run_("history", ".flags.checkout", "--json", *options)
             assert [each.get("message", "") for each in json.loads(out)["history"]] == messages
             assert self.asked[-1][1].path == "/v1/history?limit=10000"
-        self.tell(*entries)
+        self.serve_history(*entries)
         assert self.at_terminal("history", ".flags.checkout")[1].splitlines()[1] == "    .flags.checkout: true -> false"
-        self.tell(*entries)
+        self.serve_history(*entries)
         assert self.run_("history", ".y") == (1, "", "onevalue: the node knows no write that changed .y\n")
 
 
 class ChangesTests(SynchronousTestCase):
     """What differs between two values."""
 
-    def test_each_part_that_differs_has_a_line(self) -> None:
+    def test_each_changed_key_has_a_line(self) -> None:
         """Write paths as `onevalue set` takes them. Tell true from 1, which Python does not."""
         cases: list[tuple[Value, Value, list[str]]] = [
             (1, 1, []),
@@ -142,7 +142,7 @@ class ChangesTests(SynchronousTestCase):
         many: Value = {str(number): 0 for number in range(9)}
         assert changes({}, many)[4:] == [".4: 0 (new)", "and 4 more"]
 
-    def test_a_difference_has_the_lines_around_it(self) -> None:
+    def test_a_diff_has_context_lines(self) -> None:
         """Do not show where members only stand in another order."""
         old: Value = {"b": 1, "a": 2, **{f"c{number}": 0 for number in range(9)}, "d": 1}
         assert diff(old, dict(reversed(old.items())), io.StringIO()) == ""

@@ -25,7 +25,7 @@ class InitTests(CommandTestCase):
         assert (status, err, self.asked) == (0, "", [])
         return out
 
-    def test_the_files_are_private_and_of_use(self) -> None:
+    def test_the_files_are_private_and_valid(self) -> None:
         """Make a key, and a token to write. Reads need none until somebody takes the mark off the next line."""
         out = self.init()
         assert [path.stat().st_mode & 0o777 for path in (self.key, self.tokens)] == [0o600, 0o600]
@@ -37,7 +37,7 @@ class InitTests(CommandTestCase):
         self.tokens.write_text(self.tokens.read_text().replace("#read", "read"))
         assert [tokens.read().count(right) for right in (Right.WRITE, Right.READ)] == [1, 1]
 
-    def test_what_is_there_stays(self) -> None:
+    def test_existing_files_are_kept(self) -> None:
         """Print the same advice again. Refuse files that no node would take."""
         first = self.init()
         before = self.key.read_bytes(), self.tokens.read_bytes()
@@ -83,7 +83,7 @@ class InitTests(CommandTestCase):
         assert f"{settings}    systemctl restart onevalue\n" in etc
         assert "systemctl" not in elsewhere
 
-    def test_mistakes_make_no_file(self) -> None:
+    def test_usage_errors_create_no_file(self) -> None:
         """Name the option."""
         assert "--join" in self.usage("init", "--join", "a:b", "--dir", str(self.folder))
         assert list(self.folder.iterdir()) == []
@@ -93,7 +93,7 @@ class InitTests(CommandTestCase):
 
     def test_root_keeps_secrets_in_etc(self) -> None:
         """Others keep them in their home folders."""
-        with patch.object(init, "_make", return_value=True) as make, patch("os.geteuid", return_value=0):
+        with patch.object(init, "_create", return_value=True) as make, patch("os.geteuid", return_value=0):
             self.run_("init")
             assert make.call_args_list[0].args[0] == Path("/etc/onevalue.key")
         self.environ["HOME"] = str(self.folder)
@@ -105,7 +105,7 @@ class InitTests(CommandTestCase):
 class CompletionTests(CommandTestCase):
     """`onevalue completion`."""
 
-    def test_each_shell_learns_all_verbs_and_their_options(self) -> None:
+    def test_each_shell_completes_all_subcommands_and_options(self) -> None:
         """Those of `onevalue run`, too."""
         for shell in ("bash", "zsh", "fish"):
             status, out, err = self.run_("completion", shell)

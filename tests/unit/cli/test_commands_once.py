@@ -58,13 +58,13 @@ class OnceTests(CommandTestCase):
             signal.raise_signal(self.signal_at_begin)
         return answer(200, {"task": {**ENDED, "run": self.requests[-1]["run"], "status": None}})
 
-    def test_it_ends_with_the_status_of_the_command(self) -> None:
+    def test_it_exits_with_the_status_of_the_command(self) -> None:
         """Also if a signal has ended that."""
         assert self.run_("once", "migrate", "sh", "-c", "exit 3")[0] == 3
         assert self.run_("once", "migrate", "--", "sh", "-c", "kill -9 $$")[0] == 128 + signal.SIGKILL
         assert [each["status"] for each in self.requests if each["do"] == "end"] == [3, 137]
 
-    def test_a_command_that_lasts_is_reported_to_live(self) -> None:
+    def test_a_long_command_sends_heartbeats(self) -> None:
         """So that the others do not take this host for lost."""
         with patch("onevalue.client.task_attempt.LIVE_INTERVAL_S", 0.01):
             assert self.run_("once", "migrate", "sleep", "0.1")[0] == 0
@@ -165,7 +165,7 @@ class OnceTests(CommandTestCase):
         assert fourth == "migrate  web-2  2023-11-14T22:13:20Z  done after 90 s"
         assert self.run_("once", "--list")[1] == "no host has run a task\n"
 
-    def test_a_node_without_tasks_says_how_to_get_them(self) -> None:
+    def test_a_node_without_task_voters_gets_a_hint(self) -> None:
         """Nothing is run."""
         nothing = Response(404, None, b"there is nothing at this path")
         self.script = {"POST /v1/tasks": [nothing], "GET /v1/tasks": [nothing]}
@@ -173,7 +173,7 @@ class OnceTests(CommandTestCase):
             found, _, err = self.run_("once", *words)
             assert (found, "start all nodes with --task-voters" in err) == (status, True)
 
-    def test_mistakes_on_the_command_line_are_named(self) -> None:
+    def test_usage_errors_are_explained(self) -> None:
         """No node is asked."""
         assert "give a NAME and a COMMAND" in self.usage("once")
         assert "give a NAME and a COMMAND" in self.usage("once", "--list", "migrate", "true")

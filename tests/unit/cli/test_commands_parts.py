@@ -13,7 +13,7 @@ from tests.support.web_node import WebNode
 FLAGS: dict[str, Value] = {"flags": {"checkout": True, "a.b": [10, 20]}, "percent": 10, "name": "v1"}
 
 
-class PartsTestCase(CommandTestCase):
+class KeysTestCase(CommandTestCase):
     """A node whose value is an object."""
 
     def setUp(self) -> None:
@@ -26,10 +26,10 @@ class PartsTestCase(CommandTestCase):
         return self.node.store.current.value
 
 
-class GetTests(PartsTestCase):
+class GetTests(KeysTestCase):
     """`onevalue get PATH`."""
 
-    def test_a_part_is_printed_as_the_whole_value_would_be(self) -> None:
+    def test_a_key_is_printed_like_the_whole_value(self) -> None:
         """With --json, print it in place of the value."""
         for arguments, out in [
             ((".flags.checkout",), "true\n"),
@@ -41,23 +41,23 @@ class GetTests(PartsTestCase):
         told = json.loads(self.run_("get", ".percent", "--json")[1])
         assert (told["value"], told["tag"]) == (10, self.node.store.current.tag)
 
-    def test_a_part_that_is_not_there_is_an_error(self) -> None:
+    def test_a_missing_key_is_an_error(self) -> None:
         """Ask no node for what is no path."""
         assert self.run_("get", ".flags.pay.x") == (1, "", "onevalue: the value has no .flags.pay\n")
         self.asked.clear()
         assert "Write it as .flags.checkout" in self.usage("get", "flags pay")
 
-    def test_the_dot_in_front_may_be_left_out(self) -> None:
+    def test_the_leading_dot_is_optional(self) -> None:
         """Understand what people type: no JSON text looks like an assignment."""
         assert self.run_("get", "flags.checkout")[1] == "true\n"
         assert self.run_("set", "flags.checkout=false", "percent=5")[0] == 0
         assert self.value == {"flags": {"checkout": False, "a.b": [10, 20]}, "percent": 5, "name": "v1"}
 
 
-class SetTests(PartsTestCase):
+class SetTests(KeysTestCase):
     """`onevalue set .PATH=VALUE...`, author and message."""
 
-    def test_parts_are_set_in_one_write(self) -> None:
+    def test_keys_are_set_in_one_write(self) -> None:
         """Make objects that are missing, remove a part that is set to null, and leave all others."""
         assert self.run_("set", ".percent=25", ".new.x=[1]", '.flags."a.b"=null', '.name="v2"')[0] == 0
         assert self.value == {"flags": {"checkout": True}, "percent": 25, "new": {"x": [1]}, "name": "v2"}
@@ -69,7 +69,7 @@ class SetTests(PartsTestCase):
         self.run_("set", '.flags={"pay": {"y": 2}}', ".name=null")
         assert self.value == {"flags": {"pay": {"y": 2}}, "percent": 10}
 
-    def test_what_has_no_members_is_not_made_an_object(self) -> None:
+    def test_a_scalar_is_not_turned_into_an_object(self) -> None:
         """Write nothing, since a list would be lost."""
         for wrong, holder in [('.flags."a.b".0=1', '.flags."a.b"'), (".percent.a.b=1", ".percent")]:
             status, out, err = self.run_("set", wrong)
@@ -77,7 +77,7 @@ class SetTests(PartsTestCase):
         self.node = WebNode()
         assert ".a cannot be set, as the value is no object: 42. " in self.run_("set", ".a=1")[2]
 
-    def test_what_is_no_assignment_is_a_usage_error(self) -> None:
+    def test_an_invalid_assignment_is_a_usage_error(self) -> None:
         """Say how to write it, and ask no node."""
         for words, hint in [
             ([".name=v1.2"], """'.name="v1.2"'"""),
@@ -92,7 +92,7 @@ class SetTests(PartsTestCase):
         ]:
             assert hint in self.usage("set", *words), words
 
-    def test_a_write_says_who_made_it_and_why(self) -> None:
+    def test_a_write_records_its_author_and_message(self) -> None:
         """Name the user behind sudo. Cut a long name, and refuse a long reason."""
         self.environ["SUDO_USER"] = "ann"
         self.run_("set", ".percent=1", "-m", "INC-4 ✓")
@@ -105,10 +105,10 @@ class SetTests(PartsTestCase):
         assert f"at most {MESSAGE_SIZE_MAX} bytes" in self.usage("set", "1", "-m", "é" * 101)
 
 
-class SentenceTests(PartsTestCase):
+class SummaryTests(KeysTestCase):
     """What a terminal shows after a write."""
 
-    def test_a_terminal_shows_what_was_there_and_how_many_hosts_have_the_write(self) -> None:
+    def test_a_terminal_shows_the_old_value_and_the_hosts_in_sync(self) -> None:
         """Name who lacks it, and why. Count no plain Serf agents."""
         self.node = WebNode(state=State(Generation(4), 50))
         self.others_answer(n2={}, n3={"tag": State(Generation(4), 50).tag})
@@ -117,7 +117,7 @@ class SentenceTests(PartsTestCase):
         shown = "25, on 2 of 4 hosts (was 50)\nn4 is down\nn3 has an older value\n"
         assert self.at_terminal("set", "25") == (0, shown, "")
 
-    def test_a_write_that_reaches_nobody_says_so(self) -> None:
+    def test_a_write_that_reaches_no_peer_warns(self) -> None:
         """Also in a pipe. A node that hears others is not asked for it, and one that should be alone says nothing."""
         warning = "onevalue: written, but it reaches no other host until one answers\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
@@ -129,7 +129,7 @@ class SentenceTests(PartsTestCase):
         self.node.membership.set_members(make_member("n1", http="1"))
         assert self.run_("set", "26")[2] == ""
 
-    def test_of_a_large_fleet_it_counts_those_that_were_asked(self) -> None:
+    def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
         told = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [answer(200, told)]}
         assert "25, on 30 of the 31 hosts that were asked (was " in self.at_terminal("set", "25")[1]
@@ -141,7 +141,7 @@ class SentenceTests(PartsTestCase):
         assert self.run_("set", ".percent=5")[1:] == (f"{self.node.store.current.tag}\n", "")
         assert "25, on 3 of 3 hosts in cluster prod\\u001b (was " in self.at_terminal("set", "25")[1]
 
-    def test_of_an_object_it_shows_what_changed(self) -> None:
+    def test_an_object_shows_its_changed_keys(self) -> None:
         """Do not count hosts if there is only one."""
         assert self.at_terminal("set", ".percent=25", ".name=null") == (
             0,

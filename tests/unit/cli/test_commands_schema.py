@@ -38,7 +38,7 @@ class CheckTests(SchemaTestCase):
         super().setUp()
         self.asked.clear()
 
-    def test_a_value_that_a_node_takes_is_status_0(self) -> None:
+    def test_a_valid_value_is_status_0(self) -> None:
         path = self.file("value.json", '{"percent": 25}')
         for arguments in ([path], [path, "--schema", self.schema]):
             assert self.run_("check", *arguments) == (0, f"{path}: a node would take this value\n", "")
@@ -47,7 +47,7 @@ class CheckTests(SchemaTestCase):
         assert self.run_("check", '{"percent": 25}')[0] == 0
         assert self.asked == []
 
-    def test_a_value_that_a_node_refuses_is_status_1_with_its_words(self) -> None:
+    def test_an_invalid_value_is_status_1_with_the_reason(self) -> None:
         for text, told in [
             ('{"percent": 250}', REFUSAL),
             ('"' + "x" * VALUE_SIZE_DEFAULT + '"', "a value has at most 65536 bytes of canonical JSON, not 65538\n"),
@@ -55,7 +55,7 @@ class CheckTests(SchemaTestCase):
             said = self.run_("check", self.file("value.json", text), "--schema", self.schema)
             assert said == (1, "", f"onevalue: {told}")
 
-    def test_a_mistake_is_named_with_file_and_line(self) -> None:
+    def test_a_syntax_error_names_the_file_and_line(self) -> None:
         path = self.file("value.json", '{\n  "percent": 25,\n}\n')
         place = '      "percent": 25,\n                   ^\n'
         assert self.run_("check", path) == (1, "", f"onevalue: {path}, line 2: a comma too many before }}\n{place}")
@@ -63,11 +63,11 @@ class CheckTests(SchemaTestCase):
         assert "nothing.json: No such file" in self.run_("check", "nothing.json")[2]
         assert "standard input: a comma too many" in self.run_("check", "-", stdin=b"[1,]")[2]
 
-    def test_a_schema_with_a_fault_is_a_usage_error(self) -> None:
+    def test_an_invalid_schema_is_a_usage_error(self) -> None:
         value, schema = self.file("value.json", "1"), self.file("broken.json", "[]")
         assert f"--schema: {schema} is no JSON Schema: " in self.usage("check", value, "--schema", schema)
 
-    def test_a_schema_that_checks_less_than_it_says_is_named(self) -> None:
+    def test_unknown_schema_keywords_get_a_warning(self) -> None:
         value, schema = self.file("value.json", "250"), self.file("typo.json", '{"type": "integer", "maxium": 100}')
         status, _, err = self.run_("check", value, "--schema", schema)
         told = ".maxium checks nothing, as JSON Schema has no such word. Write maximum"
@@ -91,7 +91,7 @@ class WriteTests(SchemaTestCase):
         assert self.run_("set", ".percent=250", "--force", "-m", "INC-7")[0] == 0
         assert self.node.store.current.message == "INC-7 (schema ignored)"
 
-    def test_a_way_back_is_never_refused(self) -> None:
+    def test_the_schema_never_blocks_a_revert(self) -> None:
         self.run_("set", ".percent=250", "--force")
         self.run_("set", ".percent=20")
         assert self.run_("undo", "--yes")[0] == 0

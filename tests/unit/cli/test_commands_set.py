@@ -42,7 +42,7 @@ class SetTests(CommandTestCase):
             [(_, request, _)] = self.asked
             assert json.loads(request.body or b"") == body
 
-    def test_what_is_no_json_is_a_usage_error(self) -> None:
+    def test_invalid_json_is_a_usage_error(self) -> None:
         """Say how to write a text, and ask no node."""
         assert "write '\"v1.2\"' or --string v1.2" in self.usage("set", "v1.2")
         assert "no UTF-8 at byte 1" in self.usage("set", "-", stdin=b'"\xff"')
@@ -50,7 +50,7 @@ class SetTests(CommandTestCase):
         self.usage("set", "1", "--string", "x")
         self.usage("set", "1", "--ack-timeout", "1")
 
-    def test_the_value_is_sent_in_its_shortest_text(self) -> None:
+    def test_the_value_is_sent_as_canonical_json(self) -> None:
         """Nodes of earlier versions count the bytes that are sent."""
         texts = {
             '{"b":1,\n "a":1.0}': '{"a":1.0,"b":1}',
@@ -69,12 +69,12 @@ class SetTests(CommandTestCase):
         assert 'has "a" twice' in self.usage("set", "--stdin", stdin=b'{"a":1,"a":2}')
         assert "1e400: a number is too large" in self.usage("set", "1e400")
 
-    def test_a_text_that_is_no_utf_8_is_a_usage_error(self) -> None:
+    def test_invalid_utf_8_is_a_usage_error(self) -> None:
         """Do not show the surrogates that Python makes of such bytes."""
         for arguments in [["--string", "a\udcff"], ['"\udcff"']]:
             assert self.usage("set", *arguments) == "onevalue: the value is no UTF-8\n"
 
-    def test_what_no_node_would_take_is_a_usage_error(self) -> None:
+    def test_out_of_range_input_is_a_usage_error(self) -> None:
         """Name the option of a wrong tag, number or time, and ask no node."""
         for option, wrong in [
             *[(option, each) for option in ("--if-match", "--if-none-match") for each in ("é", "4-x", "", "a\nb")],
@@ -105,7 +105,7 @@ class SetTests(CommandTestCase):
             self.run_("set", "1", *arguments)
             assert self.asked[0][1].headers[name] == sent
 
-    def test_acknowledgements_are_asked_for(self) -> None:
+    def test_ack_is_sent(self) -> None:
         """End with 4 if too few members confirm in time, and with 3 if another write wins."""
         written, winner = state_json(5, 1), state_json(5, 2)
         for outcome, status, shown in [
@@ -121,27 +121,27 @@ class SetTests(CommandTestCase):
             assert request.path.startswith("/v1/value?ack=majority&timeout=7.0&")
             assert timeout_s == 10.0
 
-    def test_who_has_not_confirmed_it_is_named(self) -> None:
+    def test_hosts_that_did_not_acknowledge_are_named(self) -> None:
         """The write stands."""
         self.others_answer(n2={"tag": state_json(3, 1)["tag"]})
         self.script = {"PUT /v1/value": [answer(504, {"detail": "1 of 2", "written": state_json(5, 1)})]}
         assert self.run_("set", "1", "--ack", "all") == (4, "", "onevalue: 504 1 of 2 (n2 has an older value)\n")
 
-    def test_a_write_that_is_superseded_is_done_and_says_so(self) -> None:
+    def test_a_superseded_write_succeeds_with_a_notice(self) -> None:
         """Say so on standard error."""
         self.script = {"PUT /v1/value": [answer(200, {**state_json(5, 1), "superseded_by": state_json(6, 2)})]}
         status, out, err = self.run_("set", "1", "--ack", "2")
         assert (status, out) == (0, state_json(5, 1)["tag"] + "\n")
         assert state_json(6, 2)["tag"] in err
 
-    def test_an_outcome_that_is_open_is_status_5(self) -> None:
+    def test_an_unknown_outcome_is_status_5(self) -> None:
         """Do not repeat the write."""
         self.script = {"PUT /v1/value": [Lost("reset")]}
         status, out, err = self.run_("set", "1", "--url", f"{URL},{URL}")
         assert (status, out, len(self.asked)) == (5, "", 1)
         assert "reset" in err
 
-    def test_a_write_upon_one_state_is_repeated(self) -> None:
+    def test_a_conditional_write_is_retried(self) -> None:
         """Repeat a write with a tag, because it makes the same state at the next node."""
         self.script = {"PUT /v1/value": [Lost("reset")]}
         self.node.membership.contact_s = 0.5
@@ -149,7 +149,7 @@ class SetTests(CommandTestCase):
         assert self.run_("set", "1", "--if-match", tag, "--url", f"{URL},{URL}")[0] == 0
         assert (self.node.store.current.generation, len(self.asked)) == (5, 2)
 
-    def test_a_write_that_is_repeated_must_be_confirmed_as_well(self) -> None:
+    def test_a_retried_write_still_needs_acknowledgements(self) -> None:
         """End with 5 if it is not known whether enough nodes have the write."""
         found = answer(412, {"detail": "no", "current": state_json(5, 1)})
         tag = self.node.store.current.tag
@@ -160,7 +160,7 @@ class SetTests(CommandTestCase):
             told = json.loads(out)
             assert (told["written"] if status else told)["tag"] == state_json(5, 1)["tag"]
 
-    def test_from_history_is_undo(self) -> None:
+    def test_from_history_restores_a_value(self) -> None:
         """Write the old value over the current state, and with --force over any state."""
         history = {"history": [{**state_json(4, 42), "source": "set"}, {**state_json(2, 7), "source": "event"}]}
         past = history["history"][1]["tag"]
@@ -178,7 +178,7 @@ class SetTests(CommandTestCase):
             [put] = [request for _, request, _ in self.asked if request.method == "PUT"]
             assert (put.body, put.headers.get("If-Match")) == (b"7", condition)
 
-    def test_an_old_state_is_looked_for_in_all_that_is_kept(self) -> None:
+    def test_the_whole_history_is_searched(self) -> None:
         """Ask for the whole history if the newest states do not have the tag."""
         newest: dict[str, Any] = {"history": [{**state_json(4, 42), "source": "set"}], "history_max": 1000}
         whole = {**newest, "history": [*newest["history"], {**state_json(2, 7), "source": "set"}]}

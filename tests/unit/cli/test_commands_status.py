@@ -49,7 +49,7 @@ class StatusTests(CommandTestCase):
         self.script = {"GET /v1/status": [answer(200, STATUS | changed)], "GET /v1/fleet": [answer(200, told)]}
         return self.shown()
 
-    def test_a_lost_change_is_told_with_the_way_back(self) -> None:
+    def test_a_conflict_shows_how_to_restore_the_change(self) -> None:
         """However old it is. A change by a removal is brought back by a removal."""
         change = {"author": "ann", "origin": "n1", "time": time.time() - 300}
         by = {"author": "bob@n3", "origin": "n3", "time": time.time() - 200}
@@ -71,7 +71,7 @@ class StatusTests(CommandTestCase):
         assert "onevalue history .long\n" in out
         assert ".old" in out.partition("\nhosts")[0]
 
-    def test_switches_that_were_left_off_are_told_with_the_way_on(self) -> None:
+    def test_stale_switches_show_how_to_turn_them_on(self) -> None:
         """Three of them, a line each, and how many more there are."""
         when = time.time() - 4 * 86400
         told = [
@@ -104,7 +104,7 @@ class StatusTests(CommandTestCase):
         assert [name for name in found if name in LINES] == LINES
         return found
 
-    def test_a_pipe_gets_all_else_below_the_six_lines(self) -> None:
+    def test_a_pipe_gets_the_details_after_the_summary(self) -> None:
         """Scripts find a line by its first word, so each of the six is there once. A terminal gets only these."""
         found = [line.split() for line in self.run_("status")[1].splitlines()]
         words = [line[0] for line in found]
@@ -114,7 +114,7 @@ class StatusTests(CommandTestCase):
         assert {"name", "members", "journal", "exposure"} <= set(words)
         assert self.at_terminal("status")[1].count("\n") == len(LINES)
 
-    def test_a_node_fills_six_lines(self) -> None:
+    def test_the_summary_has_six_lines(self) -> None:
         self.others_answer(n2={})
         found = self.shown()
         assert found.pop("changed").startswith("2023-11-14T22:13:20Z (")
@@ -126,7 +126,7 @@ class StatusTests(CommandTestCase):
             "open": "gossip on 10.0.0.1:7946 is unencrypted",
         }
 
-    def test_the_first_line_says_what_is_wrong_and_the_next_what_mends_it(self) -> None:
+    def test_problems_are_followed_by_their_remedies(self) -> None:
         """This host comes first. What may pass is named as well, but is no alarm. Print no control characters."""
         for problems, health, remedy in (
             ([N2_IS_DOWN], "not healthy: n2 is down", "start n2 again"),
@@ -142,7 +142,7 @@ class StatusTests(CommandTestCase):
             found = self.lines(*problems)
             assert (found["health"], found.get("mend")) == (health, remedy)
 
-    def test_whichever_node_is_asked_it_names_the_host_in_trouble(self) -> None:
+    def test_any_node_names_the_unhealthy_host(self) -> None:
         """Ask with a token that may only read."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
         self.others_answer(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
@@ -151,7 +151,7 @@ class StatusTests(CommandTestCase):
         assert self.shown()["health"] == f"not healthy: {disk}; {program}"
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 
-    def test_a_check_says_by_its_exit_status_who_is_in_trouble(self) -> None:
+    def test_the_check_status_says_which_host_is_unhealthy(self) -> None:
         """Print one line, also in a pipe. Wait longer for hosts that are late."""
         for problems, ended, line in (
             ([], 0, "healthy"),
@@ -169,7 +169,7 @@ class StatusTests(CommandTestCase):
         status, out, err = self.run_("status", "--check")
         assert (status, out, "refused" in err) == (1, "", True)
 
-    def test_a_line_says_how_many_hosts_have_it_and_which_are_down_since_when(self) -> None:
+    def test_the_hosts_line_shows_sync_and_downtime(self) -> None:
         """Of a large fleet, print the sentences of the node."""
         since = int(time.time()) - 301
         members: list[dict[str, object]] = [
@@ -185,7 +185,7 @@ class StatusTests(CommandTestCase):
         hosts = self.lines(fleet={"expected": 900, "members": members, "headline": headline})["hosts"]
         assert hosts == f"{headline['text']} n2 is down."
 
-    def test_of_many_departed_hosts_only_the_latest_are_named(self) -> None:
+    def test_only_the_latest_departed_hosts_are_named(self) -> None:
         """Autoscaling leaves dozens of them behind."""
         now, shown = time.time(), status_.DEPARTED_SHOWN_MAX
         for condition in ("left", "down"):
@@ -199,7 +199,7 @@ class StatusTests(CommandTestCase):
             self.script = {"GET /v1/fleet": [answer(200, FLEET | {"cluster": cluster})]}
             assert self.at_terminal("status")[1].splitlines()[len(LINES) :] == last
 
-    def test_who_changed_it_and_why_is_on_a_line(self) -> None:
+    def test_the_changed_line_has_author_and_message(self) -> None:
         """Prefer the last write that changed the value. Leave out what is not known. Print no control characters."""
         when = time.time() - 301
         state = STATE | {"time": when}
@@ -214,7 +214,7 @@ class StatusTests(CommandTestCase):
         for changed, shown in cases:
             assert self.lines(**changed)["changed"] == shown
 
-    def test_a_rollout_has_a_line_more(self) -> None:
+    def test_a_rollout_adds_a_line(self) -> None:
         """Show the old value, and say how the rollout is taken back."""
         when, value = time.time() - 301, staged({"a": 1}, Stage(("n1", "n2"), {"a": 2}))
         state = {
@@ -232,12 +232,12 @@ class StatusTests(CommandTestCase):
         assert found["rollout"] == f"{since}. To take it back: onevalue rollout --back"
         assert found["hosts"] == "11 of 12 know of the rollout"
 
-    def test_a_long_value_is_cut(self) -> None:
+    def test_a_long_value_is_truncated(self) -> None:
         """Of one that the node leaves out, print the size."""
         assert self.lines(state={"value": "x" * 200})["value"].endswith("xxx...")
         assert self.lines(state={"value_size": 70000})["value"] == "70000 bytes"
 
-    def test_what_is_open_is_short(self) -> None:
+    def test_exposure_is_summarized(self) -> None:
         """Leave explanations to --all, but name `onevalue init` if the node does."""
         exposure = ["HTTP on [::]:8080 is open: whoever reaches it can write", "gossip is plain: anybody can join"]
         assert self.lines()["open"] == "nothing to strangers"
@@ -265,7 +265,7 @@ class StatusTests(CommandTestCase):
         told = json.loads(line)
         assert (status, line.count("\n"), told["name"], told["health"]["level"]) == (0, 1, "n1", "bad")
 
-    def test_all_tells_the_size_of_a_large_value(self) -> None:
+    def test_all_shows_the_size_of_a_large_value(self) -> None:
         """Print a size in place of a value that the node leaves out. Print null as a value."""
         large = {name: each for name, each in state_json(4, None).items() if name != "value"}
         for state, shown in [

@@ -16,7 +16,7 @@ from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
 
 
-class AskingTestCase(CommandTestCase):
+class PromptTestCase(CommandTestCase):
     """A node whose value is an object, and somebody who may write at the same time.
 
     Attributes:
@@ -47,10 +47,10 @@ class AskingTestCase(CommandTestCase):
         return self.run_("set", *assignments)[1].strip()
 
 
-class UndoTests(AskingTestCase):
+class UndoTests(PromptTestCase):
     """`onevalue undo`."""
 
-    def test_the_user_sees_what_is_taken_back_and_is_asked(self) -> None:
+    def test_it_shows_the_diff_and_prompts(self) -> None:
         """Show who had written it and why, and write only after a yes."""
         tag = self.node.store.current.tag
         status, _, err = self.at_terminal("undo", types="\n")
@@ -71,7 +71,7 @@ class UndoTests(AskingTestCase):
         status, _, err = self.run_("undo", "--yes")
         assert (status, self.value, merge.tag in err) == (0, {**base.value, "a": 1}, False)
 
-    def test_an_undo_that_is_undone_brings_the_value_back(self) -> None:
+    def test_undoing_an_undo_restores_the_value(self) -> None:
         """In a script, --yes stands for the answer."""
         for on in (True, False):
             assert self.run_("undo", "--yes", "-m", "drill")[:2] == (0, self.node.store.current.tag + "\n")
@@ -83,7 +83,7 @@ class UndoTests(AskingTestCase):
         assert "further back" not in self.run_("undo", "--yes")[2]
         assert "To go further back: onevalue history" in self.run_("undo", "--yes")[2]
 
-    def test_later_changes_of_other_parts_stay(self) -> None:
+    def test_later_changes_to_other_keys_are_kept(self) -> None:
         """Take back the write that the user names, by its tag or number."""
         tag = self.node.store.current.tag
         self.write(".percent=25")
@@ -96,7 +96,7 @@ class UndoTests(AskingTestCase):
         assert self.value == {"on": True, "percent": 10}
         assert "has no state 99" in self.run_("undo", "99", "--yes")[2]
 
-    def test_a_number_of_several_writes_undoes_none(self) -> None:
+    def test_an_ambiguous_generation_undoes_nothing(self) -> None:
         """List them, so that the user can choose. Look for another one where the newest states end."""
         one, other = ({**state_json(2, each), "source": "set"} for each in (7, 8))
         pages = [[state_json(3, 9), one], [state_json(3, 9), one, other]]
@@ -106,7 +106,7 @@ class UndoTests(AskingTestCase):
         assert "several writes have the number 2. Nothing was written" in err
         assert [line.split()[0] for line in err.splitlines()[1:]] == [one["tag"], other["tag"]]
 
-    def test_a_number_that_another_host_has_given_undoes_nothing(self) -> None:
+    def test_a_generation_also_used_on_another_host_undoes_nothing(self) -> None:
         """During a cut, n3 has made the writes 2 and 3, or only later ones. A write that was missed is no such case."""
         for numbers, is_clear in (([2], False), ([3, 1], False), ([3], True), ([None], True)):
             changes = [{"path": ".a", "author": "bob", "origin": "n3", "generation": each} for each in numbers]
@@ -116,14 +116,14 @@ class UndoTests(AskingTestCase):
             err = self.run_("undo", "2", "--yes")[2]
             assert ("the one of n3: see `onevalue history` there" in err) != is_clear, err
 
-    def test_without_a_terminal_nothing_is_written_unasked(self) -> None:
+    def test_without_a_terminal_it_needs_yes(self) -> None:
         """Say how to do it. The tag in the command keeps it from taking back another write."""
         tag = self.node.store.current.tag
         status, out, err = self.run_("undo")
         assert (status, out, err.splitlines()[-1].endswith(f": onevalue undo {tag} --yes")) == (1, "", True)
         assert self.node.store.current.tag == tag
 
-    def test_after_a_cut_the_command_does_what_was_shown(self) -> None:
+    def test_after_a_partition_it_does_what_was_shown(self) -> None:
         """Take back the newest change alone. The tag would mean the change of the other side."""
         store = self.node.store
         other = store.current
@@ -135,7 +135,7 @@ class UndoTests(AskingTestCase):
         assert self.run_("undo", "--yes")[0] == 0
         assert self.value == {"on": False, "percent": 20, "new": 1}
 
-    def test_what_cannot_be_taken_back_has_ways_out(self) -> None:
+    def test_a_failed_undo_suggests_alternatives(self) -> None:
         """List earlier values, each with its command."""
         tag = self.node.store.current.tag
         self.write('.on="perhaps"')
@@ -143,7 +143,7 @@ class UndoTests(AskingTestCase):
         assert (status, ".on was changed again" in err) == (1, True)
         assert f'  onevalue set --from-history {tag}  # {{"on": false, "percent": 10}}, ' in err
 
-    def test_of_a_write_whose_other_part_was_changed_again_the_rest_comes_first(self) -> None:
+    def test_a_partly_overwritten_write_first_suggests_reverting_the_rest(self) -> None:
         """With the command that takes it back."""
         tag = self.write(".on=true", ".percent=50")
         self.write(".percent=60")
@@ -165,7 +165,7 @@ class UndoTests(AskingTestCase):
         assert self.value == {"on": True, "percent": 30}
 
 
-class EditTests(AskingTestCase):
+class EditTests(PromptTestCase):
     """`onevalue edit`, with real editors."""
 
     def setUp(self) -> None:
@@ -181,21 +181,21 @@ class EditTests(AskingTestCase):
         self.environ["EDITOR"] = f"sed -i '{program}'"
         return self.at_terminal("edit", *arguments, types=types)
 
-    def test_what_was_changed_is_shown_and_written_after_a_yes(self) -> None:
+    def test_the_diff_is_shown_and_written_after_confirmation(self) -> None:
         """Open the editor again if the user wants that. Leave no file."""
         status, out, err = self.edit("s/10/1&/", "e\ny\n", "-m", "INC-5")
         assert (status, out) == (0, "written\n    .percent: 10 -> 1110\n")
         assert '-  "percent": 10\n+  "percent": 110\n' in err
         assert (self.node.store.current.message, list(self.folder.iterdir())) == ("INC-5", [])
 
-    def test_a_part_can_be_edited_alone(self) -> None:
+    def test_a_single_key_can_be_edited(self) -> None:
         """Prefer VISUAL to EDITOR."""
         self.environ["VISUAL"] = "sed -i s/^10$/20/"
         assert self.edit("d", "y\n", ".percent")[0] == 0
         assert self.value == {"on": False, "percent": 20}
         assert self.edit("d", "", ".nothing") == (1, "", "onevalue: the value has no .nothing\n")
 
-    def test_an_editor_with_a_window_is_told_to_wait(self) -> None:
+    def test_a_gui_editor_gets_its_wait_flag(self) -> None:
         """Else it ends at once, and what is typed then is lost."""
         code, said = self.folder / "code", self.folder / "said"
         code.write_text(f'#!/bin/sh\necho "$@" > {said}\n')
@@ -210,7 +210,7 @@ class EditTests(AskingTestCase):
         status, _, err = self.edit("s/^ */ /", "")
         assert (status, "Nothing was written" in err, self.node.store.current.generation) == (0, True, 2)
 
-    def test_a_text_is_never_lost(self) -> None:
+    def test_edits_are_never_lost(self) -> None:
         """Keep the file if it is no JSON, if the editor fails, and if the user says no."""
         for program, types, told in [
             ("s/,$//", "y\nn\n", "In your text, line 2: a comma is missing here"),
@@ -224,7 +224,7 @@ class EditTests(AskingTestCase):
             file.unlink()
         assert self.node.store.current.generation == 2
 
-    def test_changes_of_somebody_who_was_faster_are_merged(self) -> None:
+    def test_intervening_changes_are_merged(self) -> None:
         """Do not ask again: under a steady writer no answer would come in time."""
         self.rival = lambda: self.write(".on=true", ".new=1")
         status, out, err = self.edit("s/10/11/", "y\n")
@@ -244,7 +244,7 @@ class EditTests(AskingTestCase):
             assert (status, "Both of you changed .percent" in err) == (0, True), err
             assert self.value == value
 
-    def test_a_script_is_sent_to_another_verb(self) -> None:
+    def test_a_script_is_referred_to_set(self) -> None:
         """Ask no node."""
         self.asked.clear()
         assert "onevalue set .percent=25" in self.usage("edit")

@@ -26,14 +26,14 @@ class OlderNodeTests(CommandTestCase):
         self.script["GET /v1/status"] = [answer(200, told)] * 2
         self.script["GET /v1/members"] = [answer(200, {"members": members})]
 
-    def test_who_is_down_is_told(self) -> None:
+    def test_failed_hosts_are_reported(self) -> None:
         """Hosts that have left do not count."""
         self.hosts("alive", "alive", "failed", "left")
         lines = dict(line.split(maxsplit=1) for line in self.run_("status")[1].splitlines())
         assert lines["health"] == "not healthy: n3 is down"
         assert lines["hosts"] == "2 up, 1 down; who has the value is not known; n3 is down"
 
-    def test_a_check_tells_this_host_from_others(self) -> None:
+    def test_a_check_distinguishes_this_host_from_others(self) -> None:
         for statuses, own, ended in (
             (["alive", "alive"], {}, 0),
             (["alive", "failed"], {}, 6),
@@ -44,7 +44,7 @@ class OlderNodeTests(CommandTestCase):
             self.hosts(*statuses, **own)
             assert self.run_("status", "--check")[0] == ended
 
-    def test_a_write_counts_no_hosts_unless_it_reaches_nobody(self) -> None:
+    def test_a_write_counts_hosts_only_if_it_is_alone(self) -> None:
         self.hosts("alive", "alive")
         assert self.at_terminal("set", "25") == (0, "25 (was 42)\n", "")
         self.hosts("alive", "failed")
@@ -52,7 +52,7 @@ class OlderNodeTests(CommandTestCase):
         assert (status, out) == (0, "26, on 1 of 2 hosts (was 25)\nn2 is down\n")
         assert "it reaches no other host" in err
 
-    def test_a_write_that_another_one_has_overtaken_at_the_same_moment_says_so(self) -> None:
+    def test_a_concurrently_overwritten_write_is_reported(self) -> None:
         """The other one reaches this node a moment later."""
         self.hosts("alive", "alive")
         winner = State(Generation(5), "won", "n2")
@@ -60,7 +60,7 @@ class OlderNodeTests(CommandTestCase):
         status, out, err = self.at_terminal("set", "25")
         assert (status, out, "overwritten" in err) == (3, "", True)
 
-    def test_an_answer_that_is_none_is_an_error(self) -> None:
+    def test_an_invalid_response_is_an_error(self) -> None:
         self.hosts()
         self.script["GET /v1/members"] = [Response(200, None, b'{"members": [7]}')]
         assert self.run_("status") == (1, "", "onevalue: the answer is no list of members\n")

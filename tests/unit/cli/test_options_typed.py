@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.subcommand import acks, part_path, seconds, tag, within
+from onevalue.cli.subcommand import acks, key_path, seconds, tag, within
 from onevalue.client.nodes import split, url_of
 from onevalue.common.types import Generation
 from onevalue.store.state import State
@@ -35,7 +35,7 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
     },
     tag: dict.fromkeys((TAG, f'"{TAG}"', f'W/"{TAG}"', TAG.upper(), f" {TAG}\n"), TAG),
     acks: {"all": "all", "All": "all", "MAJORITY": "majority", "3": "3", "03": "3"},
-    part_path: {
+    key_path: {
         **dict.fromkeys((".a.b", "a.b", '."a".b', '.a."b"'), ("a", "b")),
         "": (),
         ".": (),
@@ -63,7 +63,7 @@ REFUSED: dict[Callable[[str], object], dict[str, tuple[str, ...]]] = {
     tag: {"is no tag. `onevalue history` lists them": ("", "latest", "12", "12-", "HEAD~1", "-1", f"#{TAG}", "12-xyz")},
     acks: {"all or majority, or an integer from 1 to 10000": ("", "most", "0", "-1", "1.5", "10001", "half", "\u0662")},
     within(int, 1, 9): {"is no whole number": ("", "all", "5.5", "1k", TAG), "from 1 to 9": ("0", "10", "-1")},
-    part_path: {
+    key_path: {
         "write it with dots: .list.0": (".list[0]", "list[0]", ".list['0']", '.["list"][0]'),
         "is no path. Write it as .flags.checkout": ("a b", ".a..b", ".a.", "..", ".a=1", '."a'),
     },
@@ -85,11 +85,11 @@ PARTS = {
 class TypeTests(SynchronousTestCase):
     """The types of options."""
 
-    def test_what_is_meant_is_taken(self) -> None:
+    def test_unambiguous_spellings_are_accepted(self) -> None:
         for read, cases in TAKEN.items():
             assert {text: read(text) for text in cases} == cases
 
-    def test_all_else_is_refused_in_words(self) -> None:
+    def test_other_input_is_rejected_with_a_reason(self) -> None:
         for read, cases in REFUSED.items():
             for told, texts in cases.items():
                 for text in texts:
@@ -98,10 +98,10 @@ class TypeTests(SynchronousTestCase):
                     assert told in str(caught.value), text
 
 
-class PartTests(CommandTestCase):
+class KeyTests(CommandTestCase):
     """`onevalue get` of a part that is not there."""
 
-    def test_the_part_that_is_meant_is_named(self) -> None:
+    def test_the_intended_key_is_suggested(self) -> None:
         value = {"percent": 10, "ratio": {"a": 1}, "checkout.v2": True}
         self.node = WebNode(state=State(Generation(4), value))
         for typed, meant in PARTS.items():

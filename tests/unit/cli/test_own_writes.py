@@ -79,7 +79,7 @@ class OwnWritesTests(CommandTestCase):
         self.posts.write_text("")
         return text.splitlines()
 
-    def test_only_writes_of_this_node_are_told_and_each_once(self) -> None:
+    def test_each_local_write_is_handled_once(self) -> None:
         """From the first start on, also those that are made while the command is not there, however many."""
         self.write(1, {"a": 1})
         assert "the next write at http://127.0.0.1:8080 is the first one to be told" in self.watch()
@@ -95,7 +95,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         assert self.lines() == []
 
-    def test_the_program_gets_the_changed_parts_as_json(self) -> None:
+    def test_the_program_gets_the_changed_keys_as_json(self) -> None:
         """Beside who made the write, when and why."""
         self.watch()
         self.write(1, {"a": 1, "b": {"c": 2}}, author="ann@web-1")
@@ -108,7 +108,7 @@ class OwnWritesTests(CommandTestCase):
         told = json.loads(self.posts.with_name("posts.json").read_text())
         assert told == {**state, "changes": parts, "value": {"a": 1, "b": {"d": [3]}}}
 
-    def test_what_others_have_changed_in_between_is_left_out(self) -> None:
+    def test_changes_by_other_hosts_are_excluded(self) -> None:
         """Their nodes tell it. But if nothing else is known of a write, that is better than nothing."""
         self.write(1, {"a": 1, "b": 1})
         self.watch()
@@ -121,7 +121,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         assert self.lines() == ["m7 .a: 3 -> 4; .b: 2 -> 3; (or 1 earlier write that this node has not seen)"]
 
-    def test_a_write_that_changes_nothing_is_not_told(self) -> None:
+    def test_a_write_that_changes_nothing_is_skipped(self) -> None:
         """Not even later. With --all-writes it is."""
         self.write(1, {"a": 1})
         self.watch()
@@ -138,7 +138,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch(options=("--all-writes",))
         assert self.lines() == [f"m{5 + 2 * own_writes.LIMIT_MIN} no change"]
 
-    def test_what_fails_is_told_again_before_the_next(self) -> None:
+    def test_a_failed_run_is_retried_before_the_next(self) -> None:
         """Also after a restart."""
         self.watch()
         self.write(1, 1)
@@ -149,7 +149,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         assert self.lines() == ["m1 1", "m2 1 -> 2"]
 
-    def test_another_history_is_told_from_the_time_of_the_last_write(self) -> None:
+    def test_a_replaced_history_resumes_by_time(self) -> None:
         """After a reset of the cluster the tags begin anew; in a restored folder all is old."""
         self.write(7, 1, time=50.0)
         self.watch()
@@ -162,7 +162,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         assert self.lines() == ["m4 3 -> 4"]
 
-    def test_writes_that_voters_have_decided_are_told_by_who_asked_them(self) -> None:
+    def test_strict_writes_are_handled_by_their_origin(self) -> None:
         """The node may have heard of them by any way, and before its history has them."""
         self.write(ERA_SIZE + 1, 1, "vote")
         self.watch()
@@ -175,7 +175,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         assert self.lines() == [f"m{ERA_SIZE + 2} 1 -> 2", f"m{ERA_SIZE + 4} 3 -> 4"]
 
-    def test_a_history_that_cannot_be_read_is_read_again(self) -> None:
+    def test_a_failed_history_read_is_retried(self) -> None:
         """Unless the node refuses."""
         self.write(1, 1)
         self.script["GET /v1/history"] = [answer(503, {"detail": "the disk does not answer"})]
@@ -185,7 +185,7 @@ class OwnWritesTests(CommandTestCase):
         self.script["GET /v1/history"] = [answer(403, {"detail": "not with this token"})]
         assert "not with this token" in self.watch(beats=2)
 
-    def test_a_full_disk_does_not_tell_twice(self) -> None:
+    def test_a_full_disk_does_not_repeat_a_run(self) -> None:
         """Go on, and say what will happen after a restart."""
         self.watch()
         self.write(1, 1)
@@ -216,7 +216,7 @@ class OwnWritesTests(CommandTestCase):
             teller.end()
         assert signal.alarm(0) == 0
 
-    def test_mistakes_are_told_before_a_node_is_asked(self) -> None:
+    def test_usage_errors_come_before_any_request(self) -> None:
         """A file of something else, several nodes, and no program."""
         line = ("watch", "--own-writes", str(self.told))
         assert "--own-writes needs a program" in self.usage(*line)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.cli.exec_errors import why_failed, why_missing, why_not_begun
+from onevalue.cli.exec_errors import why_failed, why_missing, why_not_started
 
 
 class ProgramTests(SynchronousTestCase):
@@ -29,7 +29,7 @@ class ProgramTests(SynchronousTestCase):
         try:
             status = subprocess.run(["./apply.sh"], check=False, stderr=subprocess.DEVNULL).returncode
         except OSError as error:
-            return why_not_begun("./apply.sh", error)
+            return why_not_started("./apply.sh", error)
         return why_failed("./apply.sh", status)
 
     def test_a_command_that_is_missing_is_named(self) -> None:
@@ -43,7 +43,7 @@ class ProgramTests(SynchronousTestCase):
         assert [why_missing(each) for each in ("./apply.sh", "sh")] == [None, None]
         assert why_missing("") == "there is no command ''"
 
-    def test_the_fault_of_a_script_is_named(self) -> None:
+    def test_a_broken_shebang_is_explained(self) -> None:
         """The system, `env` and shells only say that a file is not there."""
         for text, why in [
             ("#!/bin/sh\r\nexit 0\r\n", "./apply.sh cannot be run: its lines end with CR LF"),
@@ -62,6 +62,6 @@ class ProgramTests(SynchronousTestCase):
         self.write("#!/bin/sh\nexit 0\n")
         assert self.run_it() is None
 
-    def test_a_program_that_is_gone_is_no_further_fault(self) -> None:
+    def test_a_deleted_program_is_reported_without_crashing(self) -> None:
         """The word of the system stands."""
         assert self.run_it() == "./apply.sh cannot be run: No such file or directory"

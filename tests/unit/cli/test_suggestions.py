@@ -51,30 +51,30 @@ def rows(table: str) -> list[list[str]]:
     return [[each.strip() for each in line.split("  ", 1)] for line in table.strip().split("\n")]
 
 
-class HabitTests(CommandTestCase):
+class SuggestionTests(CommandTestCase):
     """Nothing is written, and no node is asked."""
 
-    def test_a_command_of_another_program_is_named_with_that_of_this_one(self) -> None:
+    def test_commands_of_other_tools_get_a_suggestion(self) -> None:
         for typed, right in rows(COMMANDS):
             status, _, err = self.run_(*typed.split())
             assert (status, f"Did you mean `{right}`?" in err) == (2, True), err
 
-    def test_an_option_of_another_program_is_named_with_what_to_write(self) -> None:
+    def test_options_of_other_tools_get_a_suggestion(self) -> None:
         for typed, right in rows(OPTIONS):
             first, second = self.usage(*typed.split()).splitlines()
             assert first.endswith(f". Write {right}"), first
             assert "--help" in second
 
-    def test_a_word_behind_a_verb_for_all_hosts_is_a_host(self) -> None:
+    def test_an_argument_to_status_is_suggested_as_a_host(self) -> None:
         for verb in ("status", "members"):
             assert "To ask the node of a host: --url n3" in self.usage(verb, "n3")
 
-    def test_a_reason_without_quotes_is_shown_with_them(self) -> None:
+    def test_an_unquoted_message_is_suggested_with_quotes(self) -> None:
         assert "A reason is one argument: -m 'INC 412 again'" in self.usage("set", "5", "-m", "INC", "412", "again")
         assert "A reason" not in self.usage("undo", "5", "-m", "INC", "--yes", "6")
 
-    def test_no_advice_hides_what_there_is(self) -> None:
+    def test_no_suggestion_shadows_a_real_name(self) -> None:
         """A verb knows its own options before anybody looks here. A command is never one of ours."""
         named = {word for words, _ in habits._COMMANDS for word in words.split()}
-        assert named.isdisjoint(cli.VERBS)
-        assert set(habits._OPTIONS) <= set(cli.VERBS)
+        assert named.isdisjoint(cli.SUBCOMMANDS)
+        assert set(habits._OPTIONS) <= set(cli.SUBCOMMANDS)

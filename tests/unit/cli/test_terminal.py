@@ -21,7 +21,7 @@ class TerminalTests(SynchronousTestCase):
         self.environ: dict[str, str] = {"TERM": "xterm"}
         self.patch(__import__("os"), "environ", self.environ)
 
-    def test_only_a_terminal_with_colours_gets_some(self) -> None:
+    def test_only_a_colour_terminal_gets_colours(self) -> None:
         """Leave text plain in pipes, for TERM=dumb, without TERM, and if NO_COLOR is set to anything."""
         assert styled("down", Style.BAD, Terminal()) == "\x1b[31mdown\x1b[0m"
         assert styled("down", Style.BAD, io.StringIO()) == "down"

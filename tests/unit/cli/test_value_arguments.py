@@ -240,7 +240,7 @@ class TypedTests(CommandTestCase):
         status, _, err = self.run_("set", *shlex.split(words))
         return status, err
 
-    def test_what_cannot_be_meant_writes_nothing_and_shows_what_to_type(self) -> None:
+    def test_invalid_input_writes_nothing_and_gets_a_suggestion(self) -> None:
         for entry in re.split(r"\n(?=\S)", REFUSED.strip()):
             words, *lines = entry.split("\n")
             told = " ".join(map(str.strip, lines))
@@ -254,18 +254,18 @@ class TypedTests(CommandTestCase):
         assert (status, self.node.store.current.value) == (2, BEFORE), word
         return [each for each in shlex.split(err) if each.startswith(".new=")][1:]
 
-    def test_the_first_advice_writes_what_is_meant(self) -> None:
+    def test_the_first_suggestion_writes_the_likely_value(self) -> None:
         for meant, words in MEANT.items():
             for word in words.split():
                 assert self.set_(shlex.quote(self.advice(word)[0]))[0] == 0
                 assert json_text(self.node.store.current.value["new"]) == json_text(meant), word
 
-    def test_the_last_advice_writes_the_text(self) -> None:
+    def test_the_last_suggestion_writes_the_string(self) -> None:
         for word in TEXTS.split():
             assert self.set_(shlex.quote(self.advice(word)[-1]))[0] == 0, word
             assert self.node.store.current.value["new"] == word
 
-    def test_a_short_object_is_shown_as_it_is_probably_meant(self) -> None:
+    def test_a_short_object_gets_a_corrected_version(self) -> None:
         """What stands in a text stays. Show nothing if there are two ways."""
         for typed, meant in [
             ("{a:[1,2],b:{c:.5}}", '{"a":[1,2],"b":{"c":0.5}}'),
@@ -279,7 +279,7 @@ class TypedTests(CommandTestCase):
             told = "" if meant is None else f"If you mean this, write {shlex.quote(meant)}\n"
             assert (status, err.partition("^\n")[2]) == (2, told), typed
 
-    def test_what_can_be_meant_is_written_and_what_is_odd_is_said(self) -> None:
+    def test_suspicious_input_is_written_with_a_warning(self) -> None:
         for words, (value, told) in WRITTEN.items():
             status, err = self.set_(words)
             assert (status, err) == (0, f"onevalue: written, {told}\n" if told else ""), words
@@ -295,7 +295,7 @@ class TypedTests(CommandTestCase):
         for words in ('{"release": 1.10}', '.new={"release": 1.10}'):
             assert "line 1: 1.10 is the number 1.1" in self.run_("set", words)[2]
 
-    def test_a_terminal_hears_only_of_new_parts_that_look_misspelt(self) -> None:
+    def test_a_terminal_warns_only_about_misspelt_new_keys(self) -> None:
         """It shows all that has changed. The line that is advised mends the write."""
         self.node = WebNode(state=State(Generation(4), BEFORE))
         self.node.membership.contact_s = 0.1
@@ -304,6 +304,6 @@ class TypedTests(CommandTestCase):
         assert self.run_(*shlex.split(advice))[2] == ""
         assert self.node.store.current.value == {**BEFORE, "new": 1, "percent": 2}
 
-    def test_without_a_value_it_says_where_to_put_one(self) -> None:
+    def test_a_missing_value_is_explained(self) -> None:
         self.asked.clear()
         assert "there is no value. Write JSON behind `set`" in self.usage("set")

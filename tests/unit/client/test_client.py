@@ -49,7 +49,7 @@ class ClientTestCase(SynchronousTestCase):
 class GetTests(ClientTestCase):
     """`Client.get`."""
 
-    def test_get_gives_the_state(self) -> None:
+    def test_get_returns_the_state(self) -> None:
         """Return the whole state. Send the token, and ask for the connection to be closed."""
         getting = self.client.get()
         peer = self.net.accept()
@@ -69,7 +69,7 @@ class GetTests(ClientTestCase):
         self.net.accept().answer(200, told, ETag=f'"{tag}"')
         assert self.successResultOf(getting).tag == tag
 
-    def test_the_next_node_is_asked_when_one_fails(self) -> None:
+    def test_it_fails_over_to_the_next_node(self) -> None:
         """Ask the node that answered first in the next request."""
         getting = self.client.get()
         self.net.refuse()
@@ -93,7 +93,7 @@ class GetTests(ClientTestCase):
         assert str(error).startswith(f"{URLS[0]}: User timeout caused connection failure")
         assert str(error).endswith("; http://10.0.0.2:82: no answer in time")
 
-    def test_a_silent_node_is_given_up(self) -> None:
+    def test_an_unresponsive_node_times_out(self) -> None:
         """Close its connection."""
         getting = self.client.get()
         peer = self.net.accept()
@@ -102,7 +102,7 @@ class GetTests(ClientTestCase):
         self.net.refuse()
         self.failure(getting, UnreachableError)
 
-    def test_nonsense_and_refusals_are_errors(self) -> None:
+    def test_invalid_responses_and_rejections_are_errors(self) -> None:
         """Raise the error that fits."""
         answers: list[object] = [5, [], {}]
         for nonsense in answers:
@@ -114,7 +114,7 @@ class GetTests(ClientTestCase):
         error = self.failure(getting, RefusedError)
         assert (error.status, str(error)) == (401, "401 a token  is wanted")
 
-    def test_who_asks_may_cancel(self) -> None:
+    def test_the_caller_may_cancel(self) -> None:
         """Close the connection at every step, and ask no other node."""
         for step in range(3):
             net = Net()
@@ -131,7 +131,7 @@ class GetTests(ClientTestCase):
             assert len(net.attempts) == 1
             assert [call for call in net.getDelayedCalls() if call.active()] == []
 
-    def test_a_client_that_was_stopped_asks_nobody(self) -> None:
+    def test_a_stopped_client_sends_nothing(self) -> None:
         """Cancel the requests that are under way."""
         getting = self.client.get()
         self.successResultOf(self.client.stop())
@@ -141,7 +141,7 @@ class GetTests(ClientTestCase):
             self.client.watch()
         assert len(self.net.attempts) == 1
 
-    def test_what_is_no_url_is_refused(self) -> None:
+    def test_an_invalid_url_is_rejected(self) -> None:
         """Raise at once."""
         for urls in [[], ["10.0.0.1:8080"], "http://10.0.0.1:8080"]:
             with pytest.raises(ValueError, match="urls"):
@@ -151,7 +151,7 @@ class GetTests(ClientTestCase):
 class SetTests(ClientTestCase):
     """`Client.set`."""
 
-    def test_set_gives_the_new_state(self) -> None:
+    def test_set_returns_the_new_state(self) -> None:
         """Send the value as the body, and conditions and acknowledgements in the node's form."""
         setting = self.client.set({"a": [1, "é"]}, if_match=TAG, ack="majority", timeout_s=2)
         peer = self.net.accept()
@@ -163,7 +163,7 @@ class SetTests(ClientTestCase):
         peer.answer(200, state_json(5, {"a": [1, "é"]}))
         assert self.successResultOf(setting).generation == 5
 
-    def test_a_write_says_who_makes_it_and_why(self) -> None:
+    def test_a_write_sends_its_author_and_message(self) -> None:
         """Send both as parameters."""
         setting = self.client.set(1, author="nightly job", message="INC-412 é")
         peer = self.net.accept()
@@ -171,7 +171,7 @@ class SetTests(ClientTestCase):
         peer.answer(200, {**state_json(5, 1), "author": "nightly job"})
         assert self.successResultOf(setting).document["author"] == "nightly job"
 
-    def test_a_patch_changes_some_members(self) -> None:
+    def test_a_patch_changes_some_keys(self) -> None:
         """Send a merge patch. Do not repeat one that may have arrived: what it makes depends on the node."""
         patching = self.client.patch({"a": None}, if_match=TAG, ack=2, message="INC-4")
         peer = self.net.accept()
@@ -186,7 +186,7 @@ class SetTests(ClientTestCase):
         self.net.accept().lose()
         self.failure(patching, OutcomeOpenError)
 
-    def test_what_is_no_json_is_not_sent(self) -> None:
+    def test_invalid_json_is_not_sent(self) -> None:
         """Refuse NaN, Python objects, and values that would come back changed."""
         round_: list[Any] = []
         round_.append(round_)
@@ -198,7 +198,7 @@ class SetTests(ClientTestCase):
             assert "nothing was sent" in str(self.failure(self.client.set(value), UnfitValueError))
         assert self.net.attempts == []
 
-    def test_each_refusal_has_its_kind(self) -> None:
+    def test_each_rejection_has_its_exception(self) -> None:
         """Raise the error that fits, with the node's document."""
         said = {"detail": "no", "current": 1, "winner": 2, "acks": 3}
         for status, more, kind in [
@@ -211,7 +211,7 @@ class SetTests(ClientTestCase):
             self.net.accept().answer(status, {**said, **more})
             assert self.failure(setting, kind).document == {**said, **more}
 
-    def test_a_write_goes_on_while_nothing_was_sent(self) -> None:
+    def test_an_unsent_write_fails_over(self) -> None:
         """Ask the next node, also after status 503."""
         setting = self.client.set(1)
         self.net.refuse()
@@ -231,14 +231,14 @@ class SetTests(ClientTestCase):
             self.failure(setting, OutcomeOpenError)
         assert len(self.net.attempts) == 2
 
-    def test_a_write_upon_one_state_is_repeated(self) -> None:
+    def test_a_conditional_write_is_retried(self) -> None:
         """Repeat a write with `if_match`, because it makes the same state at the next node."""
         setting = self.client.set(1, if_match=TAG)
         self.net.accept().lose()
         self.net.accept().answer(412, {"detail": "no", "current": state_json(5, 1)})
         assert self.successResultOf(setting).generation == 5
 
-    def test_what_is_repeated_must_be_confirmed_as_well(self) -> None:
+    def test_a_retried_write_still_needs_acknowledgements(self) -> None:
         """Raise OutcomeOpenError if other nodes must have the write. With ack=1, succeed."""
         cases: list[tuple[int | str, type[Exception] | None]] = [("majority", OutcomeOpenError), (2, OutcomeOpenError)]
         for ack, kind in [*cases, (1, None)]:
@@ -250,7 +250,7 @@ class SetTests(ClientTestCase):
             else:
                 assert self.failure(setting, kind).document == {"written": state_json(5, 1)}
 
-    def test_the_node_has_time_to_wait_for_others(self) -> None:
+    def test_the_ack_timeout_extends_the_deadline(self) -> None:
         """Add the time for acknowledgements to the time for the answer."""
         setting = self.client.set(1, ack=2, timeout_s=20)
         self.net.accept()

@@ -28,10 +28,10 @@ def state(generation: int, value: Value) -> State:
     return State(Generation(generation), value, "n1", 12.5)
 
 
-class FollowingTests(SynchronousTestCase):
+class StateFollowerTests(SynchronousTestCase):
     """`StateFollower`."""
 
-    def test_newer_states_are_given_and_others_are_not(self) -> None:
+    def test_only_newer_states_are_returned(self) -> None:
         """Compare states by generation, then as nodes compare values."""
         following = StateFollower()
         told = [state(2, 1), state(1, 9), state(2, 1), state(2, 0), state(2, "text"), state(3, 0)]
@@ -40,7 +40,7 @@ class FollowingTests(SynchronousTestCase):
         assert following.reading is heard[-1]
         assert (heard[0].tag, heard[0].state.origin, heard[0].state.time) == (told[0].tag, "n1", 12.5)
 
-    def test_the_next_stream_begins_with_what_is_known(self) -> None:
+    def test_the_next_stream_resumes_from_the_last_tag(self) -> None:
         """Send the tag as Last-Event-ID, and skip older states."""
         following = StateFollower()
         assert "Last-Event-ID" not in following.begin()
@@ -49,17 +49,17 @@ class FollowingTests(SynchronousTestCase):
         assert following.receive(event(state(4, 1))) == []
         assert [each.generation for each in following.receive(event(state(6, 1)))] == [6]
 
-    def test_other_kinds_and_heartbeats_are_nothing(self) -> None:
+    def test_other_events_and_heartbeats_are_ignored(self) -> None:
         """Skip them."""
         assert StateFollower().receive(b": beat\n\nevent: other\ndata: nonsense\n\n") == []
 
-    def test_the_pause_that_a_node_asks_for_is_known(self) -> None:
+    def test_the_retry_field_is_exposed(self) -> None:
         """Return it in seconds."""
         following = StateFollower()
         following.receive(b"retry: 1500\n")
         assert following.retry_s == 1.5
 
-    def test_what_is_no_state_is_an_error(self) -> None:
+    def test_an_invalid_state_is_an_error(self) -> None:
         """Say what is wrong, and keep the last state."""
         good: dict[str, object] = {"value": 1, "generation": 3, "origin": "n1", "time": 1.0, "tag": "3-x"}
         wrong: list[dict[str, object]] = [
@@ -82,7 +82,7 @@ class FollowingTests(SynchronousTestCase):
     @takes_long
     @LAW
     @given(st.lists(any_states, max_size=10))
-    def test_it_never_goes_back(self, told: list[State]) -> None:
+    def test_reads_are_monotonic(self, told: list[State]) -> None:
         """For any states, return growing ones only, and the largest last."""
         following = StateFollower()
         heard = [reading.state for each in told for reading in following.receive(event(each))]
@@ -93,7 +93,7 @@ class FollowingTests(SynchronousTestCase):
 class JitteredBackoffTests(SynchronousTestCase):
     """`JitteredBackoff`."""
 
-    def test_pauses_double_up_to_a_bound(self) -> None:
+    def test_delays_double_up_to_a_limit(self) -> None:
         """Choose each pause from a half to all of the longest. Begin again after `reset`."""
         backoff = JitteredBackoff(random.Random(1))
         longest = [min(RETRY_MIN_S * 2**number, PAUSE_MAX_S) for number in range(10)]
@@ -102,7 +102,7 @@ class JitteredBackoffTests(SynchronousTestCase):
         backoff.reset()
         assert backoff.next_s() <= RETRY_MIN_S
 
-    def test_a_node_may_ask_for_longer_ones(self) -> None:
+    def test_a_node_may_request_a_longer_delay(self) -> None:
         """Never pause longer than RETRY_MAX_S."""
         backoff = JitteredBackoff(random.Random(1))
         assert (backoff.next_s(3.0), backoff.next_s(1e6)) == (3.0, RETRY_MAX_S)

@@ -51,7 +51,7 @@ class WatchTests(SynchronousTestCase):
         self.addCleanup(watched.stop)
         return node, watched
 
-    def test_the_first_use_waits_and_the_next_take_no_time(self) -> None:
+    def test_only_the_first_use_blocks(self) -> None:
         """Nothing is opened before. A change is in memory at once, and an older state never."""
         sender = Sender(event(4, {"a": 1}))
         node, watched = self.watch(sender, free_url())
@@ -77,7 +77,7 @@ class WatchTests(SynchronousTestCase):
         sender.pieces.put(event(5, staged({"a": 1}, Stage(("n2",), {"a": 2}))) + event(6, {"a": 3}))
         assert changed.get(timeout=PATIENCE_S).value == {"a": 3}
 
-    def test_a_lost_node_leaves_the_value_and_is_heard_again(self) -> None:
+    def test_the_value_survives_a_disconnect(self) -> None:
         """With the tag of the last state, so that the node sends only what is newer."""
         sender = Sender(event(4, 1), None, event(5, 2))
         node, watched = self.watch(sender)
@@ -96,7 +96,7 @@ class WatchTests(SynchronousTestCase):
             with pytest.raises(onevalue.UnreachableError, match="refused"):
                 read()
 
-    def test_who_goes_on_without_a_node_says_so(self) -> None:
+    def test_continuing_without_a_node_is_logged(self) -> None:
         """With the default, and with a value that may be old. A stream that ends and begins again is no trouble."""
         records = self.logged()
         nobody = onevalue.Nodes([free_url(), free_url()]).watch(default=0)
@@ -113,7 +113,7 @@ class WatchTests(SynchronousTestCase):
             assert records.empty()
         assert "goes on with the last value" in records.get(timeout=PATIENCE_S).getMessage()
 
-    def test_a_stream_without_a_state_is_no_news(self) -> None:
+    def test_a_stream_without_a_state_is_not_a_recovery(self) -> None:
         """A node whose streams tell something else leaves the program with the default. That is said once."""
         records, asked = self.logged(), Queue[None]()
 
@@ -140,7 +140,7 @@ class WatchTests(SynchronousTestCase):
         self.addCleanup(logging.getLogger("onevalue").removeHandler, handler)
         return records
 
-    def test_an_observer_that_fails_harms_nobody(self) -> None:
+    def test_a_failing_observer_does_not_affect_others(self) -> None:
         """The error is logged, and the others are called."""
         sender = Sender()
         _, watched = self.watch(sender)
@@ -152,7 +152,7 @@ class WatchTests(SynchronousTestCase):
         assert seen.get(timeout=PATIENCE_S).value == 1
         assert records.get_nowait().getMessage() == "an observer of the value failed"
 
-    def test_stop_ends_who_waits_and_keeps_the_value(self) -> None:
+    def test_stop_wakes_waiters_and_keeps_the_value(self) -> None:
         """Stopped before the first use, it has none."""
         _, watched = self.watch(Sender(event(1, 1)))
         assert watched.value == 1
@@ -182,7 +182,7 @@ class WatchTests(SynchronousTestCase):
 
         assert [each.value for each in asyncio.run(asyncio.wait_for(main(), PATIENCE_S))] == [1, 2]
 
-    def test_a_forked_process_hears_the_node_by_itself(self) -> None:
+    def test_a_forked_process_opens_its_own_stream(self) -> None:
         """The value from before the fork stays; an observer has the thread begin at once, and else the next use."""
         sender = Sender(event(4, 1))
         _, watched = self.watch(sender)
@@ -217,7 +217,7 @@ class WatchTests(SynchronousTestCase):
 class AioTests(SynchronousTestCase):
     """`onevalue.aio`."""
 
-    def test_it_asks_the_same_nodes_in_threads(self) -> None:
+    def test_it_uses_the_same_nodes_in_threads(self) -> None:
         """Errors come through, and `watch` has the value when it returns."""
 
         def script(link: socket.socket, request: bytes) -> None:

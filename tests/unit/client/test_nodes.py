@@ -22,7 +22,7 @@ def free_url() -> str:
 class RequestTests(SynchronousTestCase):
     """Requests, answers and errors are those of the Twisted client."""
 
-    def test_the_node_that_answered_last_is_asked_first(self) -> None:
+    def test_the_last_responding_node_is_tried_first(self) -> None:
         """The next one is asked when it fails."""
         with scripted_node(lambda link, _: link.sendall(answer(200, state_json(3, "x")))) as node:
             asked = onevalue.Nodes([free_url(), node.url], token="a-token")
@@ -34,7 +34,7 @@ class RequestTests(SynchronousTestCase):
         assert "10.0.0.1" in shown
         assert "a-token" not in shown
 
-    def test_a_write_says_what_the_caller_wants(self) -> None:
+    def test_a_write_sends_its_options(self) -> None:
         """Condition, confirmation, author and message go to the node."""
         with scripted_node(lambda link, _: link.sendall(answer(200, state_json(4, 1)))) as node:
             asked = onevalue.Nodes([node.url])
@@ -48,7 +48,7 @@ class RequestTests(SynchronousTestCase):
         assert node.requests[1].startswith(b"PATCH /v1/value HTTP/1.1\r\n")
         assert b"If-Match: *\r\n" in node.requests[1]
 
-    def test_errors_say_what_has_happened(self) -> None:
+    def test_each_failure_has_its_exception(self) -> None:
         """A refusal, a failed condition, a lost write, and no node at all."""
         asked = onevalue.Nodes([free_url()])
         with pytest.raises(onevalue.UnreachableError):
@@ -62,7 +62,7 @@ class RequestTests(SynchronousTestCase):
         with scripted_node(lambda *_: None) as node, pytest.raises(onevalue.OutcomeOpenError):
             onevalue.Nodes([node.url]).set(1)
 
-    def test_nodes_are_named_as_for_the_command(self) -> None:
+    def test_addresses_are_parsed_as_in_the_cli(self) -> None:
         """HOST, HOST:PORT or a URL; a wrong one, a text or no node is an error at once."""
         urls = onevalue.Nodes(["n1", "n2:81", "::1", "https://n3"]).urls
         assert urls == ["http://n1:8080", "http://n2:81", "http://[::1]:8080", "https://n3"]
@@ -80,7 +80,7 @@ class RequestTests(SynchronousTestCase):
 class PackageTests(SynchronousTestCase):
     """`import onevalue`."""
 
-    def test_the_functions_ask_the_nodes_of_the_environment(self) -> None:
+    def test_the_functions_use_the_environment(self) -> None:
         """Without any they ask the node of this host."""
         with mock.patch.dict(os.environ, {"ONEVALUE_URL": "n1, n2:81", "ONEVALUE_TOKEN": "t"}):
             assert nodes.here() == onevalue.Nodes(["n1", "n2:81"], "t")
@@ -89,7 +89,7 @@ class PackageTests(SynchronousTestCase):
             assert nodes.here().urls == ["http://127.0.0.1:8080"]
             assert (onevalue.get, onevalue.set) == (nodes.here().get, nodes.here().set)
 
-    def test_all_names_are_there(self) -> None:
+    def test_all_public_names_are_exported(self) -> None:
         """An unknown one is an AttributeError, as with every module."""
         for name in ("patch", "watch", "aio", "Nodes", "Watched", "Reading", "ClientError"):
             assert getattr(onevalue, name) is not None

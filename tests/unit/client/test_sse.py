@@ -28,7 +28,7 @@ def events(*pieces: bytes) -> list[ServerSentEvent]:
     return [event for piece in pieces for event in parser.receive(piece)]
 
 
-class MeaningTests(SynchronousTestCase):
+class ParsingTests(SynchronousTestCase):
     """Single streams."""
 
     def test_lines_of_data_are_joined(self) -> None:
@@ -49,7 +49,7 @@ class MeaningTests(SynchronousTestCase):
             ServerSentEvent("message", each, "") for each in "123"
         ]
 
-    def test_a_crlf_may_be_cut_in_two(self) -> None:
+    def test_a_crlf_may_span_two_chunks(self) -> None:
         """Count both halves as one line end."""
         assert events(b"data: 1\r", b"\n", b"\r", b"\ndata: 2\r", b"\r") == [
             ServerSentEvent("message", "1", ""),
@@ -60,11 +60,11 @@ class MeaningTests(SynchronousTestCase):
         """Count a later one as part of a field's name."""
         assert events(b"\xef\xbb", b"\xbfdata: 1\n\n\xef\xbb\xbfdata: 2\n\n") == [ServerSentEvent("message", "1", "")]
 
-    def test_comments_and_unknown_fields_mean_nothing(self) -> None:
+    def test_comments_and_unknown_fields_are_ignored(self) -> None:
         """Do not end an event at them."""
         assert events(b": beat\n\ndata: 1\n: beat\nfoo: bar\n\n:\n\n") == [ServerSentEvent("message", "1", "")]
 
-    def test_the_last_id_stays_and_the_kind_does_not(self) -> None:
+    def test_the_id_persists_but_the_event_type_does_not(self) -> None:
         """Clear the id with an empty one, and ignore an id with NUL."""
         stream = b"id: 5\nevent: a\ndata: 1\n\ndata: 2\n\nid: 6\0\ndata: 3\n\nid\ndata: 4\n\n"
         assert events(stream) == [
@@ -83,7 +83,7 @@ class MeaningTests(SynchronousTestCase):
         parser.receive(b"retry: " + b"9" * 5000 + b"\n")
         assert parser.retry_ms == 250
 
-    def test_what_is_no_utf8_is_replaced(self) -> None:
+    def test_invalid_utf8_is_replaced(self) -> None:
         """Use the replacement character, as the standard does."""
         assert events(b"data: \xff\n\n") == [ServerSentEvent("message", "\ufffd", "")]
 
@@ -109,12 +109,12 @@ class BoundTests(SynchronousTestCase):
             parser.receive(b"data\n" * 3)
 
 
-class LawTests(SynchronousTestCase):
+class PropertyTests(SynchronousTestCase):
     """Properties of all streams."""
 
     @LAW
     @given(streams, st.lists(st.integers(0, 400), max_size=30))
-    def test_any_cuts_give_the_same_events(self, stream: bytes, cuts: list[int]) -> None:
+    def test_any_chunking_gives_the_same_events(self, stream: bytes, cuts: list[int]) -> None:
         """Cut anywhere, also into empty pieces."""
         whole = events(stream)
         places = [0, *sorted(min(cut, len(stream)) for cut in cuts), len(stream)]
@@ -123,6 +123,6 @@ class LawTests(SynchronousTestCase):
 
     @LAW
     @given(st.binary(max_size=200))
-    def test_no_bytes_do_harm(self, stream: bytes) -> None:
+    def test_arbitrary_bytes_do_not_crash_it(self, stream: bytes) -> None:
         """Return a list of events for any bytes."""
         assert isinstance(events(stream), list)

@@ -63,10 +63,10 @@ class Played:
                     self.said.append(sentence)
 
 
-class TurnTests(SynchronousTestCase):
+class TaskAttemptTests(SynchronousTestCase):
     """Each test plays one call."""
 
-    def test_who_gets_the_task_runs_the_command_and_reports_its_end(self) -> None:
+    def test_the_winner_runs_the_command_and_reports_its_status(self) -> None:
         """The exit status is that of the command."""
         played = Played(task(RUN))
         assert (played.status, played.runs, played.said) == (7, 1, [])
@@ -75,13 +75,13 @@ class TurnTests(SynchronousTestCase):
             {"do": "end", "name": "migrate", "run": RUN, "status": 7},
         ]
 
-    def test_what_is_in_doubt_is_asked_again_with_the_same_run(self) -> None:
+    def test_an_uncertain_request_is_retried_with_the_same_run(self) -> None:
         """So a lost answer costs no second run."""
         played = Played(Fault("no answer in time"), Fault("the voters do not answer"), task(RUN))
         assert (played.status, played.runs) == (7, 1)
         assert played.asked[0] == played.asked[1] == played.asked[2]
 
-    def test_without_an_answer_nothing_runs(self) -> None:
+    def test_without_a_response_nothing_runs(self) -> None:
         """After a while the call gives up, and says why."""
         played = Played(Fault("Connection refused"))
         assert (played.status, played.runs) == (FAILED, 0)
@@ -97,7 +97,7 @@ class TurnTests(SynchronousTestCase):
             "migrate has failed with status 3 on web-2. To run it once more: onevalue once --again migrate COMMAND",
         ]
 
-    def test_a_host_that_falls_silent_is_named_and_nobody_else_runs_the_command(self) -> None:
+    def test_a_dead_host_is_reported_and_the_task_is_not_rerun(self) -> None:
         """Somebody must look there first."""
         played = Played(task())
         assert (played.status, played.runs) == (FAILED, 0)
@@ -105,13 +105,13 @@ class TurnTests(SynchronousTestCase):
         assert "web-2 had begun to run migrate, and has not been heard of for 30 s" in played.said[-1]
         assert "run" not in played.asked[-1] or not played.asked[-1]["run"], "a majority has the last word"
 
-    def test_time_without_a_majority_is_no_silence(self) -> None:
+    def test_time_without_a_quorum_does_not_count(self) -> None:
         """Until voters answer, the host that runs the task cannot report."""
         away = [Fault("no majority")] * 20
         played = Played(task(), task(), *away, *[task()] * 3, *away, task(status=0))
         assert (played.status, played.runs) == (0, 0)
 
-    def test_again_runs_what_has_failed_but_not_what_is_done(self) -> None:
+    def test_again_reruns_only_a_failed_task(self) -> None:
         """It replaces the run that it has seen."""
         played = Played(task(status=3), task(RUN), again=True)
         assert (played.status, played.runs, played.asked[1]["over"]) == (7, 1, OTHER)
@@ -124,7 +124,7 @@ class TurnTests(SynchronousTestCase):
             played = Played(task(status=3), *later, again=True)
             assert (played.status, played.runs) == (4, 0)
 
-    def test_again_takes_the_place_of_a_silent_host(self) -> None:
+    def test_again_replaces_a_dead_host(self) -> None:
         """After the same wait."""
         played = Played(task(), again=True)
         assert [each.get("over") for each in played.asked if each["do"] == "begin"] == [None, OTHER]

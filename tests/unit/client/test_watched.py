@@ -51,7 +51,7 @@ class WatchedTests(SynchronousTestCase):
         for each in [ready, self.watched.ready()]:
             assert self.successResultOf(each) is self.watched.reading
 
-    def test_staleness_is_the_time_since_anything_came(self) -> None:
+    def test_staleness_is_the_time_since_the_last_data(self) -> None:
         """Count a heartbeat."""
         peer = self.net.accept()
         peer.stream(event(5, 1))
@@ -60,7 +60,7 @@ class WatchedTests(SynchronousTestCase):
         peer.send(": beat\n\n")
         assert (self.watched.staleness_s, self.watched.value) == (0.0, 1)
 
-    def test_observers_hear_each_new_value(self) -> None:
+    def test_observers_get_each_new_value(self) -> None:
         """Log an observer's error, and call the others. Stop when the observer leaves."""
         seen: list[Any] = []
 
@@ -77,7 +77,7 @@ class WatchedTests(SynchronousTestCase):
         assert seen == [1, 3]
         assert len(logged_errors(self, ZeroDivisionError)) == 3
 
-    def test_observers_hear_nothing_while_the_value_stays(self) -> None:
+    def test_observers_are_not_called_for_an_unchanged_value(self) -> None:
         """A stage of a rollout on other hosts changes nothing here, but the newest state is known."""
         seen: list[Any] = []
         self.watched.observe(lambda reading: seen.append(reading.value))
@@ -103,7 +103,7 @@ class WatchedTests(SynchronousTestCase):
         for each in [second, third]:
             self.failureResultOf(each, CancelledError)
 
-    def test_it_comes_back_to_the_next_node_and_never_goes_back(self) -> None:
+    def test_it_fails_over_with_monotonic_reads(self) -> None:
         """Send the last tag, keep the value, and say what is wrong."""
         first = self.net.accept()
         first.stream(event(5, 1))
@@ -118,7 +118,7 @@ class WatchedTests(SynchronousTestCase):
         assert self.watched.value == 2
         assert self.net.attempts == [81, 82]
 
-    def test_whatever_a_node_does_the_next_one_is_tried(self) -> None:
+    def test_any_failure_moves_on_to_the_next_node(self) -> None:
         """Go on after a refusal, an end, invalid data or silence, with growing pauses."""
         ends = ["refused", "late", "404", "ended", "nonsense", "silent"]
         for round_, end in enumerate([*ends, *ends]):
@@ -145,7 +145,7 @@ class WatchedTests(SynchronousTestCase):
             assert self.watched.trouble is not None, end
             self.net.advance(RETRY_MAX_S)
 
-    def test_heartbeats_keep_a_stream_and_make_pauses_short(self) -> None:
+    def test_heartbeats_keep_the_stream_open_and_reset_the_backoff(self) -> None:
         """Begin with short pauses after the next failure."""
         for _ in range(6):
             self.net.refuse()
@@ -160,7 +160,7 @@ class WatchedTests(SynchronousTestCase):
         self.net.advance(RETRY_MIN_S)
         assert len(self.net.attempts) == 8
 
-    def test_a_connection_that_does_not_close_is_left(self) -> None:
+    def test_a_connection_that_does_not_close_is_abandoned(self) -> None:
         """Go on with the next node after CLOSE_TIME_MAX_S."""
         peer = self.net.accept()
         peer.stream(event(1, 1))

@@ -45,14 +45,14 @@ class FlagTests(SynchronousTestCase):
         for right in rights:
             assert faults(variants=right) == ""
 
-    def test_a_default_that_is_no_variant(self) -> None:
+    def test_an_unknown_default_variant(self) -> None:
         """Name the variants. The flag may do without a default, and true is the variant "true"."""
         assert faults(defaultVariant="onn") == "defaultVariant is onn, but the variants are on, off"
         assert faults(defaultVariant=True) == "defaultVariant is true, but the variants are on, off"
         assert faults(defaultVariant=True, variants={"true": 1}) == ""
         assert faults(defaultVariant=None) == faults(defaultVariant="") == ""
 
-    def test_a_misspelt_member(self) -> None:
+    def test_a_misspelt_field(self) -> None:
         """Name it if it can only be meant as one that the flag lacks. All other members do no harm."""
         for name, wrong in [
             ("defaultVariant", "defaultVarient"),
@@ -91,13 +91,13 @@ class RuleTests(SynchronousTestCase):
         assert of_rule({"fractional": [["on", 0]]}) == "the weights in fractional add up to 0"
         assert of_rule({"fractional": [["on"], ["off"]]}) == ""
 
-    def test_a_share_of_some_percent_that_stands_alone(self) -> None:
+    def test_a_single_percentage_bucket(self) -> None:
         """All users would get it. As flagd has it, 1, 100 or no weight means just that."""
         assert of_rule({"fractional": [{"var": "email"}, ["on", 10]]}).endswith('for the others, such as ["off", 90]')
         for right in ([["on", 1]], [["on", 100]], [["on"]]):
             assert of_rule({"fractional": right}) == ""
 
-    def test_shares(self) -> None:
+    def test_invalid_buckets(self) -> None:
         """They are lists. A fixed text in front of them would give all users the same."""
         assert "shares such as" in of_rule({"fractional": [{"var": "email"}, {"on": 10}]})
         assert 'by "email", the same for all users' in of_rule({"fractional": ["email", ["on", 10], ["off", 90]]})
@@ -122,7 +122,7 @@ class RuleTests(SynchronousTestCase):
             assert of_rule({"if": [rule, "on", "off"]}) == said
         assert of_rule({"if": [{"sem_ver": [version, "^", "v1.2"]}, "on", "off"]}) == ""
 
-    def test_a_result_that_is_no_variant(self) -> None:
+    def test_a_result_that_is_not_a_variant(self) -> None:
         """Look at each place where a rule names a variant. null is the default variant."""
         for rule, result in [
             ({"if": [PRO, "onn", "off"]}, "onn"),
@@ -141,7 +141,7 @@ class RuleTests(SynchronousTestCase):
             assert of_rule(right) == ""
         assert faults(variants={"true": 1, "false": 2}, defaultVariant="true", targeting=PRO) == ""
 
-    def test_rules_that_flags_share(self) -> None:
+    def test_shared_rules(self) -> None:
         """Find a mistake in them for each flag that uses them."""
         flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
         document: dict[str, Value] = {"flags": {"a": flag, "b": flag}, "$evaluators": {"pro": PRO, "unused": {"x": 1}}}
@@ -158,7 +158,7 @@ class RuleTests(SynchronousTestCase):
 class DocumentTests(SynchronousTestCase):
     """Where flags stand."""
 
-    def test_flags_that_do_not_stand_in_flags(self) -> None:
+    def test_flags_outside_the_flags_object(self) -> None:
         """Say where they belong."""
         sale: Value = {"sale": ON}
         values: list[Value] = [sale, {"flags": {}, "sale": ON}, {"Flags": sale}, {"flags": {"flags": sale}}]
@@ -195,7 +195,7 @@ class DocumentTests(SynchronousTestCase):
         assert flag_warnings({"flags": {"sale": True}, "metadata": []}, expected=True) == []
         assert flag_warnings(values[-1], expected=True)[0].startswith("programs cannot use flag checkout: state must")
 
-    def test_what_is_said_has_a_bound(self) -> None:
+    def test_warnings_are_bounded(self) -> None:
         """Name the first mistakes, and say that there are more. Cut long names, and show no control characters."""
         flags: dict[str, Value] = {f"\x1b{number:03}{'x' * 1000}": {**ON, "state": "on"} for number in range(200)}
         found = flag_warnings({"flags": flags})

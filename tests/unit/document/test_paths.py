@@ -6,17 +6,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.document.paths import (
     MergeConflictError,
-    PartError,
+    PathError,
     changed_paths,
     differences,
     merged,
-    part_of,
     patch_at,
     patched,
     path_of,
     path_of_pointer,
     path_text,
     take_path,
+    value_at_path,
 )
 from onevalue.document.values import Value, canonical
 from tests.support.strategies import LAW, values
@@ -27,7 +27,7 @@ FLAGS: Value = {"flags": {"checkout": True, "a.b": [10, {"x": None}]}, "percent"
 class PathTests(SynchronousTestCase):
     """Paths and pointers."""
 
-    def test_paths_as_people_write_them(self) -> None:
+    def test_dotted_paths(self) -> None:
         """Read names with dots, spaces and quotes in quotes, and write them back."""
         for text, path in {
             ".": (),
@@ -40,10 +40,10 @@ class PathTests(SynchronousTestCase):
             assert path_of(text) == path, text
             assert path_text(path) == text, text
 
-    def test_what_is_no_path_is_refused(self) -> None:
+    def test_an_invalid_path_is_rejected(self) -> None:
         """Say how to write a path."""
         for text in ("", "flags", "..", ".a.", ".a..b", ".a b", '."a', ".a=1", ".a[0]", '."\\x"'):
-            with pytest.raises(PartError, match="is no path"):
+            with pytest.raises(PathError, match="is no path"):
                 path_of(text)
 
     def test_an_assignment_is_a_path_and_a_rest(self) -> None:
@@ -56,13 +56,13 @@ class PathTests(SynchronousTestCase):
         for text, path in {"": (), "/": ("",), "/a/0": ("a", "0"), "/a~1b/m~0n/~01": ("a/b", "m~n", "~1")}.items():
             assert path_of_pointer(text) == path
         for text in ("a", "/~", "/~2"):
-            with pytest.raises(PartError, match="is no JSON pointer"):
+            with pytest.raises(PathError, match="is no JSON pointer"):
                 path_of_pointer(text)
 
-    def test_a_part_is_a_member_or_an_element(self) -> None:
+    def test_a_path_reaches_fields_and_list_elements(self) -> None:
         """Name the first step that leads nowhere."""
-        assert part_of(FLAGS, ()) == FLAGS
-        assert part_of(FLAGS, ("flags", "a.b", "1", "x")) is None
+        assert value_at_path(FLAGS, ()) == FLAGS
+        assert value_at_path(FLAGS, ("flags", "a.b", "1", "x")) is None
         for path, missing in {
             ("flags", "b", "c"): ".flags.b",
             ("flags", "a.b", "2"): '.flags."a.b".2',
@@ -70,8 +70,8 @@ class PathTests(SynchronousTestCase):
             ("flags", "a.b", "01"): '.flags."a.b".01',
             ("percent", "x"): ".percent.x",
         }.items():
-            with pytest.raises(PartError) as caught:
-                part_of(FLAGS, path)
+            with pytest.raises(PathError) as caught:
+                value_at_path(FLAGS, path)
             assert str(caught.value) == f"the value has no {missing}"
 
 
@@ -100,10 +100,10 @@ class PatchTests(SynchronousTestCase):
         for value, patch, result in examples:
             assert patched(value, patch) == result, (value, patch)
 
-    def test_one_part_is_set_or_removed(self) -> None:
+    def test_one_key_is_set_or_removed(self) -> None:
         """Leave the value that was patched as it was."""
         before = canonical(FLAGS)
-        assert part_of(patched(FLAGS, patch_at(("flags", "checkout"), False)), ("flags", "checkout")) is False
+        assert value_at_path(patched(FLAGS, patch_at(("flags", "checkout"), False)), ("flags", "checkout")) is False
         assert patched(FLAGS, patch_at(("flags",), None)) == {"percent": 25}
         assert canonical(FLAGS) == before
 
@@ -111,7 +111,7 @@ class PatchTests(SynchronousTestCase):
 class ChangedPathsTests(SynchronousTestCase):
     """What differs between two values."""
 
-    def test_objects_are_compared_member_by_member(self) -> None:
+    def test_objects_are_compared_field_by_field(self) -> None:
         """Return the smallest parts; a value that is no object differs as a whole."""
         old: Value = {"a": {"b": 1, "c": [1, 2]}, "gone": {}, "same": {"x": 1}}
         new: Value = {"a": {"b": 2, "c": [1, 3]}, "new": {"x": 1}, "same": {"x": 1}}
@@ -123,14 +123,14 @@ class ChangedPathsTests(SynchronousTestCase):
 class MergeTests(SynchronousTestCase):
     """Changes of two sides."""
 
-    def test_changes_of_different_members_are_both_kept(self) -> None:
+    def test_changes_to_different_keys_are_both_kept(self) -> None:
         """Merge objects member by member: changed, new and removed ones."""
         base: Value = {"a": 1, "b": 2, "c": {"d": 3, "e": 4}, "f": 5}
         ours: Value = {"a": 10, "b": 2, "c": {"d": 3, "e": 40}, "f": 5, "new": 1}
         theirs: Value = {"a": 1, "c": {"d": 30, "e": 4}, "f": 5, "other": 2}
         assert merged(base, ours, theirs) == {"a": 10, "c": {"d": 30, "e": 40}, "f": 5, "new": 1, "other": 2}
 
-    def test_changes_of_one_part_are_a_conflict(self) -> None:
+    def test_changes_to_the_same_key_conflict(self) -> None:
         """Name the part; the same change on both sides is none."""
         conflicts: list[tuple[Value, Value, Value, str]] = [
             (1, 2, 3, "."),
@@ -148,7 +148,7 @@ class MergeTests(SynchronousTestCase):
 
     @LAW
     @given(values, values)
-    def test_a_change_merges_with_none_and_with_itself(self, base: Value, changed: Value) -> None:
+    def test_merging_is_idempotent_with_the_base_as_identity(self, base: Value, changed: Value) -> None:
         """Return the changed side whatever the values are."""
         for ours, theirs in ((base, changed), (changed, base), (changed, changed)):
             assert canonical(merged(base, ours, theirs)) == canonical(changed)
@@ -157,7 +157,7 @@ class MergeTests(SynchronousTestCase):
 class DifferenceTests(SynchronousTestCase):
     """The parts that two values have differently."""
 
-    def test_the_smallest_parts_are_named(self) -> None:
+    def test_the_deepest_paths_are_reported(self) -> None:
         """Name members that changed, came or went. Do not take true for 1."""
         old: Value = {"flags": {"a": True, "b": 1, "c": {}}, "hosts": ["x", "y", "z"], "same": [1, {"q": None}]}
         new: Value = {"flags": {"a": 1, "b": 1, "d": None}, "hosts": ["w", "x", "z"], "same": [1, {"q": None}]}
@@ -170,7 +170,7 @@ class DifferenceTests(SynchronousTestCase):
         ]
         assert list(differences(7, 8)) == [((), {"old": 7, "new": 8})]
 
-    def test_what_is_inserted_into_a_list_does_not_move_the_rest(self) -> None:
+    def test_a_list_insertion_does_not_shift_the_rest(self) -> None:
         """Name only the new element, wherever it stands."""
         for index in range(4):
             longer: list[Value] = [1, 2, 2]
@@ -179,6 +179,6 @@ class DifferenceTests(SynchronousTestCase):
 
     @LAW
     @given(values, values)
-    def test_equal_values_alone_have_none(self, one: Value, other: Value) -> None:
+    def test_only_equal_values_have_no_differences(self, one: Value, other: Value) -> None:
         """Yield something if and only if the canonical JSON differs."""
         assert bool(list(differences(one, other))) == (canonical(one) != canonical(other))

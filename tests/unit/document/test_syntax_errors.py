@@ -134,10 +134,10 @@ class MistakeTests(SynchronousTestCase):
     def test_the_mistake_is_named(self) -> None:
         assert {text: refusal(text).what for text in SAID} == SAID
 
-    def test_the_place_is_shown(self) -> None:
+    def test_the_position_is_marked(self) -> None:
         assert {text: ((said := refusal(text)).line, said.excerpt) for text in AT} == AT
 
-    def test_of_a_long_line_the_part_around_the_mistake_is_shown(self) -> None:
+    def test_a_long_line_is_excerpted_around_the_error(self) -> None:
         said = refusal("[" + "1, " * 1000 + "x, " + "2, " * 1000 + "3]")
         line, mark = said.excerpt.split("\n")
         assert (line[len(mark) - 1], len(line)) == ("x", SHOWN_MAX + 4)
@@ -147,12 +147,12 @@ class MistakeTests(SynchronousTestCase):
         assert refusal("[1,]").in_file("a.json").startswith("a.json: a comma")
         assert str(refusal("[1,\n2,]")) == "not JSON: line 2: a comma too many before ]"
 
-    def test_the_message_does_not_steer_a_terminal(self) -> None:
+    def test_the_message_escapes_control_characters(self) -> None:
         """A stranger may have written the file."""
         for text in ("\x1b[2J", "a\x1b[2J", '{"a": \x9b2J\u202e}', '"a\x1b[2J"', "{a\x1b: 1}", "{{\x1b[2J}}"):
             assert refusal(text).in_file("a").replace("\n", "").isprintable()
 
-    def test_blanks_of_web_pages_count_as_blanks_and_stay_in_texts(self) -> None:
+    def test_unicode_whitespace_is_tolerated_and_kept_in_strings(self) -> None:
         assert parse_json('\xa0{\u2003"a b":\u200b "x\xa0y"}\u2028'.encode()) == {"a b": "x\xa0y"}
 
     def test_the_mistake_is_found_quickly_in_any_text(self) -> None:

@@ -32,7 +32,7 @@ class ReadingTests(SynchronousTestCase):
 
     @LAW
     @given(values, st.booleans())
-    def test_what_is_written_is_read(self, value: Value, escaped: bool) -> None:
+    def test_values_round_trip(self, value: Value, escaped: bool) -> None:
         """Read canonical JSON, and JSON with white space, escapes and keys in another order."""
         assert canonical(parse_json(canonical(value))) == canonical(value)
         text = json.dumps(value, indent=1, ensure_ascii=escaped)
@@ -48,7 +48,7 @@ class ReadingTests(SynchronousTestCase):
             return
         assert canonical(parse_json(canonical(value))) == canonical(value)
 
-    def test_what_two_readers_could_read_differently_is_refused(self) -> None:
+    def test_ambiguous_json_is_rejected(self) -> None:
         """Say why the text is refused."""
         for text, why in [
             (b"", "there is nothing"),
@@ -90,7 +90,7 @@ class ReadingTests(SynchronousTestCase):
 
     @LAW
     @given(values)
-    def test_the_text_of_an_object_is_made_of_those_of_its_members(self, value: Value) -> None:
+    def test_object_text_combines_canonical_fields(self, value: Value) -> None:
         """Write canonical JSON, whatever the names are."""
         members = {"b": value, "a": [value], 'é"': None}
         assert object_text({name: canonical(each) for name, each in members.items()}) == canonical(members)
@@ -109,7 +109,7 @@ class ReadingTests(SynchronousTestCase):
         assert not is_deeper(b'["[[{\\"[", "[[{{"]', 1)
         assert not is_deeper(b'"["', 0)
 
-    def test_brackets_that_do_not_match_are_too_deep_or_no_json(self) -> None:
+    def test_unbalanced_brackets_are_too_deep_or_invalid(self) -> None:
         """Refuse them wherever they are, without another error."""
         for text in (b"[" * 9, b"]" * 9, b"[]" * 9 + b"[", b"]" * 99 + b"[" * 99, b"[" * 100_000, b"[[]" * 1000):
             with pytest.raises(RemoteProtocolError, match=r"not JSON|more than 5 deep"):

@@ -53,7 +53,7 @@ class ChangeLinesTests(SynchronousTestCase):
         self.store.merge(apply_write(self.store.current, extended, "n1~1", intent), Source.EVENT)
         assert self.lines[-1] == "ann on n1 changed the TTL of .debug, generation 2: INC-412"
 
-    def test_a_part_of_an_object_is_named(self) -> None:
+    def test_a_changed_key_is_named(self) -> None:
         """Name the first that changed, and count the others."""
         self.learn({"flags": {"pay": True, "new": 1}, "percent": 5})
         assert "set .flags.pay to false (was true), gen" in self.learn(
@@ -64,14 +64,14 @@ class ChangeLinesTests(SynchronousTestCase):
         assert ") and 1 more, gen" in self.lines[0]
         assert "set .percent to 6.0 (was 6), gen" in self.learn({"percent": 6.0})
 
-    def test_a_stage_of_a_rollout_is_told_in_words(self) -> None:
+    def test_a_rollout_stage_is_described(self) -> None:
         """Nobody wants to read `$rollout` in a log."""
         old: Value = {"release": "v1.2"}
         self.learn(old)
         assert self.learn(staged(old, Stage(("n1",), {}))) == "somebody on n1: rollout on 1 host, generation 2"
         assert self.learn(old) == "somebody on n1: rollout taken back, generation 3"
 
-    def test_a_write_that_ends_a_rollout_is_told(self) -> None:
+    def test_a_write_that_ends_a_rollout_is_logged(self) -> None:
         """A kill switch, for example: its line says what it did."""
         old: dict[str, Value] = {"release": "v1", "checkout": True}
         self.learn(old)
@@ -79,7 +79,7 @@ class ChangeLinesTests(SynchronousTestCase):
         told = "somebody on n1 set .checkout to false (was true); rollout taken back, generation 3"
         assert self.learn({**old, "checkout": False}) == told
 
-    def test_what_a_merge_has_lost_is_named_with_the_way_back(self) -> None:
+    def test_a_conflict_is_logged_with_its_restore_command(self) -> None:
         """And who has changed the rest, whoever wrote last."""
         first = self.store.current
 
@@ -93,7 +93,7 @@ class ChangeLinesTests(SynchronousTestCase):
         lost = "two people changed .a at the same time: 1 by n1's on n1 is lost, 2 by n2's on n2 stands."
         assert self.lines[1:] == [f"{lost} To bring it back: onevalue set .a=1"]
 
-    def test_two_clusters_that_meet_are_told(self) -> None:
+    def test_merging_two_clusters_is_logged(self) -> None:
         """One value stands whole, and the history has the other."""
         first = self.store.current
         self.store.merge(apply_write(first, State(Generation(1), "ours", "n1", 5.0), "n1"), Source.SET)
@@ -108,7 +108,7 @@ class ChangeLinesTests(SynchronousTestCase):
         """Some programs write the same value again and again."""
         assert self.learn(42) == ""
 
-    def test_who_and_why_may_come_later(self) -> None:
+    def test_author_and_message_may_arrive_later(self) -> None:
         """Tell them in a line of their own."""
         self.learn(7)
         self.lines.clear()

@@ -60,7 +60,7 @@ class DebugLineTests(SynchronousTestCase):
         assert len(self.lines) == 2
         assert not self.clock.getDelayedCalls()
 
-    def test_a_long_list_is_cut(self) -> None:
+    def test_a_long_list_is_truncated(self) -> None:
         """The line tells how many more there are."""
         self.membership.set_members(*(make_member(f"n{number:03}") for number in range(MEMBERS_SHOWN_MAX + 5)))
         self.make(5.0)
@@ -75,13 +75,13 @@ class DebugLineTests(SynchronousTestCase):
         self.clock.advance(5.0)
         assert r"n\u001b[2J\ud800{x}@" in self.lines[0]
 
-    def test_0_is_never(self) -> None:
+    def test_interval_0_disables_it(self) -> None:
         """No loop runs, and the stop has nothing to end."""
         service = self.make(0.0)
         assert not self.clock.getDelayedCalls()
         service.stopService()
 
-    def test_a_fault_is_not_the_last_line(self) -> None:
+    def test_it_continues_after_an_error(self) -> None:
         """It is logged, and the next line comes."""
         self.make(5.0)
         self.membership.broken = True

@@ -92,7 +92,7 @@ class InheritedTests(SynchronousTestCase):
         with socket.create_connection(found.getsockname()):
             found.accept()[0].close()
 
-    def test_a_socket_that_is_not_there_is_one_clear_line(self) -> None:
+    def test_a_missing_socket_is_a_one_line_error(self) -> None:
         """By its name, its number, or when it was closed since."""
         for text, words in [
             ("systemd:domain=INET:name=http", "did not open for this process.*FileDescriptorName=http$"),
@@ -104,7 +104,7 @@ class InheritedTests(SynchronousTestCase):
         with pytest.raises(ValueError, match="did not open"):
             inherited(TEXT, AdoptedStreamServerEndpoint(None, 999, socket.AF_INET))
 
-    def test_a_name_that_several_have_is_refused(self) -> None:
+    def test_an_ambiguous_name_is_rejected(self) -> None:
         """Refuse it: only one socket would be served, and clients of the others would get no answer."""
         for text, names, words in [
             (TEXT, "http:gossip:http", "could be 2 sockets"),
@@ -119,11 +119,11 @@ class InheritedTests(SynchronousTestCase):
 class DescriptionTests(SynchronousTestCase):
     """Ports and strports descriptions."""
 
-    def test_a_port_is_on_the_addresses_of_gossip(self) -> None:
+    def test_a_bare_port_uses_the_gossip_addresses(self) -> None:
         """Leave the host open, and the description with it."""
         assert read_http("8081") == HttpAddress("", "http", "", 8081)
 
-    def test_the_tag_tells_what_members_can_reach(self) -> None:
+    def test_the_tag_advertises_a_reachable_address(self) -> None:
         """Advertise a fixed TCP or TLS port on the advertised address, or on all interfaces of its family."""
         for description, advertised, tag in [
             ("tcp:80", "192.0.2.1", "http:80"),
@@ -149,7 +149,7 @@ class DescriptionTests(SynchronousTestCase):
         assert read_http("127.0.0.11:8081") == described("tcp:8081:interface=127.0.0.11")
         assert read_http("[::1]:8081") == described(r"tcp6:8081:interface=\:\:1")
 
-    def test_what_is_open_to_others(self) -> None:
+    def test_exposure(self) -> None:
         """Count all as open but loopback and Unix sockets, also what is unknown."""
         for description, is_open in [
             ("tcp:80", True),

@@ -5,7 +5,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.node.lag import BUCKETS_S, LINE_PAUSE_S, LOOK_INTERVAL_S, PEAK_AGE_MAX_S, STALL_MIN_S, LagProbe
+from onevalue.node.lag import BUCKETS_S, LINE_PAUSE_S, PEAK_AGE_MAX_S, PROBE_INTERVAL_S, STALL_MIN_S, LagProbe
 
 
 class LateClock(Clock):
@@ -13,7 +13,7 @@ class LateClock(Clock):
 
     def late(self, lag_s: float) -> None:
         """Let the next look come late by this time."""
-        self.rightNow += LOOK_INTERVAL_S + lag_s
+        self.rightNow += PROBE_INTERVAL_S + lag_s
         self.advance(0)
 
 
@@ -33,10 +33,10 @@ class LagTests(SynchronousTestCase):
         if event.get("log_namespace") == "onevalue.node.lag.LagProbe":
             self.lines.append(formatEvent(event))
 
-    def test_a_reactor_in_time_has_no_lag(self) -> None:
+    def test_an_idle_reactor_has_no_lag(self) -> None:
         """Two looks a second, and nothing in the log."""
         for _ in range(20):
-            self.clock.advance(LOOK_INTERVAL_S)
+            self.clock.advance(PROBE_INTERVAL_S)
         figures = self.probe.figures()
         assert (figures.lags.cumulative[0], figures.lag_s, figures.lag_max_s, figures.stalls) == (20, 0.0, 0.0, 0)
         assert self.lines == []
@@ -50,12 +50,12 @@ class LagTests(SynchronousTestCase):
         assert figures.lag_max_s == pytest.approx(3.0)
         self.clock.late(PEAK_AGE_MAX_S - 2.0)  # larger still
         assert self.probe.figures().lag_max_s == pytest.approx(PEAK_AGE_MAX_S - 2.0)
-        for _ in range(int(PEAK_AGE_MAX_S / LOOK_INTERVAL_S)):
+        for _ in range(int(PEAK_AGE_MAX_S / PROBE_INTERVAL_S)):
             self.clock.late(0.001)
         self.clock.late(0.0)
         assert self.probe.figures().lag_max_s == pytest.approx(0.001)
 
-    def test_every_look_is_in_the_histogram(self) -> None:
+    def test_every_probe_is_in_the_histogram(self) -> None:
         """At most so late, or later than all bounds; with the sum."""
         lags = [bound * 0.99 for bound in BUCKETS_S] + [BUCKETS_S[-1] + 1]
         for lag_s in lags:
@@ -69,7 +69,7 @@ class LagTests(SynchronousTestCase):
         """One line for the first, and then one that counts those between."""
         self.clock.late(STALL_MIN_S + 0.1)
         assert self.lines == ["this node stood still for 0.35 s"]
-        for _ in range(int(LINE_PAUSE_S / (STALL_MIN_S + 0.1 + LOOK_INTERVAL_S))):
+        for _ in range(int(LINE_PAUSE_S / (STALL_MIN_S + 0.1 + PROBE_INTERVAL_S))):
             self.clock.late(STALL_MIN_S + 0.1)
         assert len(self.lines) == 1
         self.clock.late(4.0)
@@ -82,11 +82,11 @@ class LagTests(SynchronousTestCase):
         assert len(self.lines) == 2
         assert "6.00 s" in self.lines[1]
 
-    def test_what_it_remembers_is_bounded(self) -> None:
+    def test_its_memory_is_bounded(self) -> None:
         """Also when each lag is smaller than the one before, for an hour."""
         for look in range(7200):
             self.clock.late(0.2 - look / 1e6)
-        assert len(self.probe._peaks) <= PEAK_AGE_MAX_S / LOOK_INTERVAL_S + 1
+        assert len(self.probe._peaks) <= PEAK_AGE_MAX_S / PROBE_INTERVAL_S + 1
 
     def test_after_the_stop_no_call_is_left(self) -> None:
         """And the figures stay; twice does no harm."""
@@ -96,7 +96,7 @@ class LagTests(SynchronousTestCase):
         assert not self.clock.getDelayedCalls()
         assert self.probe.figures().stalls == 1
 
-    def test_a_fault_does_not_end_it(self) -> None:
+    def test_it_continues_after_an_error(self) -> None:
         """It is logged, and the next look comes."""
         self.probe._peaks.append(None)
         self.clock.late(0.0)

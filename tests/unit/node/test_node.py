@@ -56,7 +56,7 @@ class NodeTests(SynchronousTestCase):
 
         return stop
 
-    def test_parts_start_in_order(self) -> None:
+    def test_services_start_in_order(self) -> None:
         """As they are given."""
         node = node_of(self.clock, [Part("a", self.notes), Part("b", self.notes)], [])
         node.privilegedStartService()
@@ -74,7 +74,7 @@ class NodeTests(SynchronousTestCase):
         assert "127.0.0.1 port 7946" in str(ended.value)
         assert not self.notes
 
-    def test_whatever_cannot_be_had_is_one_clear_clause(self) -> None:
+    def test_any_listen_error_is_one_line(self) -> None:
         """A socket in the file system, or in a folder that is not there, or all interfaces."""
         taken = OSError(98, "Address already in use")
         for fault, words in [
@@ -86,7 +86,7 @@ class NodeTests(SynchronousTestCase):
                 node_of(self.clock, [Part("a", self.notes, fault)], []).startService()
             assert "b'" not in str(ended.value)
 
-    def test_who_cannot_listen_is_told_what_to_do(self) -> None:
+    def test_a_listen_error_has_advice(self) -> None:
         """A port that is taken, an address of another host, a port that is root's."""
         for number, words in [(98, "ss -lntup"), (99, "does not have this address"), (13, "wants root")]:
             fault = CannotListenError("10.0.0.1", 80, OSError(number, os.strerror(number)))
@@ -115,7 +115,7 @@ class NodeTests(SynchronousTestCase):
         assert self.notes == ["a", "b"]
         assert not self.clock.getDelayedCalls()
 
-    def test_a_step_that_fails_or_hangs_does_not_keep_the_next(self) -> None:
+    def test_a_failing_or_hanging_step_does_not_block_the_next(self) -> None:
         """It is logged; nobody waits longer than the step may take."""
         hanging: Deferred[None] = Deferred()
         steps = [self.noting("raises", ZeroDivisionError()), self.noting("hangs", hanging), self.noting("last")]

@@ -142,7 +142,7 @@ class HttpAccessTests(SynchronousTestCase):
         self.tokens.chmod(0o600)
         self.authority = Authority.new(self.folder)
 
-    def test_told_nothing_all_is_open_and_the_platform_is_trusted(self) -> None:
+    def test_by_default_access_is_open_and_system_cas_are_trusted(self) -> None:
         """As ever."""
         config = parse()
         assert (config.token_file, config.authorities, config.host_names) == (None, None, ())
@@ -177,11 +177,11 @@ class HttpAccessTests(SynchronousTestCase):
             with pytest.raises(usage.UsageError, match="holds no"):
                 parse(option)
 
-    def test_no_text_of_the_configuration_shows_a_token(self) -> None:
+    def test_the_configuration_never_prints_a_token(self) -> None:
         """It may be printed."""
         assert "token-of-sixteen" not in repr(parse(f"--token-file={self.tokens}"))
 
-    def test_a_certificate_that_cannot_be_used_is_said_in_one_line(self) -> None:
+    def test_an_unusable_certificate_is_a_one_line_error(self) -> None:
         """Which file is missing, or that one is none, or that the two do not belong together."""
         one, other = self.authority.pair("a"), self.authority.pair("b")
         for certificate, key, words in [
@@ -272,7 +272,7 @@ def _fits(size: int) -> bool:
     return True
 
 
-class WrongTests(SynchronousTestCase):
+class InvalidOptionTests(SynchronousTestCase):
     """What is wrong is a usage error."""
 
     def test_each_wrong_value_names_its_option(self) -> None:
@@ -283,14 +283,14 @@ class WrongTests(SynchronousTestCase):
                 parse(*extra, f"--{option}={text}")
             assert str(error.value).startswith(f"--{option}: "), (option, text)
 
-    def test_a_variable_that_is_no_option_is_kept_to_be_told(self) -> None:
+    def test_unknown_variables_are_recorded_for_a_warning(self) -> None:
         """A slip of the pen in a file of settings; not what the command `onevalue` takes, nor what is not ours."""
         config = parse(
             ONEVALUE_JOIM="10.0.0.1", ONEVALUE_NAME="n", ONEVALUE_TAG="a=b", ONEVALUE_URL="http://h", PATH="/"
         )
         assert config.ignored == ("ONEVALUE_JOIM",)
 
-    def test_and_is_not_hidden_by_the_help(self) -> None:
+    def test_the_error_is_not_buried_by_the_help(self) -> None:
         """What is printed above the error is short; the help as it is asked for is not."""
         options = Options({"HOME": "/home/x"})
         assert "--advertise" in options.getUsage()
@@ -298,7 +298,7 @@ class WrongTests(SynchronousTestCase):
             options.parseOptions(["--initial=forty-two"])
         assert options.getUsage() == "`twistd onevalue --help` lists all options.\n"
 
-    def test_and_its_variable(self) -> None:
+    def test_the_error_names_the_variable(self) -> None:
         """If that is where it came from."""
         for option, text in WRONG:
             if text:
@@ -318,7 +318,7 @@ class WrongTests(SynchronousTestCase):
         with pytest.raises(usage.UsageError, match=r"--no-journal \(from ONEVALUE_NO_JOURNAL\): "):
             parse(ONEVALUE_NO_JOURNAL="maybe")
 
-    def test_clients_of_redis_come_to_loopback_unless_a_host_is_given(self) -> None:
+    def test_redis_listens_on_loopback_by_default(self) -> None:
         """A number alone is a port."""
         assert parse().redis is None
         for text, address in [
@@ -332,13 +332,13 @@ class WrongTests(SynchronousTestCase):
             with pytest.raises(usage.UsageError, match="--redis: "):
                 parse("--redis", text)
 
-    def test_what_is_no_option_is_refused(self) -> None:
+    def test_an_unknown_option_is_rejected(self) -> None:
         """An option that does not exist, a flag with a value, and words that belong to none."""
         for argument in ["--nonsense", "--no-journal=1", "word"]:
             with pytest.raises(usage.UsageError, match=argument.strip("-").split("=")[0]):
                 parse(argument)
 
-    def test_a_number_of_the_wrong_kind_is_told_which_kind_is_right(self) -> None:
+    def test_a_number_of_the_wrong_type_names_the_right_one(self) -> None:
         """2.5 is a number, but no number of nodes."""
         with pytest.raises(usage.UsageError, match=r"'2\.5' is not an integer"):
             parse("--cluster-size=2.5")
@@ -347,7 +347,7 @@ class WrongTests(SynchronousTestCase):
 class VersionTests(SynchronousTestCase):
     """--version."""
 
-    def test_it_tells_ours_too(self) -> None:
+    def test_it_prints_both_versions(self) -> None:
         """Not only Twisted's, which is what Twisted's own would do."""
         out = StringIO()
         self.patch(sys, "stdout", out)

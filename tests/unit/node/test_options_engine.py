@@ -34,12 +34,12 @@ class EngineOptionTests(SynchronousTestCase):
         self.file.chmod(mode)
         return str(self.file)
 
-    def test_the_engine_is_embedded_unless_told_otherwise(self) -> None:
+    def test_the_default_engine_is_built_in(self) -> None:
         """As it always was."""
         assert parse().agent is None
         assert parse("--engine", "gossip").agent is None
 
-    def test_the_agent_is_that_of_this_host_unless_told_otherwise(self) -> None:
+    def test_the_default_agent_is_local(self) -> None:
         """At the usual port."""
         assert parse("--engine", "agent").agent == ("127.0.0.1", 7373)
         assert parse(ONEVALUE_ENGINE="agent", ONEVALUE_AGENT="10.0.0.1:17373").agent == ("10.0.0.1", 17373)
@@ -50,7 +50,7 @@ class EngineOptionTests(SynchronousTestCase):
         assert config.agent_auth_file == auth_file("agent-auth-file", self.file)
         assert config.agent_auth_file.read() == "s3cret"
 
-    def test_a_file_that_is_not_fit_to_hold_a_key_is_refused(self) -> None:
+    def test_an_unsuitable_key_file_is_rejected(self) -> None:
         """Missing, open to others, or empty."""
         asked = ("--engine", "agent", "--agent-auth-file")
         assert "--agent-auth-file: /nowhere cannot be read" in refusal(*asked, "/nowhere")
@@ -78,7 +78,7 @@ class EngineOptionTests(SynchronousTestCase):
         for option in ("agent", "agent-auth-file"):
             assert f"--{option}: only with --engine agent" in refusal(f"--{option}", "x")
 
-    def test_http_is_served_on_loopback_unless_told_otherwise(self) -> None:
+    def test_http_listens_on_loopback_by_default(self) -> None:
         """Where the agent is says nothing of who should reach this node."""
         assert parse("--engine", "agent").http == http_at("127.0.0.1", 8080)
         assert parse("--engine", "agent", "--http", "tcp:8080").http == HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)

@@ -20,7 +20,7 @@ from onevalue.gossip.wire.memberlist_messages import Alive
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.node import own_address
 from onevalue.node.config import NodeConfig
-from onevalue.node.own_address import LOOK_INTERVAL_S, OwnAddress
+from onevalue.node.own_address import CHECK_INTERVAL_S, OwnAddress
 from tests.support.fakes import FakeMembership
 from tests.support.memory_reactor import Names
 from tests.support.swim_net import VSN
@@ -71,36 +71,36 @@ class OwnAddressTests(SynchronousTestCase):
         self.addCleanup(watch.stopService)
         return engine
 
-    def hear_of(self, engine: GossipService, host: str) -> None:
+    def add_member(self, engine: GossipService, host: str) -> None:
         """Have a packet say that there is a member."""
         addr = bytes(map(int, host.split(".")))
         engine._driver.datagram_received(
             encode_message(Alive(Incarnation(1), "n2", addr, PORT, b"", VSN)), (host, PORT)
         )
 
-    def look(self) -> None:
+    def tick(self) -> None:
         """Let the time of one look pass."""
-        self.clock.advance(LOOK_INTERVAL_S)
+        self.clock.advance(CHECK_INTERVAL_S)
 
-    def test_a_new_address_is_told_with_the_tags(self) -> None:
+    def test_a_new_address_is_advertised_with_the_tags(self) -> None:
         """As soon as the host has one, and not while it has none."""
         engine = self.start(self.config)
-        self.hear_of(engine, "10.0.0.2")
+        self.add_member(engine, "10.0.0.2")
         for host, told in ((FIRST, FIRST), (None, FIRST), (NEXT, NEXT)):
             self.host = host
-            self.look()
+            self.tick()
             assert engine.serf_side.address == (told, PORT)
         assert engine.serf_side.tags == {"of": "tests", HTTP_TAG: "http:8080"}
 
-    def test_an_address_that_others_do_not_reach_is_given_up_for_a_better_one(self) -> None:
+    def test_an_unreachable_address_is_replaced(self) -> None:
         """The host may still have it, at a cable that is out."""
         self.patch(own_address, "source_towards", lambda host: host if host == FIRST else NEXT)
         engine = self.start(self.config)
-        self.hear_of(engine, "10.0.0.2")
-        self.look()
+        self.add_member(engine, "10.0.0.2")
+        self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
         self.patch(engine, "unreached", lambda: "others do not reach n1")
-        self.look()
+        self.tick()
         assert engine.serf_side.address == (NEXT, PORT)
 
     def _route(self, sources: dict[str, str]) -> None:
@@ -113,21 +113,21 @@ class OwnAddressTests(SynchronousTestCase):
             self._route({"10.8.0.1": FIRST})
             engine = self.start(self.config)
             engine.serf_side._joiner.about_to_join(("10.8.0.1", PORT))
-            self.look()
+            self.tick()
             self._route({"10.8.0.1": NEXT})
             if peer_is_faster:
-                self.hear_of(engine, "10.8.0.1")
-            self.look()
+                self.add_member(engine, "10.8.0.1")
+            self.tick()
             assert engine.serf_side.address == (NEXT, PORT)
 
     def test_a_member_keeps_its_address_when_a_route_changes(self) -> None:
         self._route({"10.8.0.1": FIRST})
         engine = self.start(self.config)
         engine.serf_side._joiner.about_to_join(("10.8.0.1", PORT))
-        self.hear_of(engine, "10.8.0.1")
-        self.look()
+        self.add_member(engine, "10.8.0.1")
+        self.tick()
         self._route({"10.8.0.1": NEXT})
-        self.look()
+        self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
 
     def test_join_addresses_on_two_networks_do_not_make_the_address_flap(self) -> None:
@@ -136,25 +136,25 @@ class OwnAddressTests(SynchronousTestCase):
         engine = self.start(self.config)
         for host in [*sources] * 2:
             engine.serf_side._joiner.about_to_join((host, PORT))
-            self.look()
+            self.tick()
             assert engine.serf_side.address == (FIRST, PORT)
 
     def test_http_that_does_not_listen_there_is_out_of_reach(self) -> None:
         """It has an address of its own, and stays at that."""
         engine = self.start(replace(self.config, http=http_at(FIRST, 8080)))
-        self.hear_of(engine, "10.0.0.2")
+        self.add_member(engine, "10.0.0.2")
         self.host = NEXT
-        self.look()
+        self.tick()
         assert engine.serf_side.tags[HTTP_TAG] == "-"
 
-    def test_without_members_the_join_addresses_show_the_way(self) -> None:
+    def test_without_members_the_join_addresses_are_used(self) -> None:
         """A host that has booted without a network knows nobody yet. Names are not looked up here."""
         self.host = None
         engine = self.start(replace(self.config, advertise=("127.0.0.1", PORT), join=("web-2", "10.0.0.2:7946")))
-        self.look()
+        self.tick()
         assert engine.serf_side.address == ("127.0.0.1", PORT)
         self.host = NEXT
-        self.look()
+        self.tick()
         assert engine.serf_side.address == (NEXT, PORT)
 
     def test_before_it_joins_a_node_knows_its_address(self) -> None:
@@ -165,47 +165,47 @@ class OwnAddressTests(SynchronousTestCase):
         engine.join(["10.0.0.2"])
         assert addresses == [(FIRST, PORT)]
 
-    def test_an_address_that_was_named_stays(self) -> None:
+    def test_an_explicit_address_is_kept(self) -> None:
         """It may be that of a router, which no host has."""
         engine = self.start(replace(self.config, finds_address=False))
-        self.hear_of(engine, "10.0.0.2")
+        self.add_member(engine, "10.0.0.2")
         self.host = NEXT
-        self.look()
+        self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
 
     def test_a_node_without_ipv6_takes_no_such_address(self) -> None:
         """It could not listen there."""
         engine = self.start(replace(self.config, join=("2001:db8::2",)))
         self.host = "2001:db8::9"
-        self.look()
+        self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
 
-    def test_the_log_says_once_that_others_do_not_reach_it(self) -> None:
+    def test_being_unreachable_is_logged_once(self) -> None:
         """With what the engine says."""
         engine = self.start(self.config)
         with capturedLogs() as written:
             for why in (None, "others do not reach n1", "others do not reach n1", None):
                 self.patch(engine, "unreached", lambda why=why: why)
-                self.look()
+                self.tick()
         assert [event["why"] for event in written] == ["others do not reach n1"]
 
-    def test_a_node_says_that_its_host_lacks_the_address_of_bind_and_joins_once_it_is_there(self) -> None:
+    def test_a_missing_bind_address_is_reported_until_it_appears(self) -> None:
         """Whoever has called it failed meanwhile hears from it."""
         there = False
         self.patch(own_address, "has_address", lambda _: there)
         engine = self.start(replace(self.config, bind=(FIRST, PORT), finds_address=False, join=("10.0.0.2",)))
         dialled: list[Address] = []
         self.patch(engine.serf_side._joiner, "moved", dialled.append)
-        self.look()
+        self.tick()
         assert engine.unreached() == f"others do not reach n1: this host does not have {FIRST}, the address of --bind"
         assert dialled == []
         there = True
-        self.look()
-        self.look()
+        self.tick()
+        self.tick()
         assert engine.unreached() is None
         assert dialled == [(FIRST, PORT)]
 
-    def test_a_node_tells_an_address_of_the_kind_over_which_others_answer(self) -> None:
+    def test_it_advertises_the_ip_version_that_peers_respond_on(self) -> None:
         """A name may have an IPv6 address to which the network carries nothing."""
         ipv4, ipv6 = "10.0.0.2", "2001:db8::2"
         self.patch(own_address, "source_towards", lambda host: "2001:db8::1" if ":" in host else FIRST)
@@ -215,11 +215,11 @@ class OwnAddressTests(SynchronousTestCase):
             joiner.about_to_join((ipv6, PORT))
             for host in answers:
                 joiner.has_joined((host, PORT))
-            self.look()
-            self.look()
+            self.tick()
+            self.tick()
             assert engine.serf_side.address == (told, PORT), answers
 
-    def test_a_name_that_had_no_address_is_looked_up_until_it_has_one(self) -> None:
+    def test_an_unresolved_name_is_retried(self) -> None:
         """Until then the node is where it speaks from. After that it stays, as with an address."""
         names = Names()
         self.clock.nameResolver = names
@@ -227,15 +227,15 @@ class OwnAddressTests(SynchronousTestCase):
             engine = self.start(replace(self.config, advertised_name="n1.example", join=("10.0.0.2",)))
         assert [(event["log_level"].name, event["name"]) for event in written] == [("warn", "n1.example")]
         self.host = NEXT
-        self.look()
+        self.tick()
         names.answer(0)
         assert engine.serf_side.address == (NEXT, PORT)
-        self.look()
+        self.tick()
         names.answer(1, "192.0.2.7")
-        self.look()
+        self.tick()
         assert engine.serf_side.address == ("192.0.2.7", PORT)
         assert [name for name, _ in names.asked] == ["n1.example"] * 2
 
-    def test_beside_a_serf_agent_there_is_nothing_to_look_after(self) -> None:
+    def test_it_is_disabled_with_a_serf_agent(self) -> None:
         """The address is the agent's."""
         assert own_address.own_address(self.config, self.clock, FakeMembership()) == []

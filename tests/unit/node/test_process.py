@@ -23,12 +23,12 @@ class ProcessTests(SynchronousTestCase):
         assert begun.seconds() == 0.0
 
     @pytest.mark.skipif(not hasattr(time, "CLOCK_BOOTTIME"), reason="this system does not tell how long it slept")
-    def test_the_clock_goes_on_while_the_host_is_suspended(self) -> None:
+    def test_the_clock_includes_suspended_time(self) -> None:
         """It is the one of the system that counts such time."""
         assert getattr(process.SINCE_BOOT, "args", None) == (time.CLOCK_BOOTTIME,)
         assert process.SINCE_BOOT() <= process.SINCE_BOOT()
 
-    def test_more_files_may_be_open_up_to_the_hard_limit(self) -> None:
+    def test_the_open_file_limit_is_raised_up_to_the_hard_limit(self) -> None:
         """The soft limit rises to what is wanted, or to the hard one, and is never lowered."""
         before = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, before)

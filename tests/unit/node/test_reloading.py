@@ -65,7 +65,7 @@ class ReloadingTests(SynchronousTestCase):
         """SIGHUP."""
         os.kill(os.getpid(), signal.SIGHUP)
 
-    def test_observers_are_called_in_their_order_in_a_turn_of_the_reactor(self) -> None:
+    def test_steps_run_in_order_in_the_reactor(self) -> None:
         """Once for each signal, and not inside the signal's handler."""
         for name in "ab":
             self.reloader.add(lambda name=name: self.called.append(name))
@@ -81,7 +81,7 @@ class ReloadingTests(SynchronousTestCase):
         assert self.called == ["a", "b"] * 3
         assert self.former_heard == 0
 
-    def test_one_that_fails_does_not_keep_the_next_from_its_turn(self) -> None:
+    def test_a_failing_step_does_not_block_the_next(self) -> None:
         """What cannot be taken up is told in one line of the level error; a fault of ours with its traceback."""
 
         def wrong() -> None:
@@ -115,7 +115,7 @@ class ReloadingTests(SynchronousTestCase):
         self.reloader.reload()
         assert self.reloader.errors == []
 
-    def test_the_signal_is_taken_only_while_the_reactor_runs(self) -> None:
+    def test_the_handler_is_installed_only_while_the_reactor_runs(self) -> None:
         """Before, and after the stop, it does what it did before."""
         self.service.startService()
         self.hang_up()
@@ -153,14 +153,14 @@ class ReloadingTests(SynchronousTestCase):
             self.reactor.run()
         assert (self.called, self.reactor.stopped) == (["read"], 0)
 
-    def test_one_that_stopped_before_the_reactor_ran_takes_nothing(self) -> None:
+    def test_stopping_before_the_reactor_runs_installs_no_handler(self) -> None:
         """It never will."""
         self.service.startService()
         self.service.stopService()
         self.reactor.run()
         assert signal.getsignal(signal.SIGHUP) == self._former
 
-    def test_who_took_it_later_keeps_it(self) -> None:
+    def test_a_later_handler_is_left_in_place(self) -> None:
         """A stop restores nothing over another's handler."""
         later = process.ProcessService(self.reactor, lambda: self.called.append("later"))
         for each in (self.service, later):

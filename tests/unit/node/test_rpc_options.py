@@ -44,7 +44,7 @@ class RpcOptionsTests(SynchronousTestCase):
             config = parse("--rpc", text)
             assert (config.rpc, config.rpc_auth_file) == ((host, port), None)
 
-    def test_what_is_no_address_is_refused(self) -> None:
+    def test_an_invalid_address_is_rejected(self) -> None:
         """Name the option in the error."""
         for text in ("127.0.0.1:", ":7373", "127.0.0.1:0", "127.0.0.1:99999", "a b"):
             with pytest.raises(UsageError, match=r"^--rpc: "):
@@ -57,7 +57,7 @@ class RpcOptionsTests(SynchronousTestCase):
         assert config.rpc_auth_file.read() == "open sesame"
         assert "sesame" not in repr(config)
 
-    def test_a_file_that_is_not_fit_for_a_key_is_refused(self) -> None:
+    def test_an_unsuitable_key_file_is_rejected(self) -> None:
         """Name the file's fault and the remedy, but not the file's text."""
         for text, mode, why in [
             ("secret", 0o644, "chmod 600"),

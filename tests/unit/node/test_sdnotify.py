@@ -22,7 +22,7 @@ from onevalue.node.systemd import (
     STATUS_LOOK_S,
     NotifySocket,
     SystemdNotifier,
-    take_manager,
+    take_notify_socket,
 )
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -39,7 +39,7 @@ class Systemd:
         self.socket.setblocking(False)
         self.socket.bind(f"\0{address[1:]}" if address.startswith("@") else address)
 
-    def heard(self) -> list[str]:
+    def received(self) -> list[str]:
         """Return the datagrams since the last call, their lines joined by commas."""
         found = []
         while True:
@@ -49,7 +49,7 @@ class Systemd:
                 return found
 
 
-class ManagerTests(SynchronousTestCase):
+class NotifySocketTests(SynchronousTestCase):
     """sd_notify itself."""
 
     def setUp(self) -> None:
@@ -67,17 +67,17 @@ class ManagerTests(SynchronousTestCase):
         for address in (str(self.folder / "notify"), f"@onevalue-test-{os.getpid()}"):
             systemd = self.listen(address)
             assert NotifySocket(address).tell("READY=1", "STATUS=Grüße")
-            assert systemd.heard() == ["READY=1,STATUS=Grüße"]
+            assert systemd.received() == ["READY=1,STATUS=Grüße"]
 
-    def test_nobody_who_listens_is_no_error(self) -> None:
+    def test_a_missing_listener_is_not_an_error(self) -> None:
         """Nor is an address that cannot be, nor text that is none."""
         for address in (str(self.folder / "nobody"), "/" + "x" * 200, "@\0" + "y" * 200, "/a\0b"):
             assert not NotifySocket(address).tell("READY=1")
         systemd = self.listen(str(self.folder / "notify"))
         assert NotifySocket(str(self.folder / "notify")).tell("STATUS=\udcff")
-        assert systemd.heard() == ["STATUS=?"]
+        assert systemd.received() == ["STATUS=?"]
 
-    def test_a_full_queue_does_not_hold_it_up(self) -> None:
+    def test_a_full_queue_does_not_block(self) -> None:
         """The manager reads nothing: what does not fit is not sent, and the sender says so."""
         address = str(self.folder / "notify")
         self.listen(address)
@@ -85,14 +85,14 @@ class ManagerTests(SynchronousTestCase):
         assert told[0]
         assert not told[-1]
 
-    def test_the_environment_names_it_once(self) -> None:
+    def test_the_variables_are_removed_from_the_environment(self) -> None:
         """What is started from here is not told of it."""
         environ = {"NOTIFY_SOCKET": "/run/x", "WATCHDOG_USEC": "30000000", "WATCHDOG_PID": "7", "HOME": "/"}
-        assert take_manager(environ, pid=7) == NotifySocket("/run/x", 30.0)
+        assert take_notify_socket(environ, pid=7) == NotifySocket("/run/x", 30.0)
         assert environ == {"HOME": "/"}
-        assert take_manager(environ, pid=7) is None
+        assert take_notify_socket(environ, pid=7) is None
 
-    def test_the_watchdog_of_another_process_is_none_of_ours(self) -> None:
+    def test_the_watchdog_of_another_process_is_ignored(self) -> None:
         """Nor is one that nobody can make sense of; without WATCHDOG_PID it is meant for whoever has the variable."""
         for usec, pid, watchdog_s in [
             ("30000000", "8", None),
@@ -103,15 +103,15 @@ class ManagerTests(SynchronousTestCase):
             ("", "7", None),
         ]:
             environ = {"NOTIFY_SOCKET": "@x", "WATCHDOG_USEC": usec, "WATCHDOG_PID": pid}
-            assert take_manager(environ, pid=7) == NotifySocket("@x", watchdog_s), (usec, pid)
+            assert take_notify_socket(environ, pid=7) == NotifySocket("@x", watchdog_s), (usec, pid)
 
-    def test_addresses_of_other_kinds_are_none(self) -> None:
+    def test_other_address_types_are_ignored(self) -> None:
         """Relative paths, and systemd's vsock."""
         for address in ("", "x", "vsock:2:1", "@", "/"):
-            assert take_manager({"NOTIFY_SOCKET": address}) is None
+            assert take_notify_socket({"NOTIFY_SOCKET": address}) is None
 
 
-class NoticesTests(SynchronousTestCase):
+class NotifierTests(SynchronousTestCase):
     """The service."""
 
     def setUp(self) -> None:
@@ -150,123 +150,123 @@ class NoticesTests(SynchronousTestCase):
         self.node.replicator.start(0.0, has_peers=True)
         assert self.node.replicator.learning
 
-    def test_a_node_that_takes_writes_is_ready_at_once(self) -> None:
+    def test_a_writable_node_is_ready_at_once(self) -> None:
         """With one line of what it holds and who is there."""
         self.make()
-        assert self.systemd.heard() == ["READY=1,STATUS=ready; holds 42 at generation 0; 1 of 1 hosts up"]
+        assert self.systemd.received() == ["READY=1,STATUS=ready; holds 42 at generation 0; 1 of 1 hosts up"]
 
-    def test_a_node_that_learns_is_ready_when_it_has_learnt(self) -> None:
+    def test_a_syncing_node_is_ready_when_it_finishes(self) -> None:
         """Within a tenth of a second; before, the status says why it is not."""
         self.learn()
         self.make()
-        [line] = self.systemd.heard()
+        [line] = self.systemd.received()
         assert line.startswith("STATUS=not ready: this node is still learning what its cluster holds; holds 42")
         self.clock.advance(1.0)
-        assert self.systemd.heard() == []
+        assert self.systemd.received() == []
         self.node.replicator.addresses_tried(1.0, nobody_else=True)
         self.clock.advance(READY_LOOK_S)
-        [line] = self.systemd.heard()
+        [line] = self.systemd.received()
         assert line.startswith("READY=1,STATUS=ready;")
 
-    def test_a_node_that_cannot_learn_is_not_killed_for_it(self) -> None:
+    def test_a_node_that_cannot_sync_is_ready_after_a_deadline(self) -> None:
         """It is called ready in the end, and its status says what is amiss."""
         self.learn()
         self.make()
         self.clock.pump([READY_LOOK_S] * int((READY_TIME_MAX_S - 1) / READY_LOOK_S))
-        assert not any("READY=1" in line for line in self.systemd.heard())
+        assert not any("READY=1" in line for line in self.systemd.received())
         self.clock.pump([READY_LOOK_S] * 20)
-        [line] = self.systemd.heard()
+        [line] = self.systemd.received()
         assert line.startswith("READY=1,STATUS=not ready: this node is still learning")
 
-    def test_a_change_is_told_and_nothing_else(self) -> None:
+    def test_only_status_changes_are_sent(self) -> None:
         """At most every two seconds, whatever there is to tell."""
         self.make()
-        self.systemd.heard()
+        self.systemd.received()
         self.clock.pump([STATUS_LOOK_S] * 10)
-        assert self.systemd.heard() == []
+        assert self.systemd.received() == []
         for generation in range(1, 50):
             self.node.store.merge(State(Generation(generation), "x" * 100 + "\n"), Source.NOTIFY)
         others = make_member("n2", http="http:8080"), make_member("n3", status=Status.FAILED, http="http:8080")
         self.membership.set_members(make_member("n1"), *others)
         self.clock.advance(STATUS_LOOK_S)
         value = '"' + "x" * 36 + "..."
-        assert self.systemd.heard() == [f"STATUS=ready; holds {value} at generation 49; 2 of 3 hosts up; n3 is down"]
+        assert self.systemd.received() == [f"STATUS=ready; holds {value} at generation 49; 2 of 3 hosts up; n3 is down"]
 
-    def test_what_is_amiss_is_told(self) -> None:
+    def test_problems_appear_in_the_status(self) -> None:
         """A disk that refuses, an agent that is away, or that nobody else is there who was."""
         self.make()
-        self.systemd.heard()
+        self.systemd.received()
         self.node.journal.problem = "database or disk is full"
         self.membership.engine_trouble = "The Serf agent is away."
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         self.clock.advance(STATUS_LOOK_S)
-        [line] = self.systemd.heard()
+        [line] = self.systemd.received()
         disk = "the disk of n1 takes no writes: database or disk is full"
         assert line.endswith(f"1 of 1 hosts up; The Serf agent is away; {disk}")
         self.membership.engine_trouble = None
         self.clock.advance(STATUS_LOOK_S)
-        [line] = self.systemd.heard()
+        [line] = self.systemd.received()
         assert "; No other member answers: this node is cut off, or all the others are down; the disk" in line
 
-    def test_the_watchdog_is_fed_at_half_of_its_time(self) -> None:
+    def test_the_watchdog_is_pinged_at_half_its_timeout(self) -> None:
         """From the start, also while the node learns and while it stops; not by a reactor that stands still."""
         self.learn()
         notices = self.make(watchdog_s=30.0)
-        fed = [line for line in self.systemd.heard() if line == "WATCHDOG=1"]
+        fed = [line for line in self.systemd.received() if line == "WATCHDOG=1"]
         assert len(fed) == 1
         for _ in range(4):
             self.clock.pump([0.5] * 30)
-            assert self.systemd.heard().count("WATCHDOG=1") == 1
+            assert self.systemd.received().count("WATCHDOG=1") == 1
         notices.stopping()
         self.clock.pump([0.5] * 30)
-        assert self.systemd.heard().count("WATCHDOG=1") == 1
+        assert self.systemd.received().count("WATCHDOG=1") == 1
         notices.stopService()
 
     def test_without_a_watchdog_there_is_no_such_timer(self) -> None:
         """WATCHDOG_USEC was not set."""
         self.make()
         self.clock.pump([1.0] * 100)
-        assert "WATCHDOG=1" not in self.systemd.heard()
+        assert "WATCHDOG=1" not in self.systemd.received()
 
-    def test_a_reload_is_told_with_its_begin_and_end(self) -> None:
+    def test_a_reload_reports_its_start_and_end(self) -> None:
         """Around all that is called, also if one of them fails."""
         notices = self.make()
-        self.systemd.heard()
+        self.systemd.received()
         reloading = Reloader()
         reloading.around = notices.reloading
-        heard: list[str] = []
-        reloading.add(lambda: heard.extend(self.systemd.heard()))
+        received: list[str] = []
+        reloading.add(lambda: received.extend(self.systemd.received()))
         reloading.add(self.fail)
         reloading.startService()
         reloading.reload()
         assert len(self.flushLoggedErrors(self.failureException)) == 1
-        assert heard == ["RELOADING=1,MONOTONIC_USEC=12500000"]
-        assert self.systemd.heard() == ["READY=1"]
+        assert received == ["RELOADING=1,MONOTONIC_USEC=12500000"]
+        assert self.systemd.received() == ["READY=1"]
 
-    def test_a_reload_of_a_node_that_is_not_ready_is_not_told(self) -> None:
+    def test_a_reload_before_readiness_is_not_reported(self) -> None:
         """Its end would call it ready."""
         self.learn()
         notices = self.make()
-        self.systemd.heard()
+        self.systemd.received()
         with notices.reloading():
             pass
-        assert self.systemd.heard() == []
+        assert self.systemd.received() == []
 
-    def test_stopping_is_the_last_word(self) -> None:
+    def test_stopping_is_the_last_notification(self) -> None:
         """No status, and no reload, comes after it; after the stop no timer is left."""
         notices = self.make(watchdog_s=30.0)
-        self.systemd.heard()
+        self.systemd.received()
         notices.stopping()
-        assert self.systemd.heard() == ["STOPPING=1,STATUS=stopping: this node leaves its cluster"]
+        assert self.systemd.received() == ["STOPPING=1,STATUS=stopping: this node leaves its cluster"]
         self.membership.set_members(make_member("n1"), make_member("n2"))
         with notices.reloading():
             self.clock.advance(STATUS_LOOK_S)
-        assert self.systemd.heard() == []
+        assert self.systemd.received() == []
         notices.stopService()
         notices.stopService()
         assert not self.clock.getDelayedCalls()
 
-    def test_a_manager_that_does_not_hear_is_told_again(self) -> None:
+    def test_a_failed_notification_is_retried(self) -> None:
         """That the node is ready; and one line of the log says that it could not be told."""
         self.systemd.socket.close()
         (self.folder / "notify").unlink()
@@ -276,15 +276,15 @@ class NoticesTests(SynchronousTestCase):
         self.systemd = Systemd(str(self.folder / "notify"))
         self.addCleanup(self.systemd.socket.close)
         self.clock.advance(READY_LOOK_S)
-        assert [line.partition(",")[0] for line in self.systemd.heard()] == ["READY=1"]
+        assert [line.partition(",")[0] for line in self.systemd.received()] == ["READY=1"]
 
-    def test_a_fault_does_not_end_it(self) -> None:
+    def test_it_continues_after_an_error(self) -> None:
         """It is logged, and the next look comes."""
         self.make()
-        self.systemd.heard()
+        self.systemd.received()
         with patch.object(Writer, "not_ready", property(lambda _: 1 / 0)):
             self.clock.advance(STATUS_LOOK_S)
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
         self.membership.set_members(make_member("n1"), make_member("n2", http="http:8080"))
         self.clock.advance(STATUS_LOOK_S)
-        assert self.systemd.heard() == ["STATUS=ready; holds 42 at generation 0; 2 of 2 hosts up"]
+        assert self.systemd.received() == ["STATUS=ready; holds 42 at generation 0; 2 of 2 hosts up"]

@@ -36,13 +36,13 @@ class RenamedTests(SynchronousTestCase):
         self.old.mkdir()
         (self.old / FILE_NAME).touch()
 
-    def test_the_folder_of_the_old_name_is_told(self) -> None:
+    def test_the_directory_of_the_old_name_is_suggested(self) -> None:
         """Name both folders."""
         [sentence] = renamed(self.of(self.new))
         assert str(self.new) in sentence
         assert f"--data-dir {self.old}`" in sentence
 
-    def test_who_goes_on_is_told_nothing(self) -> None:
+    def test_an_existing_directory_gets_no_warning(self) -> None:
         """Nor who has chosen a name or a folder, or has another node that runs there."""
         assert renamed(self.of(None)) == renamed(self.of(self.home / "chosen")) == []
         assert renamed(replace(self.of(self.home / "n1"), name="n1")) == []
@@ -53,7 +53,7 @@ class RenamedTests(SynchronousTestCase):
         (self.new / FILE_NAME).touch()
         assert renamed(self.of(self.new)) == []
 
-    def test_another_port_is_no_other_host(self) -> None:
+    def test_a_node_on_another_port_is_not_a_rename(self) -> None:
         """Take the folder of a node on another port for what it is."""
         self.old.rename(self.home / f"{gethostname()}-7947")
         assert renamed(self.of(self.new)) == []
@@ -66,7 +66,7 @@ class RenamedTests(SynchronousTestCase):
 class NamedByContainerTests(SynchronousTestCase):
     """A node in a container of Docker to which nobody gave a name."""
 
-    def test_it_is_told_that_its_name_will_not_last(self) -> None:
+    def test_a_container_id_as_name_gets_a_warning(self) -> None:
         """But not a host with a name of people, nor who has chosen a name."""
         told = []
         for host, name in (("0123456789ab", ""), ("0123456789ab", "web-1"), ("web-1", "")):

@@ -15,7 +15,7 @@ from tests.support.fakes import FakeMembership, make_member
 from tests.support.journals import MemoryJournal
 
 
-class NotingJournal(MemoryJournal):
+class RecordingJournal(MemoryJournal):
     """Keeps what it is told to keep."""
 
     def __init__(self) -> None:
@@ -51,25 +51,25 @@ class TickingMembership(FakeMembership):
         return self.ticks
 
 
-class KeeperTests(SynchronousTestCase):
+class SnapshotterTests(SynchronousTestCase):
     """Snapshotter, in virtual time."""
 
     def setUp(self) -> None:
         self.clock = Clock()
         self.store = Store(State(Generation(0), 42))
         self.membership = TickingMembership()
-        self.journal = NotingJournal()
+        self.journal = RecordingJournal()
         self.keeper = Snapshotter(
             reactor=self.clock, store=self.store, membership=self.membership, journal=self.journal
         )
         self.keeper.startService()
 
-    def test_no_more_peers_are_made_than_the_journal_keeps(self) -> None:
+    def test_the_number_of_peers_is_bounded(self) -> None:
         """However many members there are."""
         self.membership.set_members(*(make_member(f"m{index:05}") for index in range(PEERS_MAX + 100)))
         assert self.journal.peers == [[f"m{index:05}" for index in range(PEERS_MAX)]]
 
-    def test_who_is_lost_stays_a_peer(self) -> None:
+    def test_a_lost_member_stays_a_peer(self) -> None:
         """It failed long ago and is no member any more; but after a restart it is looked for all the same."""
         self.membership.set_members(make_member("n1"), make_member("n2"), make_member("n3", status=Status.FAILED))
         self.membership.lost_members = [make_member("n3", status=Status.FAILED)]
@@ -79,13 +79,13 @@ class KeeperTests(SynchronousTestCase):
         self.membership.set_members(make_member("n1"), make_member("n2"))
         assert self.journal.peers[-1] == ["n2"]
 
-    def test_learnt_states_are_kept(self) -> None:
+    def test_received_states_are_saved(self) -> None:
         """With their source; own writes were durable before anybody saw them, and are not kept again."""
         self.store.merge(State(Generation(1), 5), Source.EVENT)
         self.store.merge(State(Generation(2), 6), Source.SET)
         assert self.journal.learnt == [(1, Source.EVENT)]
 
-    def test_peers_are_those_to_look_for_after_a_restart(self) -> None:
+    def test_peers_are_saved_for_the_next_start(self) -> None:
         """All but this node and those that left; kept when they change, not at each telling."""
         members = [
             make_member("n1"),
@@ -109,14 +109,14 @@ class KeeperTests(SynchronousTestCase):
         assert self.journal.clocks[1:] == [LamportClocks(4, 5, 6)]
         assert not self.clock.getDelayedCalls()
 
-    def test_the_time_of_the_own_leave_is_kept_too(self) -> None:
+    def test_the_clock_after_leaving_is_saved(self) -> None:
         """The leave intent comes after the stop; the next join intent must be later than that."""
         self.keeper.stopService()
         self.membership.ticks = (9, 2, 3)
         self.keeper.save_clocks()
         assert self.journal.clocks[-1] == LamportClocks(9, 2, 3)
 
-    def test_a_fault_is_not_the_last_look(self) -> None:
+    def test_it_continues_after_an_error(self) -> None:
         """It is logged, and the next look comes."""
         self.membership.ticks = None
         self.clock.advance(CLOCKS_INTERVAL_S)
@@ -134,7 +134,7 @@ class KeeperTests(SynchronousTestCase):
         ).stopService()
         assert not self.clock.getDelayedCalls()
 
-    def test_where_peers_served_http_last_is_kept(self) -> None:
+    def test_the_last_http_address_of_a_peer_is_kept(self) -> None:
         """Though they tell it no more: a node beside an agent that stops takes its tag away, and comes back."""
         self.membership.set_members(make_member("n2", http="http:8080"), make_member("n3"))
         assert self.journal.places == {"n2": "http:8080", "n3": ""}

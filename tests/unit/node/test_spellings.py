@@ -72,19 +72,19 @@ class SpellingTests(SynchronousTestCase):
         self.folder = Path(folder.name)
         self.patch(os, "environ", {**os.environ, "HOME": folder.name})
 
-    def test_what_can_be_meant_in_one_way_only_is_taken(self) -> None:
+    def test_unambiguous_spellings_are_accepted(self) -> None:
         for option, text, field, wanted in TAKEN:
             expected = self.folder / "value" if wanted is None else wanted
             config = parse(*ADVERTISED, **{f"ONEVALUE_{option.replace('-', '_').upper()}": text})
             assert (getattr(config, field), config.odd) == (expected, ()), (option, text)
 
-    def test_what_cannot_be_meant_ends_the_start_with_what_to_write(self) -> None:
+    def test_invalid_values_prevent_startup_with_advice(self) -> None:
         for option, text, told in REFUSED:
             with pytest.raises(usage.UsageError) as raised:
                 parse(*ADVERTISED, f"--{option}={text}")
             assert told in str(raised.value)
 
-    def test_what_says_who_a_node_is_stays_and_is_warned_of(self) -> None:
+    def test_identity_options_are_literal_and_get_a_warning(self) -> None:
         """A running cluster may count on it."""
         for option, text, field, expected in [
             ("name", '"web-1"', "name", '"web-1"'),
@@ -105,7 +105,7 @@ class SpellingTests(SynchronousTestCase):
     def test_a_name_with_which_no_node_could_start_is_cleaned(self) -> None:
         assert parse(*ADVERTISED, ONEVALUE_NAME="web-1\r").name == "web-1"
 
-    def test_a_data_folder_that_is_there_stays(self) -> None:
+    def test_an_existing_data_directory_is_literal(self) -> None:
         """Without one, ~ is the home folder."""
         assert parse("--data-dir=~/data").data_dir == self.folder / "data"
         Path("~/data").mkdir(parents=True)
@@ -116,13 +116,13 @@ class SpellingTests(SynchronousTestCase):
 class TextTests(SynchronousTestCase):
     """`option_text`."""
 
-    def test_quotes_on_both_sides_go(self) -> None:
+    def test_surrounding_quotes_are_stripped(self) -> None:
         texts = ['"a"', "'a'", " a\r\n", "\u201ca\u201d", '" a "']
         assert {bare(text) for text in texts} == {"a"}
         assert [bare(text) for text in ('a"', "it's", "", '"')] == ['a"', "it's", "", '"']
         assert items(" a, 'b';c  d,") == ["a", "b", "c", "d"]
 
-    def test_what_has_no_known_unit_stays(self) -> None:
+    def test_an_unknown_unit_is_left_alone(self) -> None:
         units = {"s": 1, "ms": 0.001}
         assert [in_units(text, units) for text in ("5s", "250 ms", "5", "5x", "s", "1e3")] == [
             "5",

@@ -134,7 +134,7 @@ class WholeNodeTests(WholeNodeTestCase):
         yield self.until(lambda: seen(Status.LEFT), "the second has left")
         yield first.stopService()
 
-    def test_variables_that_mean_nothing_are_told(self) -> None:
+    def test_unknown_variables_are_logged(self) -> None:
         """In one line, since a container may have many of somebody else's."""
         config = replace(configured("--no-journal", host="127.0.0.1"), ignored=("ONEVALUE_JOIM", "ONEVALUE_PORT"))
         with capturedLogs() as events:
@@ -142,11 +142,11 @@ class WholeNodeTests(WholeNodeTestCase):
         [told] = [text for event in events if "environment" in (text := str(formatEvent(event)))]
         assert told.endswith("which have no effect: ONEVALUE_JOIM, ONEVALUE_PORT")
 
-    def test_two_nodes_meet_and_part_by_ipv4(self) -> "Deferred[Any]":
+    def test_two_nodes_join_and_leave_over_ipv4(self) -> "Deferred[Any]":
         """And leave nothing behind."""
         return self.join_and_write("127.0.0.1")
 
-    def test_two_nodes_meet_and_part_by_ipv6(self) -> "Deferred[Any]":
+    def test_two_nodes_join_and_leave_over_ipv6(self) -> "Deferred[Any]":
         """And leave nothing behind."""
         return self.join_and_write("::1")
 
@@ -220,7 +220,7 @@ class WholeNodeTests(WholeNodeTestCase):
             assert (yield deferToThread(client.recv, 100)) == b""
 
     @inlineCallbacks
-    def test_a_taken_port_can_be_stopped_after(self) -> Steps:
+    def test_it_can_be_stopped_after_a_failure_to_listen(self) -> Steps:
         """The parts that had started are stopped, and nothing is left."""
         node = self.start("first", host="127.0.0.1")
         port = self.address(node).rpartition(":")[2]
@@ -252,7 +252,7 @@ class WholeNodeTests(WholeNodeTestCase):
         yield node.stopService()
 
     @inlineCallbacks
-    def test_a_data_folder_in_which_others_may_write_stops_nothing(self) -> Steps:
+    def test_a_world_writable_data_directory_does_not_prevent_startup(self) -> Steps:
         """It is closed to them; of one that is shared the log warns."""
         for name, mode, mended, warnings in [("ours", 0o777, 0o755, 0), ("shared", 0o1777, 0o1777, 1)]:
             folder = self.folder / name
@@ -296,7 +296,7 @@ class WiringTests(SynchronousTestCase):
         peers = [Peer("n2", "127.0.0.2", 7946), Peer("n3", "::1", 7946), Peer("n4", "127.0.0.2", 7947)]
         assert peer_targets(config.join, peers) == {"n4/127.0.0.2:7947": ("127.0.0.2", 7947)}
 
-    def test_peers_of_the_last_run_are_members_that_may_be_asked(self) -> None:
+    def test_peers_of_the_last_run_can_be_contacted(self) -> None:
         """Where they have told how; an address that somebody has spoilt is left out."""
         peers = [Peer("n2", "127.0.0.2", 1, "http:80"), Peer("n3", "::1", 2), Peer("n4", "nowhere", 3, "http:80")]
         assert remembered(peers) == [

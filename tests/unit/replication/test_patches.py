@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import RemoteProtocolError
 from onevalue.common.members import EVENT_NAME, UserEvent
 from onevalue.common.types import Generation
-from onevalue.document.paths import with_part
+from onevalue.document.paths import with_key
 from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical
 from onevalue.replication.fetching import REORDER_S, WAIT_MAX_S
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, apply_patch, make_patch, patched_json
@@ -59,7 +59,7 @@ def write(node: Node, value: Value, author: str = "", message: str = "") -> User
 
 def limit(number: Value) -> Value:
     """Return the document with another value at PATH."""
-    return with_part(DOCUMENT, PATH, number)
+    return with_key(DOCUMENT, PATH, number)
 
 
 def deliver(node: Node, *events: UserEvent) -> None:
@@ -110,7 +110,7 @@ class FormatTests(SynchronousTestCase):
         for _ in range(3000):
             old, key = {name: random_value(rng, 2) for name in "abc"}, rng.choice("abc")
             path = (key, rng.choice("abc")) if isinstance(old[key], dict) else (key,)
-            new = with_part(old, path, random_value(rng, 1))
+            new = with_key(old, path, random_value(rng, 1))
             text = patched_json(canonical(old), old, new, make_patch(old, new))
             assert text in {None, canonical(new)}
             edited += text is not None
@@ -146,7 +146,7 @@ class DeliveryTests(SynchronousTestCase):
         """A plain merge patch could carry neither."""
         writer, reader = pair()
         deliver(reader, write(writer, limit(None)))
-        deliver(reader, write(writer, with_part(limit(None), ("allowed", "250"), "other")))
+        deliver(reader, write(writer, with_key(limit(None), ("allowed", "250"), "other")))
         assert_in_sync_without_fetch(writer, reader)
 
     def test_message_that_does_not_fit_is_fetched(self) -> None:
@@ -167,7 +167,7 @@ class DeliveryTests(SynchronousTestCase):
 
         def rollout(number: int) -> Value:
             value = limit(number)
-            return staged(value, Stage(("web-1",), with_part(value, ("release",), "v2")))  # type: ignore[arg-type]
+            return staged(value, Stage(("web-1",), with_key(value, ("release",), "v2")))  # type: ignore[arg-type]
 
         writer, reader = pair(State(FIRST.generation, rollout(0), WRITER, 5.0))
         deliver(reader, write(writer, rollout(1), "maria"))
@@ -189,10 +189,10 @@ class DeliveryTests(SynchronousTestCase):
         """Each applies to the common base, not to the receiver's current state."""
         one, other = pair()
         deliver(other, write(one, limit(1)))
-        first, second = write(one, limit(2)), write(other, with_part(limit(1), ("mode",), "b"))
+        first, second = write(one, limit(2)), write(other, with_key(limit(1), ("mode",), "b"))
         deliver(one, second)
         deliver(other, first)
-        assert one.store.current.value == with_part(limit(2), ("mode",), "b")
+        assert one.store.current.value == with_key(limit(2), ("mode",), "b")
         assert_in_sync_without_fetch(one, other)
 
     def test_strict_cluster(self) -> None:
@@ -220,7 +220,7 @@ class DeliveryTests(SynchronousTestCase):
     def test_patch_cannot_exceed_the_size_limit(self) -> None:
         """Not even with the right tag."""
         base = State(Generation(1), {"a": "x" * (VALUE_SIZE_MAX - 8)})
-        result = State(Generation(2), with_part(base.whole, ("b",), 1))
+        result = State(Generation(2), with_key(base.whole, ("b",), 1))
         assert Patched(result.tag, State(Generation(2), None), {"b": 1}, None).applied_to(base) is None
 
 

@@ -16,7 +16,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.files.value_dir import ValueDir, files_of, replace_files
 from onevalue.features.files.value_file import LOOK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
-from onevalue.node.copy_paths import check_folder
+from onevalue.node.copy_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.unit.features.files.test_value_file import Folder, Followed, state
@@ -304,7 +304,7 @@ class OptionTests(Folder):
 
     def test_a_folder_that_is_there_or_can_be_made(self) -> None:
         """A file, a missing parent and the data folder are usage errors."""
-        assert parse(f"--value-dir={self.path}").value_dir == check_folder(str(self.path)) == self.path
+        assert parse(f"--value-dir={self.path}").value_dir == check_directory(str(self.path)) == self.path
         assert parse(f"--value-dir={self.folder}").value_dir == self.folder
         self.path.write_text("a file")
         for path, words in ((self.path, "is no folder"), (self.folder / "no" / "dir", "Make it")):

@@ -21,7 +21,7 @@ OLD = {"release": "v1.2"}
 NEXT = {"release": "v1.3"}
 
 
-class PlaceTests(CommandTestCase):
+class HostIdentityTests(CommandTestCase):
     """`HostIdentity`, which all clients share."""
 
     def test_a_program_reads_for_the_host_of_the_first_node(self) -> None:
@@ -55,12 +55,12 @@ class RolloutTests(CommandTestCase):
         state = State(Generation(6), stage, "n2", 12.5, "ann@n2", "rollout: 1 of 2 hosts")
         assert self.node.store.merge(state, Source.EVENT)
 
-    def members_answer(self, *answers: Mapping[str, str]) -> None:
+    def members_respond(self, *answers: Mapping[str, str]) -> None:
         """Let these members answer the next questions with this JSON."""
         said = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
         self.script["POST /v1/query"] = [answer(200, {"acks": [], "answers": each}) for each in said]
 
-    def test_get_prints_what_holds_on_the_host_of_the_node(self) -> None:
+    def test_get_prints_the_value_for_the_host_of_the_node(self) -> None:
         self.begin("n1")
         assert self.run_("get", ".release")[1] == '"v1.3"\n'
         self.node.store.merge(State(Generation(7), staged(dict(OLD), Stage(("n2",), NEXT))), Source.EVENT)
@@ -80,13 +80,13 @@ class RolloutTests(CommandTestCase):
         assert self.run_("set", ".checkout=false")[0] == 0
         assert self.node.store.current.value == {**OLD, "checkout": False}
 
-    def test_back_takes_any_rollout_back(self) -> None:
+    def test_back_rolls_back_any_rollout(self) -> None:
         self.begin("n1")
         assert self.run_("rollout", "--back", "-m", "INC-412")[:2] == (0, "All hosts have the old value again\n")
         assert (self.node.store.current.value, self.node.store.current.message) == (OLD, "INC-412")
         assert self.run_("rollout", "--back")[::2] == (1, "onevalue: no rollout is under way\n")
 
-    def test_in_a_strict_cluster_the_old_value_is_back_whoever_has_written_it(self) -> None:
+    def test_in_a_strict_cluster_a_rollback_by_anyone_counts(self) -> None:
         """A node freezes, and the next one has the old value already."""
         self.environ["ONEVALUE_URL"] = f"{URL},127.0.0.2"
         stage = state_json(ERA_SIZE + 6, staged(dict(OLD), Stage(("n1",), NEXT)))
@@ -97,11 +97,11 @@ class RolloutTests(CommandTestCase):
             self.script["DELETE /v1/rollout"] = [Lost("no answer in time"), answer(412, {"current": now})]
             assert self.run_("rollout", "--back")[0] == status
 
-    def test_the_rest_of_a_rollout_that_an_older_node_has_ended_hinders_no_other(self) -> None:
+    def test_remnants_left_by_an_older_node_do_not_block_a_rollout(self) -> None:
         self.begin("n1")
         left = {**cast("dict[str, Value]", self.node.store.current.value), "checkout": False}
         assert self.node.store.merge(State(Generation(7), left, "n2", 12.5), Source.EVENT)
-        self.members_answer({"n1": '{"tag": "7-0", "applied": null}'})
+        self.members_respond({"n1": '{"tag": "7-0", "applied": null}'})
         assert "nobody would notice" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
     def test_one_rollout_at_a_time(self) -> None:
@@ -109,14 +109,14 @@ class RolloutTests(CommandTestCase):
         assert "a rollout is under way: ann@n2" in self.run_("rollout", ".release=1")[2]
 
     def test_nothing_is_written_if_nobody_would_notice_a_failure(self) -> None:
-        self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+        self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")
         assert (status, self.node.store.current.value) == (2, OLD)
         assert "nobody would notice" in err
 
     def test_nothing_is_written_if_there_is_no_such_check(self) -> None:
         for check in ("/nonexistent/healthy.sh", ""):
-            self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+            self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
             status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%", "--check", check)
             assert (status, self.node.store.current.value) == (2, OLD)
             assert f"--check: there is no command {check!r}" in err
@@ -124,7 +124,7 @@ class RolloutTests(CommandTestCase):
     def plan_only(self, *words: str) -> tuple[list[tuple[str, ...]], str]:
         """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
         stages: list[tuple[str, ...]] = []
-        self.members_answer(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
+        self.members_respond(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
         self.patch(RunningRollout, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
         return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
 
@@ -159,13 +159,13 @@ class RolloutTests(CommandTestCase):
         stages, err = self.plan_only("--check", "true", "--stages", "web-2", "--stages", "web-1")
         assert (stages, err) == ([("web-2",), ("web-1", "web-2"), ("web-1", "web-2", "web-3")], "")
 
-    def test_a_member_whose_answer_was_lost_is_asked_again(self) -> None:
+    def test_a_member_whose_response_was_lost_is_queried_again(self) -> None:
         members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]}
         self.script["GET /v1/members"] = [answer(200, members)]
-        self.members_answer({}, {}, {"n1": '{"tag": "5-0", "applied": null}'})
+        self.members_respond({}, {}, {"n1": '{"tag": "5-0", "applied": null}'})
         assert "nobody would notice" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
-    def test_a_part_that_may_be_cut_off_begins_no_rollout(self) -> None:
+    def test_a_possible_minority_partition_starts_no_rollout(self) -> None:
         """It could overwrite a kill switch of the other part. Hosts that were never seen count, too."""
 
         def begins(expected: int, *statuses: str) -> str:
@@ -173,7 +173,7 @@ class RolloutTests(CommandTestCase):
             self.script["GET /v1/members"] = [answer(200, {"members": told})]
             fleet = {"expected": expected, "asked": 1, "have": 1, "health": {"troubles": []}}
             self.script["GET /v1/fleet"] = [answer(200, fleet)]
-            self.members_answer(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)
+            self.members_respond(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)
             return self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
         assert "1 of 2 hosts are down or cut off" in begins(2, "alive", "failed", "left")
@@ -188,7 +188,7 @@ class RolloutTests(CommandTestCase):
             ([".release", "v1.3"], """onevalue rollout '.release="v1.3"'"""),
         ]:
             assert right in self.run_("rollout", *words)[2]
-        self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+        self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
         self.patch(RunningRollout, "carry_out", lambda _: Exit.DONE)
         told = 'was the text "v1.2" and is a number now. For a text: onevalue rollout \'.release="2.0"\''
         err = self.run_("rollout", ".release=2.0", "--stages", "n1,100%", "--check", "true")[2]
@@ -196,13 +196,13 @@ class RolloutTests(CommandTestCase):
 
     def test_nothing_is_written_without_a_host_in_the_first_stage(self) -> None:
         """Hosts of older versions are in no stage, and the user hears of them."""
-        self.members_answer({"n1": '{"tag": "5-0"}'})
+        self.members_respond({"n1": '{"tag": "5-0"}'})
         status, _, err = self.run_("rollout", '.release="v1.3"', "--check", "true")
         assert (status, self.node.store.current.value) == (2, OLD)
         assert "--stages: no host that answers is 10%" in err
 
-    def test_if_all_hosts_are_voters_the_user_hears_what_is_missing(self) -> None:
-        self.members_answer({"n1": '{"tag": "5-0", "applied": null}'})
+    def test_a_cluster_of_only_voters_gets_an_explanation(self) -> None:
+        self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
         self.script["GET /v1/status"] = [answer(200, {"strict": {"voters": [{"name": "n1", "answers": True}]}})]
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "50%,100%", "--check", "true")
         assert (status, self.node.store.current.value) == (2, OLD)

@@ -41,7 +41,7 @@ class StagesTests(SynchronousTestCase):
         assert (len(second), set(first) < set(second)) == (3, True)
         assert third == tuple(sorted(HOSTS))
 
-    def test_a_part_of_a_host_is_a_whole_host(self) -> None:
+    def test_percentages_are_rounded_up(self) -> None:
         assert [len(stage) for stage in stages_of(["1%", "10%", "50%"], HOSTS, b"{}")] == [1, 2, 6]
 
     def test_a_stage_that_adds_no_host_is_left_out(self) -> None:
@@ -83,7 +83,7 @@ class PlanTests(SynchronousTestCase):
         held = HostStatus(f"7-{HASH}", None)
         assert self.answer({"a": HostStatus(held.tag, works), "b": held, "c": held}) == Finish()
 
-    def test_silence_is_no_yes(self) -> None:
+    def test_a_missing_response_is_not_success(self) -> None:
         """Take the change back if a new host of the stage does not say in time that it works with the value."""
         held, old = HostStatus(f"6-{HASH}", None), HostStatus(f"5-{HASH}", None)
         for first, why in (
@@ -109,7 +109,7 @@ class PlanTests(SynchronousTestCase):
             assert self.answer({"b": held}) == QueryMembers(("c",))
         assert self.answer({"a": held, "b": held, "c": held}) == RollBack("./healthy.sh failed with status 1")
 
-    def test_hosts_may_answer_one_after_the_other(self) -> None:
+    def test_hosts_may_respond_to_different_queries(self) -> None:
         """Any packet may get lost."""
         held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
         self.observe()
@@ -117,7 +117,7 @@ class PlanTests(SynchronousTestCase):
         self.now += ANSWER_AGE_MAX_S
         assert self.answer({"b": held}) == Begin(("a", "b", "c"))
 
-    def test_an_old_answer_does_not_count(self) -> None:
+    def test_an_old_response_does_not_count(self) -> None:
         """Since then the host may have been cut off, with a kill switch."""
         held = HostStatus(f"6-{HASH}", Report(NEXT_TAG, ok=True))
         self.observe()
@@ -130,7 +130,7 @@ class PlanTests(SynchronousTestCase):
         self.observe()
         assert self.answer({"a": held}, ("b", "c")) == Begin(("a", "b", "c"))
 
-    def test_a_new_era_is_no_write(self) -> None:
+    def test_a_new_epoch_is_not_a_write(self) -> None:
         """Hosts hear of it one after the other, and all have the new value."""
         before, after = (HostStatus(f"{era * ERA_SIZE + 6}-{HASH}", Report(NEXT_TAG, ok=True)) for era in (1, 3))
         self.observe(before.tag)
@@ -138,6 +138,6 @@ class PlanTests(SynchronousTestCase):
         self.observe(f"{3 * ERA_SIZE + 7}-{HASH}")
         assert self.answer({"a": HostStatus(f"{5 * ERA_SIZE + 8}-{HASH}", None)}) == Abort()
 
-    def test_after_the_write_of_somebody_else_nothing_more_is_written(self) -> None:
+    def test_after_another_write_nothing_more_is_written(self) -> None:
         self.observe()
         assert self.answer({"b": HostStatus(f"7-{HASH}", None)}) == Abort()

@@ -65,7 +65,7 @@ class RolloutTestCase(SynchronousTestCase):
 class StageTests(RolloutTestCase):
     """PUT and DELETE /v1/rollout."""
 
-    def test_a_stage_is_a_member_of_the_value(self) -> None:
+    def test_a_stage_is_stored_in_the_value(self) -> None:
         written = self.begin("n1", "n7")
         assert (written.status, written.json["generation"]) == (200, 6)
         assert self.value == {**OLD, ROLLOUT: {"on": ["n1", "n7"], "next": NEXT, "from": tag_of(canonical(dict(OLD)))}}
@@ -116,7 +116,7 @@ class StageTests(RolloutTestCase):
         assert self.value[ROLLOUT]["on"] == ["n1", "n2"]
         assert self.value["release"] == "v1.2"
 
-    def test_a_rollout_is_taken_back(self) -> None:
+    def test_delete_rolls_back(self) -> None:
         self.begin("n1")
         assert self.send("DELETE", "/v1/rollout").json["value"] == OLD
         assert self.send("DELETE", "/v1/rollout").status == 404
@@ -128,7 +128,7 @@ class StageTests(RolloutTestCase):
         assert self.begin("n1", "n2", If_Match=f'"{tag}"').status == 412
         assert self.send("DELETE", "/v1/rollout", If_Match=f'"{tag}"').status == 412
 
-    def test_what_is_no_stage_is_refused(self) -> None:
+    def test_an_invalid_stage_is_rejected(self) -> None:
         stages: list[dict[str, Any]] = [{"on": ["n1"]}, {"on": [], "next": {}}, {"on": ["n1"], "next": 7}]
         for document in stages:
             assert self.send("PUT", "/v1/rollout", document).status == 400, document
@@ -141,7 +141,7 @@ class StageTests(RolloutTestCase):
 class OtherWriteTests(RolloutTestCase):
     """Every other write ends the rollout, and holds on all hosts at once."""
 
-    def test_a_change_of_a_part_changes_the_old_value(self) -> None:
+    def test_a_patch_changes_the_old_value(self) -> None:
         self.begin("n1")
         changed = self.send("PATCH", "/v1/value", {"checkout": False})
         assert changed.json["value"] == self.value == {**OLD, "checkout": False}
@@ -155,7 +155,7 @@ class OtherWriteTests(RolloutTestCase):
         self.send("PATCH", "/v1/value", {ROLLOUT: whole[ROLLOUT]})
         assert self.value == {**OLD, "checkout": False}
 
-    def test_a_member_of_this_name_that_is_no_rollout_is_refused(self) -> None:
+    def test_the_reserved_key_is_rejected_without_a_rollout(self) -> None:
         """Write nothing: the user would miss it. A way back, which is forced, leaves it out."""
         for mine in (7, None, {}, {"on": "n1", "next": {}, "from": ""}):
             document = {"a": 1, ROLLOUT: mine}
@@ -170,13 +170,13 @@ class OtherWriteTests(RolloutTestCase):
         self.begin("n1")
         assert self.node.put(b"{}", If_Match=f'"{self.node.store.here.tag}"').status == 412
 
-    def test_an_undo_takes_the_whole_rollout_back(self) -> None:
+    def test_an_undo_rolls_back_the_whole_rollout(self) -> None:
         self.begin("n1")
         self.begin("n1", "n2")
         found = self.node.get("/v1/undo").json
         assert (found["value"], found["undoes"]["tag"]) == (OLD, self.node.store.current.tag)
 
-    def test_an_undo_sorts_the_members_of_its_value(self) -> None:
+    def test_an_undo_sorts_the_keys_of_its_value(self) -> None:
         """The live page compares it by lines with the state, whose members are sorted."""
         self.node.put(b'{"b": 1, "a": 1}')
         self.node.put(b'{"b": 2, "a": 1}')
@@ -201,7 +201,7 @@ class ReportTests(RolloutTestCase):
                 self.node.clock.advance(pause_s)
             assert (self.node.applied.report is None) == forgotten
 
-    def test_a_failure_with_the_new_value_takes_the_rollout_back(self) -> None:
+    def test_a_failure_with_the_new_value_rolls_back(self) -> None:
         """Give host and reason as the message."""
         self.begin("n1")
         self.report(NEXT, ok=False, reason="./apply.sh failed with status 1")
@@ -246,7 +246,7 @@ class ReportTests(RolloutTestCase):
             self.node.clock.advance(0)
             assert ROLLOUT in self.value
 
-    def test_a_stage_that_was_written_at_the_same_moment_is_taken_back_too(self) -> None:
+    def test_a_concurrent_stage_is_rolled_back_too(self) -> None:
         self.begin("n1")
         self.report(NEXT, ok=False)
         self.node.clock.advance(0)
@@ -266,7 +266,7 @@ class ReportTests(RolloutTestCase):
         journal.commits[1].callback(None)
         assert self.value == OLD
 
-    def test_while_another_write_that_ends_the_rollout_waits_for_the_disk_the_node_waits_too(self) -> None:
+    def test_a_rollback_waits_for_a_pending_write_that_ends_the_rollout(self) -> None:
         """Look again after a pause, and not in each turn of the reactor. The other write may fail."""
         journal = SlowJournal()
         self.node = WebNode(journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")).start_guests()
@@ -279,7 +279,7 @@ class ReportTests(RolloutTestCase):
         journal.commits[1].callback(None)
         assert self.value == OLD
 
-    def test_a_node_that_stops_takes_nothing_back(self) -> None:
+    def test_a_stopped_node_does_not_roll_back(self) -> None:
         self.begin("n1")
         for feature in self.node.features:
             for service in feature.services:

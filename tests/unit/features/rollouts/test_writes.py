@@ -95,19 +95,19 @@ class ByTagTests(DisturbedCase):
             status = self.run_("rollout", '.release="v2"', "--every", "0.01s", "--check", first, "--check", second)[0]
             assert (status, self.node.store.current.value == OLD) == (expected, expected == 1)
 
-    def test_ctrl_c_while_a_stage_is_written_takes_the_stage_back(self) -> None:
+    def test_ctrl_c_during_a_stage_write_rolls_back(self) -> None:
         self.disturb[STAGE] = self.interrupt
         status, err = self.roll_out()
         self.end_commits()
         assert (status, err, self.node.store.current.value) == (130, BACK, OLD)
 
-    def test_ctrl_c_while_the_last_write_is_made_takes_the_new_value_back(self) -> None:
+    def test_ctrl_c_during_the_last_write_rolls_back(self) -> None:
         self.disturb[VALUE] = self.interrupt
         status, err = self.roll_out()
         self.end_commits()
         assert (status, err.endswith(BACK), self.node.store.current.value) == (130, True, OLD)
 
-    def test_a_last_write_that_turns_up_later_does_not_win(self) -> None:
+    def test_a_delayed_last_write_does_not_win(self) -> None:
         """Another node may have got it, and the order of states would prefer it to the old value."""
 
         def interrupt(_url: str, request: Request) -> None:
@@ -119,7 +119,7 @@ class ByTagTests(DisturbedCase):
         assert self.node.store.current > State(Generation(7), NEW) > State(Generation(7), OLD)
         assert self.node.store.current.value == OLD
 
-    def test_ctrl_c_does_not_take_back_what_somebody_else_has_written(self) -> None:
+    def test_ctrl_c_does_not_revert_another_write(self) -> None:
         def interrupt() -> None:
             self.overtake()
             self.interrupt()
@@ -129,7 +129,7 @@ class ByTagTests(DisturbedCase):
         assert (status, "somebody else has written: ann@n2" in err) == (130, True)
         assert self.node.store.current.value == {"release": "v0"}
 
-    def test_a_lost_answer_to_the_last_write_changes_nothing(self) -> None:
+    def test_a_lost_response_to_the_last_write_changes_nothing(self) -> None:
         def lose() -> Outcome:
             self.end_commits()
             return Lost("the connection was closed before an answer")
@@ -139,7 +139,7 @@ class ByTagTests(DisturbedCase):
         assert (status, self.node.store.current.value) == (0, NEW)
         assert err.endswith("All hosts have the new value\n")
 
-    def test_a_reader_that_has_gone_takes_no_finished_rollout_back(self) -> None:
+    def test_a_closed_pipe_does_not_roll_back_a_finished_rollout(self) -> None:
         class Closed(io.StringIO):
             def write(self, _: str) -> int:
                 raise BrokenPipeError
@@ -148,7 +148,7 @@ class ByTagTests(DisturbedCase):
         assert self.run_("rollout", '.release="v2"', *words, out=Closed())[0] == 1
         assert self.node.store.current.value == NEW
 
-    def test_if_the_disk_never_answers_the_command_says_what_to_do(self) -> None:
+    def test_if_the_disk_never_responds_the_command_says_what_to_do(self) -> None:
         self.held = 1000
         with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
             status, err = self.roll_out()
@@ -156,40 +156,40 @@ class ByTagTests(DisturbedCase):
         assert "The old value may not be back on all hosts" in err
         assert "onevalue rollout --back" in err
 
-    def test_a_refused_stage_leaves_nothing_to_take_back(self) -> None:
+    def test_a_refused_stage_leaves_nothing_to_roll_back(self) -> None:
         self.disturb[STAGE] = lambda: answer(403, {"detail": "this token may only read"})
         self.held = 1000
         status, err = self.roll_out()
         assert (status, err) == (1, "onevalue: 403 this token may only read\n")
 
-    def test_a_write_that_was_overtaken_is_not_called_the_new_value(self) -> None:
+    def test_a_superseded_write_is_not_reported_as_success(self) -> None:
         self.disturb[VALUE] = self.overtake
         status, err = self.roll_out()
         assert (status, "All hosts" in err) == (3, False)
         assert "somebody else has written: ann@n2" in err
 
-    def begin_era(self) -> None:
+    def begin_epoch(self) -> None:
         """Begin a new era, as voters do when one of them has a new disk. This one is open, and needs no voters."""
         self.end_commits()
         assert self.node.store.merge(self.node.store.current.in_next_open_era(), Source.EVENT)
 
-    def test_a_new_era_ends_no_rollout(self) -> None:
+    def test_a_new_epoch_does_not_end_a_rollout(self) -> None:
         """Nobody has written, whether it begins before a stage is written, while the command waits, or at the end."""
         for when in (STAGE, "GET /v1/value?wait=", VALUE):
             self.node = WebNode(self.journal, State(Generation(5), dict(OLD), "n2", 12.5))
 
             def begin_once(_url: str, request: Request, when: str = when) -> None:
                 if f"{request.method} {request.path}".startswith(when) and self.node.store.current.era == 0:
-                    self.begin_era()
+                    self.begin_epoch()
 
             self.refuse = begin_once
             status, err = self.roll_out()
             assert (status, err.endswith("All hosts have the new value\n")) == (0, True), (when, err)
             assert (self.node.store.current.value, self.node.store.current.era) == (NEW, 2)
 
-    def test_ctrl_c_after_a_new_era_takes_the_stage_back(self) -> None:
+    def test_ctrl_c_after_a_new_epoch_rolls_back(self) -> None:
         def interrupt() -> None:
-            self.begin_era()
+            self.begin_epoch()
             self.interrupt()
 
         self.disturb[STAGE] = interrupt
