@@ -171,7 +171,7 @@ def require_size(value: Value, size_max: int) -> None:
 def require_length(text: bytes, size_max: int) -> None:
     """Like `require_size`, for a value that is already canonical JSON."""
     if len(text) > size_max:
-        raise TooLargeError(f"the value is {len(text)} bytes of canonical JSON (limit {size_max})")
+        raise TooLargeError(f"the value is {len(text)} bytes of canonical JSON, over the limit of {size_max} bytes")
 
 
 def bare_text(value: Value) -> bytes:

@@ -105,12 +105,12 @@ async def test_tokens_are_read_again_at_sighup(house: House) -> None:
     assert await level() == "bad", "the file and the valid tokens differ"
     path.write_text(f"write {WRITE}\nread {OTHER}\n")
     node.process.signal("HUP")
-    await shown(node, "tokens from now on: 1 write and 1 read")
+    await shown(node, "reloaded the tokens: 1 write and 1 read")
     assert await level() == "good"
     assert await statuses() == [401, 401, 200, 200]
     path.write_text(f"write {WRITE}\n")
     node.process.signal("HUP")
-    await shown(node, "tokens from now on: 1 write and 0 read")
+    await shown(node, "reloaded the tokens: 1 write and 0 read")
     assert await statuses() == [200, 200, 200, 200]
     [sentence] = (await node.call("GET", "/v1/status")).json()["exposure"]
     assert "nodes push values to /notify without one" in sentence

@@ -151,7 +151,7 @@ async def test_a_write_that_is_cut_off_is_open(house: House) -> None:
         urls = f"{cutting.url},{node.url}"
         status, out, err = await run(urls, house, "set", "7")
         assert (status, out) == (5, "")
-        assert "not known" in err
+        assert "unknown whether" in err
         assert await node.get() == "42"
         tag = (await node.call("GET", "/v1/value")).header("ETag")
         assert tag is not None
@@ -217,13 +217,13 @@ async def test_an_exchange_is_bounded(house: House) -> None:  # noqa: ARG001  # 
 
     request = Request("GET", "/v1/value")
     for script, why in [
-        (drip, "no answer in time"),
-        (drip_body, "no answer in time"),
-        (sending(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n123"), wire.CUT_OFF),
-        (sending(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n123"), wire.CUT_OFF),
-        (sending(b""), "the connection was closed before an answer"),
-        (sending(b"SSH-2.0\r\n\r\n"), "another program answers there"),
-        (endless, "more than"),
+        (drip, "timed out"),
+        (drip_body, "timed out"),
+        (sending(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\n123"), wire.TRUNCATED),
+        (sending(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\n123"), wire.TRUNCATED),
+        (sending(b""), "the connection was closed without a response"),
+        (sending(b"SSH-2.0\r\n\r\n"), "not HTTP"),
+        (endless, "exceeds"),
     ]:
         with scripted_node(script) as node:
             outcome = await in_thread(node.url, request, 5.0 if script is endless else 0.5)

@@ -122,7 +122,7 @@ async def test_the_log_is_for_people(house: House) -> None:
     await eventually(lambda: seen(node, f"joined at {late.host}"), 10, "the join is told")
     await eventually(lambda: seen(node, f"Open http://{node.host}:8080/"), 10, "the log names the page")
     await node.stop()
-    first = f"n, reached at {node.host}:7946, holds 7 at generation 0, keeps it in {house.folder / 'n'}"
+    first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {house.folder / 'n'}"
     joined = f"member joined: late at {late.host}"
     for words in [first, "takes no writes yet", joined]:
         assert words in node.output

@@ -51,7 +51,7 @@ async def test_each_trouble_is_told_to_people_cron_and_monitoring(house: House) 
     assert (await shell(two, house, "exit $(("))[0] == 2
 
     async def warns() -> bool:
-        return "it reaches no other host" in (await run(one, house, "set", '{"a": 8}'))[2]
+        return "no other host is reachable" in (await run(one, house, "set", '{"a": 8}'))[2]
 
     await eventually(warns, 20, "a write that reaches nobody says so")
 

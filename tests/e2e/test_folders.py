@@ -51,4 +51,4 @@ async def test_a_host_from_an_image_learns_the_value(house: House) -> None:
     assert (await host.get(), await production.get()) == ("7", "7")
     history = (await host.call("GET", "/v1/history")).json()["history"]
     assert [each["value"] for each in history if each["source"] == "copy"] == [3, 2, 1]
-    assert "this data folder was last used by image: " in host.output
+    assert "this data directory was last used by image: " in host.output

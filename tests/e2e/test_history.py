@@ -176,7 +176,7 @@ async def test_a_value_file_that_cannot_be_is_one_line(house: House) -> None:
     node = house.node("alone", options=["--value-file", str(house.folder)])
     process = node.spawn()
     assert await process.ended() == 1
-    assert f"--value-file: {str(house.folder)!r} is a folder" in process.output
+    assert f"--value-file: {str(house.folder)!r} is a directory" in process.output
     assert "Traceback" not in process.output
 
 

@@ -81,7 +81,7 @@ async def test_a_hotfix_stands_after_a_cut(house: House, network: Network, count
         await fleet.remedy(3)
         await fleet.hold({"checkout": True, "percent": percent, "release": release})
     for at in (1, 2, 3):
-        assert "at the same time" not in await fleet.command(at, "status")
+        assert "\nlost     ." not in await fleet.command(at, "status")
         assert (await fleet.command(at, "history", ".release")).count("v1.6") >= 1
 
 
@@ -157,6 +157,6 @@ async def test_a_number_that_both_sides_have_given_undoes_nothing(house: House, 
         with pytest.raises(AssertionError) as caught:
             await fleet.command(at, "undo", "2", "--yes")
         assert f"  {own}  " in str(caught.value)
-        assert f"the one of {host}: see `onevalue history` there" in str(caught.value)
+        assert f"a write on {host}: see `onevalue history` there" in str(caught.value)
     await fleet.command(1, "undo", tag, "--yes")
     await fleet.hold({**FIRST, "percent": 20})

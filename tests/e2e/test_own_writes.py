@@ -83,7 +83,7 @@ async def test_quick_writes_at_all_hosts_are_told_once(house: House) -> None:
     await eventually(is_over, 30, "the last ones are told")
     posts = [line for line in lines_in(house.folder / "posts") if not line.endswith(" last")]
     assert {name: [line for line in posts if line.split()[0] == name] for name in written} == written
-    first = [f"onevalue: the next write at {node.url} is the first one to be told\n" for node in nodes]
+    first = [f"onevalue: starting with the next write at {node.url}\n" for node in nodes]
     assert [command.errors for command in commands] == ["", *first[1:]]
 
 

@@ -159,10 +159,10 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(house: Ho
     assert browser.focused() == "writing-text"
     assert browser.script("return document.getElementById('writing-text').selectionEnd") == 0
     browser.press(Keys.CONTROL + "a", "[1,]")
-    await browser.says("writing-fault", "a comma too many before ]")
+    await browser.says("writing-fault", "trailing comma before ]")
     await browser.says("writing-place", "[1,]")
     browser.press(Keys.CONTROL + "a", "False")
-    await browser.says("writing-fault", "False is no JSON: write false.")
+    await browser.says("writing-fault", "False is not valid JSON: use false.")
     assert not browser.shown("as-text")
     browser.press(Keys.CONTROL + "a", "on")
     await browser.says("writing-fault", 'write true or "on"')

@@ -100,7 +100,7 @@ async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(house
             await found.reads("v1", *(node for node in found.nodes if node.process and node.process.running))
             if not killed:
                 assert await command.ended() == 1
-                assert "The old value is back on all hosts: n1: sh failed with status 1" in command.errors
+                assert "Rolled back on all hosts: n1: sh failed with status 1" in command.errors
 
 
 async def _says(command: Command, text: str) -> bool:
@@ -122,8 +122,8 @@ async def test_a_release_that_works_reaches_all_hosts_in_stages(house: House) ->
         arguments = ("rollout", '.release="v2"', "--stages", "n1,n2,100%", "--every", "0.5s")
         command = found.begin(n2, *arguments, "--check", 'sh -c "! test \\"$ONEVALUE_HOSTS\\" = \'n1 n2\'"')
         assert await command.ended(40) == 1
-        assert "2 of 3 hosts read the new value: n1 n2\nTaking the change back\n" in command.errors
-        assert "The old value is back on all hosts: sh failed" in command.errors
+        assert "2 of 3 hosts read the new value: n1 n2\nRolling back\n" in command.errors
+        assert "Rolled back on all hosts: sh failed" in command.errors
         await found.reads("v1")
         command = found.begin(n3, *arguments)
         assert await command.ended(40) == 0
@@ -198,7 +198,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_cut_is_not_overwritten(house
     for host in hosts[:2]:
         await network.drop(host, hosts[2])
     await succeeds(n3, "set", ".checkout=false")
-    await eventually(partial(_says, rollout, "Waiting, and writing nothing, until these hosts"), 30, "it waits")
+    await eventually(partial(_says, rollout, "Paused until these hosts"), 30, "it waits")
     assert await read('{"checkout":true,"release":"v2"}', n1)
     for host in hosts[:2]:
         await network.heal(host, hosts[2])

@@ -28,7 +28,7 @@ async def test_a_schema_refuses_bad_values_of_clients(house: House) -> None:
 
         await eventually(check, 10, f"{words!r} in the log")
 
-    await logged(f"{path}: .maxium checks nothing")
+    await logged(f"{path}: .maxium is ignored")
     assert (await run(node, house, "set", '{"percent": 10}'))[0] == 0
     assert await run(node, house, "set", ".percent=250") == (1, "", REFUSAL.format(100))
     assert (await run(node, house, "set", ".percent=250", "--force", "-m", "INC-7"))[0] == 0
@@ -38,11 +38,11 @@ async def test_a_schema_refuses_bad_values_of_clients(house: House) -> None:
 
     path.write_text("{")
     node.process.signal("HUP")
-    await logged("the schema stays as it was: --schema: ")
+    await logged("keeping the old schema: --schema: ")
     assert await run(node, house, "set", ".percent=250") == (1, "", REFUSAL.format(100))
     path.write_text(limited_to(50))
     node.process.signal("HUP")
-    await logged("schema from now on: ")
+    await logged("reloaded the schema: ")
     assert await run(node, house, "set", ".percent=250") == (1, "", REFUSAL.format(50))
 
     assert (await run(node, house, "undo", "--yes"))[0] == 0
@@ -50,10 +50,10 @@ async def test_a_schema_refuses_bad_values_of_clients(house: House) -> None:
     assert str(path) in (await run(node, house, "status", "--all"))[1]
     path.write_text(limited_to(60))
     node.process.signal("HUP")
-    await logged("the present value does not fit the schema: .percent must be at most 60, not 250")
+    await logged("the current value does not match the schema: .percent must be at most 60, not 250")
     path.write_text('{"type": "object", "minimun": 1}')
     node.process.signal("HUP")
-    await logged(f"{path}: .minimun checks nothing")
+    await logged(f"{path}: .minimun is ignored")
 
 
 @ensure_deferred

@@ -115,7 +115,7 @@ async def test_a_life_under_systemd(house: House) -> None:
     systemd.forget()
     assert await node.stop() in {0, -15}
     told = [each for each in systemd.hear() if each != "WATCHDOG=1"]
-    assert told == ["STOPPING=1", "STATUS=stopping: this node leaves its cluster"]
+    assert told == ["STOPPING=1", "STATUS=stopping: leaving the cluster"]
 
 
 @ensure_deferred
@@ -158,9 +158,9 @@ async def test_a_socket_that_is_not_there_is_one_clear_line(house: House) -> Non
     """One of another name, of another kind, or one of two: the node ends at once, with status 1."""
     host = house.node("spare").host
     for names, http, words in [
-        ("gossip", "systemd:domain=INET:name=http", "did not open for this process: its .socket unit must run"),
-        ("http", "systemd:domain=INET6:name=http", "write domain=INET"),
-        ("http:http", "systemd:domain=INET:name=http", "could be 2 sockets"),
+        ("gossip", "systemd:domain=INET:name=http", "its .socket unit must be running"),
+        ("http", "systemd:domain=INET6:name=http", "use domain=INET"),
+        ("http:http", "systemd:domain=INET:name=http", "2 sockets"),
     ]:
         process = activated(house, host, names, http).spawn()
         assert await process.ended() == 1

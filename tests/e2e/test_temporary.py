@@ -47,7 +47,7 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
     await write(three, "undo", "--yes")
     assert await write(two, "set", '.flags.sale.description="new"') == ""
     await is_pending(".checkout", ".search", ".log.level.app", ".flags.sale.state")
-    assert '.log.level.app goes back to "info" at 20' in await printed(two, house, "status")
+    assert '.log.level.app reverts to "info" at 20' in await printed(two, house, "status")
 
     patch = {
         "checkout": False,

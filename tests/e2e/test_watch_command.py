@@ -38,7 +38,7 @@ async def test_watch_prints_changes_and_never_goes_back(house: House) -> None:
             else:
                 assert watching.lines[-1] == "6  1970-01-01T00:00:12Z  n1  3"
                 assert [line.split()[0] for line in watching.lines] == ["4", "5", "6"]
-            assert "trying again and again" in watching.errors
+            assert "retrying" in watching.errors
             assert "Traceback" not in watching.errors
         assert f"last-event-id: {state_json(5, 2)['tag']}".encode() in one.requests[-1].lower()
         over.set()

@@ -53,7 +53,7 @@ _Patch = tuple[Any, str, Any]
 
 _merge, _commit, _rule, _over = Store.merge, Journal.commit, serf_members.leave_rule, Dialler.over
 _answer_to = Replicator.answer_to
-_look_soon, _problem, _stages_of = AutoRollback._look_soon, plan._problem, plan.stages_of
+_schedule, _problem, _stages_of = AutoRollback._schedule, plan._problem, plan.stages_of
 _set_current = Store._set_current
 
 
@@ -98,7 +98,7 @@ def _dialled_once(self: Dialler, text: str, now: float, **more: bool) -> None:
 def _look_once(self: Any, pause_s: float = 0.0) -> None:
     if getattr(self, "looked", None) is not self._applied.report:
         self.looked = self._applied.report
-        _look_soon(self, pause_s)
+        _schedule(self, pause_s)
 
 
 def _only_a_no_counts(answer: HostStatus | None, reports: bool, goal: Any) -> str:
@@ -125,7 +125,7 @@ def _keep_here(self: Store, state: State) -> None:
 
 
 OF_ROLLOUTS: dict[str, Sequence[_Patch]] = {
-    "a return is tried once": [(AutoRollback, "_look_soon", _look_once)],
+    "a return is tried once": [(AutoRollback, "_schedule", _look_once)],
     "silence means yes": [(plan, "_problem", _only_a_no_counts)],
     "a stage without the hosts of the one before": [(rollouts, "stages_of", _only_new_hosts)],
     "a return ends any rollout": [(module, "end_rollout", _end_any_rollout) for module in (service, rollouts)],

@@ -26,6 +26,7 @@ from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, Response, reading_of
 from onevalue.common.errors import RefusedError
+from tests.support.golden import check_wording
 from tests.support.scripted_node import event, state_json
 
 
@@ -103,17 +104,15 @@ class SubscriptionTests(SynchronousTestCase):
         assert heard == [4, 5, 6]
         tag = state_json(5, 2)["tag"]
         assert nodes.asked[:5] == [("a", None), *((url, tag) for url in "baba")][:5]
-        assert told[:2] == ["a is not heard any more, trying again and again: the connection ended", "a is heard again"]
+        check_wording("\n".join(told[:2]))
         assert all(0 < pause <= RETRY_MAX_S for pause in pauses)
 
     def test_a_first_connection_is_not_called_a_reconnection(self) -> None:
-        """Write "cannot be heard" first, and "is heard" later."""
+        """Nor is a failure to connect called a lost connection."""
         _, _, told, _ = self.subscribe(ScriptedNodes(["a"], ConnectionRefusedError(111, "no"), [event(1, 1)]))
-        assert told[:2] == ["a cannot be heard, trying again and again: no", "a is heard"]
+        check_wording("\n".join(told[:2]))
         _, _, told, _ = self.subscribe(ScriptedNodes(["a"], IncompleteRead(b"")))
-        assert told == [
-            "a cannot be heard, trying again and again: the connection was closed in the middle of the answer"
-        ]
+        check_wording("\n".join(told))
 
     def test_a_cluster_reset_is_reported_once(self) -> None:
         """Warn of a node that stays at a lower generation, but not of one that catches up."""
@@ -171,7 +170,7 @@ class LatestTests(SynchronousTestCase):
         assert latest.take() is readings[2]
         latest.put(readings[3])
         assert latest.take() is readings[3]
-        assert latest._bell.empty()  # else the next `take` would not wait
+        assert latest._wakeups.empty()  # else the next `take` would not wait
 
     def test_end_takes_priority_over_a_waiting_state(self) -> None:
         """Return None, or raise the error of the end."""
@@ -259,11 +258,8 @@ class RunnerTests(SynchronousTestCase):
         self.runner("import sys; sys.exit(3)").receive(reading)
         self.runner("import os; os.kill(os.getpid(), 9)").receive(reading)
         Runner(["/nonexistent/program"], self.told.append, {}).receive(reading)
-        assert [sentence.split(" ", 1)[1] for sentence in self.told] == [
-            f"failed with status 3, with {reading.tag}",
-            f"was ended by signal 9, with {reading.tag}",
-            f"cannot be run: No such file or directory, with {reading.tag}",
-        ]
+        assert [reading.tag in sentence for sentence in self.told] == [True] * 3
+        check_wording("\n".join(self.told), sys.executable, reading.tag)
 
     def test_an_unchanged_value_starts_no_run(self) -> None:
         """Run again if the last run has failed. A value that is back after another is new."""

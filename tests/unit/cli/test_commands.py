@@ -19,6 +19,7 @@ from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from tests.support.certificates import Authority
 from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
 
@@ -112,10 +113,10 @@ class ConnectionOptionTests(CommandTestCase):
     def test_a_url_without_a_port_gets_a_hint(self) -> None:
         """Nodes do not have the port of the web."""
         self.script = {"GET /v1/value": [NotSent("refused")] * 2}
-        assert "port 80, and nodes have 8080" in self.run_("get", "--url", "http://a")[2]
-        assert "port 80, and" not in self.run_("get", "--url", "http://a:81")[2]
-        self.script = {"GET /v1/value": [NotSent("no answer in time")]}
-        assert "write http:// there" in self.run_("get", "--url", "https://a:8080")[2]
+        check_wording(self.run_("get", "--url", "http://a")[2])
+        assert "port 80" not in self.run_("get", "--url", "http://a:81")[2]
+        self.script = {"GET /v1/value": [NotSent("timed out")]}
+        check_wording(self.run_("get", "--url", "https://a:8080")[2])
 
     def test_an_invalid_url_is_a_usage_error(self) -> None:
         """Name the option."""
@@ -166,7 +167,7 @@ class ConnectionOptionTests(CommandTestCase):
 
     def test_an_unreachable_default_node_gets_a_hint(self) -> None:
         """Name --url if no node answers at the default address."""
-        advice = ". Start a node with `onevalue run`, or name another with --url"
+        advice = ". Start a node with `onevalue run`, or specify another with --url"
         for arguments, hint in ((), advice), (("--url", URL), ""):
             self.script["GET /v1/value"] = [NotSent("Connection refused")]
             assert self.run_("get", *arguments) == (1, "", f"onevalue: {URL}: Connection refused{hint}\n")
@@ -182,7 +183,7 @@ class ConnectionOptionTests(CommandTestCase):
         with TemporaryDirectory() as folder:
             path = Path(folder) / "ca.pem"
             path.write_text("no certificate")
-            assert f"{path} holds no certificate in PEM" in self.usage("get", "--ca-file", str(path))
+            check_wording(self.usage("get", "--ca-file", str(path)), path)
             assert f"{path}.not cannot be read" in self.usage("get", "--ca-file", f"{path}.not")
             self.environ["ONEVALUE_CA_FILE"] = str(path)
             assert str(path) in self.usage("get", "--url", "https://a")
@@ -220,16 +221,11 @@ class ConnectionOptionTests(CommandTestCase):
 
     def test_a_usage_error_has_two_lines(self) -> None:
         """Say what is wrong and what may be meant, then where help is."""
-        for words, said in [
-            (["gte"], "onevalue: there is no command 'gte'. Did you mean `onevalue get`?"),
-            (["get", "--rwa"], "onevalue get: unrecognized arguments: --rwa"),
-            (["run", "--jion", "a"], "onevalue run: option --jion not recognized. Did you mean --join?"),
-            (["run", "--profile", "x"], "onevalue run: --profile: 'x' is none of lan, wan, local"),
-        ]:
+        for words in (["gte"], ["get", "--rwa"], ["run", "--jion", "a"], ["run", "--profile", "x"]):
             status, out, err = self.run_(*words)
             first, second = err.splitlines()
-            assert (status, out, first) == (2, "", said)
-            assert "help" in second
+            assert (status, out, "help" in second) == (2, "", True)
+            check_wording(first)
 
     def test_missing_dependencies_get_an_install_hint(self) -> None:
         """The other packages were left out by `pip install --no-deps`."""
@@ -250,7 +246,7 @@ class ConnectionOptionTests(CommandTestCase):
             for body in [b"", b"[]", b"<html>"]:
                 self.script = {f"GET /v1/{path}": [Response(200, None, body)]}
                 status, out, err = self.run_(verb)
-                assert (status, out, err.startswith("onevalue: the answer")) == (1, "", True), (verb, body, err)
+                assert (status, out, err.startswith("onevalue: invalid response")) == (1, "", True), (verb, body, err)
 
 
 class FullOutput(io.StringIO):

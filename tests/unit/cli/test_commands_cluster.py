@@ -14,6 +14,7 @@ from onevalue.store.reports import Report
 from onevalue.store.state import State
 from tests.support.command_in_memory import URL, CommandTestCase, answer
 from tests.support.fakes import make_member
+from tests.support.golden import check_wording
 from tests.unit.cli.test_terminal import Terminal
 
 KEY = bytes(range(16))
@@ -76,8 +77,8 @@ class ClusterTests(CommandTestCase):
     def test_an_unknown_outcome_is_status_5(self) -> None:
         """End with status 5, and ask no other node. A query changes nothing, so go on with it."""
         for path, arguments, what in [
-            ("event", ["event", "deploy"], "whether the event was sent is not known"),
-            ("force-leave", ["force-leave", "n3"], "whether it was done is not known"),
+            ("event", ["event", "deploy"], "unknown whether the event was sent"),
+            ("force-leave", ["force-leave", "n3"], "unknown whether the member was removed"),
         ]:
             self.asked.clear()
             self.script = {f"POST /v1/{path}": [Lost("reset")]}
@@ -206,7 +207,7 @@ class KeysTests(CommandTestCase):
         assert (status, err) == (1, "onevalue: 504 only 1 of 2 members answered in time; ask again\n")
         self.script = {"POST /v1/keys/use": [Response(504, None, b"<html>")]}
         status, _, err = self.run_("keys", "use", stdin=encode_key(KEY).encode())
-        assert (status, "whether all members did it is not known" in err) == (5, True)
+        assert (status, "unknown whether all members applied" in err) == (5, True)
 
     def test_the_advice_names_the_force_option(self) -> None:
         """Name the option --force where the node names a JSON field."""
@@ -217,7 +218,7 @@ class KeysTests(CommandTestCase):
     def test_several_keys_are_rejected(self) -> None:
         """Refuse two keys, but ignore comments and blank lines."""
         one, other = encode_key(KEY), encode_key(KEY[::-1])
-        assert "it holds 2 keys" in self.usage("keys", "install", stdin=f"{one}\n{other}\n".encode())
+        check_wording(self.usage("keys", "install", stdin=f"{one}\n{other}\n".encode()))
         assert "more than" in self.usage("keys", "install", stdin=b"#" * 20_000)
         self.usage("keys", "install", stdin=b"\xff")
         self.respond_with()

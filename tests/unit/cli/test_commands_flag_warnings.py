@@ -12,6 +12,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
 
@@ -66,7 +67,7 @@ class FlagWarningTests(CommandTestCase):
             path = Path(folder) / "flags.json"
             path.write_text(json.dumps(BROKEN))
             said = f"{path}: a node would take this value\n"
-            assert self.run_("check", str(path)) == (0, said, f"onevalue: a node would take this, {FAULT}")
+            assert self.run_("check", str(path)) == (0, said, f"onevalue: valid, {FAULT}")
 
     def test_an_assignment_that_misses_the_flag(self) -> None:
         """Show the right one. Programs read the flag in `flags`."""
@@ -74,11 +75,11 @@ class FlagWarningTests(CommandTestCase):
         status, out, err = self.run_("set", ".sale=false")
         assert (status, out) == (0, f"{self.node.store.current.tag}\n")
         right = "onevalue set '.flags.sale.defaultVariant=\"off\"'"
-        assert err == f"onevalue: written to .sale, but flag sale is as it was. To change it: {right}\n"
+        assert err == f"onevalue: written to .sale, but flag sale is unchanged. To change it: {right}\n"
         assert right in self.run_("set", "sale=false")[2]
         assert self.run_("set", ".sale=null")[2] == ""  # which cleans up
         assert "'.flags.sale.defaultVariant=\"off\"'" in self.run_("set", '.sale.defaultVariant="off"')[2]
-        assert "flag sale is as it was" in self.run_("set", '.sale.defaultVariant="on"')[2]
+        check_wording(self.run_("set", '.sale.defaultVariant="on"')[2])
         for right in ('.release="v2"', ".limit.cpu=2", ".flags.limit=2"):
             assert self.run_("set", right)[2] == ""
 
@@ -109,9 +110,9 @@ class FlagWarningTests(CommandTestCase):
         for arguments in ([".flags.sale=false"], [json.dumps(plain)], ["--json", json.dumps(plain)]):
             self.hold(before)
             status, _, err = self.run_("set", *arguments)
-            what = "programs that read the value file refuse all of it while flag sale is a plain false"
+            what = "programs that read the value file reject the whole file while flag sale is a plain false"
             assert (status, err.startswith(f"onevalue: written, but {what}"), err.count("\n")) == (0, True, 1)
-            assert self.run_(*shlex.split(err.partition("For all programs: ")[2])[1:])[2] == ""
+            assert self.run_(*shlex.split(err.partition("To fix it: ")[2])[1:])[2] == ""
             assert self.flag() == {**ON, "defaultVariant": "off"}
         self.hold(before)
         assert self.run_("set", ".flags.sale=null")[2] == ""
@@ -126,7 +127,7 @@ class FlagWarningTests(CommandTestCase):
         """`onevalue get`, and writes of other values, load no judge of flags."""
         program = (
             "import sys, onevalue.cli.set; from io import StringIO\n"
-            "from onevalue.cli.flag_warnings import tell_cautions; tell_cautions(43, 'written', StringIO())\n"
+            "from onevalue.cli.flag_warnings import warn_about_flags; warn_about_flags(43, 'written', StringIO())\n"
             "sys.exit('onevalue.document.flag_documents' in sys.modules)"
         )
         subprocess.run([sys.executable, "-c", program], check=True)

@@ -11,6 +11,7 @@ from onevalue.document.values import Value
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import ERA_SIZE
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
 
@@ -118,7 +119,9 @@ class HistoryTests(CommandTestCase):
         self.serve_history(*entries)
         assert self.at_terminal("history", ".flags.checkout")[1].splitlines()[1] == "    .flags.checkout: true -> false"
         self.serve_history(*entries)
-        assert self.run_("history", ".y") == (1, "", "onevalue: the node knows no write that changed .y\n")
+        status, out, err = self.run_("history", ".y")
+        assert (status, out) == (1, "")
+        check_wording(err)
 
 
 class ChangesTests(SynchronousTestCase):

@@ -75,7 +75,7 @@ class InitTests(CommandTestCase):
         """It finds them there, and nowhere else."""
         hosts = ["10.0.0.1", "10.0.0.2"]
         etc, elsewhere = (
-            init._advice(Path(folder, "onevalue.key"), Path(folder, "onevalue.tokens"), "shop", hosts, [])
+            init._next_steps(Path(folder, "onevalue.key"), Path(folder, "onevalue.tokens"), "shop", hosts, [])
             for folder in ("/etc", "/srv")
         )
         settings = "    echo ONEVALUE_JOIN=10.0.0.1,10.0.0.2 >> /etc/default/onevalue\n"

@@ -15,6 +15,7 @@ from onevalue.client.failover import Lost, Outcome, Request
 from onevalue.client.responses import Response
 from onevalue.client.task_attempt import FAILED
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 
 ENDED = {
     "name": "migrate",
@@ -160,7 +161,7 @@ class OnceTests(CommandTestCase):
         status, out, _ = self.run_("once", "--list")
         first, second, third, fourth = out.splitlines()
         assert (status, first.split()) == (0, ["TASK", "HOST", "BEGAN", "ENDED"])
-        assert "not ended, heard of " in second
+        assert "not ended, last heartbeat " in second
         assert third == "b        web-2  2023-11-14T22:13:20Z  status 3 after 90 s"
         assert fourth == "migrate  web-2  2023-11-14T22:13:20Z  done after 90 s"
         assert self.run_("once", "--list")[1] == "no host has run a task\n"
@@ -175,15 +176,13 @@ class OnceTests(CommandTestCase):
 
     def test_usage_errors_are_explained(self) -> None:
         """No node is asked."""
-        assert "give a NAME and a COMMAND" in self.usage("once")
-        assert "give a NAME and a COMMAND" in self.usage("once", "--list", "migrate", "true")
-        assert "what is to run? onevalue once migrate COMMAND" in self.usage("once", "migrate")
+        check_wording(self.usage("once"))
+        check_wording(self.usage("once", "--list", "migrate", "true"))
+        check_wording(self.usage("once", "migrate"))
         assert "onevalue once --again migrate COMMAND" in self.usage("once", "migrate", "--again", "true")
         assert "once NAME sudo" in self.usage("once", "sudo", "true")
         assert "once NAME sh" in self.usage("once", "sh", "-c", "true")
         assert "--forget" in self.usage("once", "--older-than", "1d", "--list")
         assert "--older-than" in self.usage("once", "--forget", "a*")
         assert "NAME COMMAND" in self.usage("once", "--keep", "1d", "--list")
-        assert "there is no command 'no-such-command'. Nothing was run" in self.usage(
-            "once", "migrate", "no-such-command"
-        )
+        check_wording(self.usage("once", "migrate", "no-such-command"))

@@ -8,6 +8,7 @@ from onevalue.document.values import Value
 from onevalue.store.state import MESSAGE_SIZE_MAX, State
 from tests.support.command_in_memory import CommandTestCase, answer
 from tests.support.fakes import make_member
+from tests.support.golden import check_wording
 from tests.support.web_node import WebNode
 
 FLAGS: dict[str, Value] = {"flags": {"checkout": True, "a.b": [10, 20]}, "percent": 10, "name": "v1"}
@@ -45,7 +46,7 @@ class GetTests(KeysTestCase):
         """Ask no node for what is no path."""
         assert self.run_("get", ".flags.pay.x") == (1, "", "onevalue: the value has no .flags.pay\n")
         self.asked.clear()
-        assert "Write it as .flags.checkout" in self.usage("get", "flags pay")
+        check_wording(self.usage("get", "flags pay"))
 
     def test_the_leading_dot_is_optional(self) -> None:
         """Understand what people type: no JSON text looks like an assignment."""
@@ -73,24 +74,24 @@ class SetTests(KeysTestCase):
         """Write nothing, since a list would be lost."""
         for wrong, holder in [('.flags."a.b".0=1', '.flags."a.b"'), (".percent.a.b=1", ".percent")]:
             status, out, err = self.run_("set", wrong)
-            assert (status, out, f"Set all of {holder}\n" in err) == (1, "", True)
+            assert (status, out, f"Replace {holder} as a whole\n" in err) == (1, "", True)
         self.node = WebNode()
-        assert ".a cannot be set, as the value is no object: 42. " in self.run_("set", ".a=1")[2]
+        check_wording(self.run_("set", ".a=1")[2])
 
     def test_an_invalid_assignment_is_a_usage_error(self) -> None:
         """Say how to write it, and ask no node."""
-        for words, hint in [
-            ([".name=v1.2"], """'.name="v1.2"'"""),
-            ([".percent", "25"], "one argument: onevalue set .percent=25"),
-            (["1", "2"], "single quotes"),
-            ([".a={b:1}"], '.a={"b":1}'),
-            ([".a="], ".a=null to remove"),
-            ([".=5"], ".flags.checkout=true"),
-            ([".a=1", ".a.b=2"], ".a and .a.b are set at once"),
-            ([".a=\udcff"], "no UTF-8"),
-            ([".a=1", "--string", "b"], "not allowed with"),
+        for words in [
+            [".name=v1.2"],
+            [".percent", "25"],
+            ["1", "2"],
+            [".a={b:1}"],
+            [".a="],
+            [".=5"],
+            [".a=1", ".a.b=2"],
+            [".a=\udcff"],
         ]:
-            assert hint in self.usage("set", *words), words
+            check_wording(self.usage("set", *words))
+        assert "not allowed with" in self.usage("set", ".a=1", "--string", "b")
 
     def test_a_write_records_its_author_and_message(self) -> None:
         """Name the user behind sudo. Cut a long name, and refuse a long reason."""
@@ -119,7 +120,7 @@ class SummaryTests(KeysTestCase):
 
     def test_a_write_that_reaches_no_peer_warns(self) -> None:
         """Also in a pipe. A node that hears others is not asked for it, and one that should be alone says nothing."""
-        warning = "onevalue: written, but it reaches no other host until one answers\n"
+        warning = "onevalue: written, but no other host is reachable; it will spread when one reconnects\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
         for silence_s, asked, err in ((0.5, 1, ""), (60.0, 2, warning), (None, 2, warning)):
             self.node.membership.contact_s = silence_s
@@ -132,7 +133,7 @@ class SummaryTests(KeysTestCase):
     def test_a_large_fleet_counts_the_queried_hosts(self) -> None:
         told = {"expected": 900, "asked": 31, "have": 30, "health": {"troubles": []}}
         self.script = {"GET /v1/fleet": [answer(200, told)]}
-        assert "25, on 30 of the 31 hosts that were asked (was " in self.at_terminal("set", "25")[1]
+        assert "25, on 30 of the 31 hosts queried (was " in self.at_terminal("set", "25")[1]
 
     def test_a_terminal_shows_the_name_of_the_cluster(self) -> None:
         """A pipe still gets only the tag."""
@@ -148,7 +149,7 @@ class SummaryTests(KeysTestCase):
             'written\n    .name: "v1" (removed)\n    .percent: 10 -> 25\n',
             "",
         )
-        assert self.at_terminal("set", ".percent=25")[1] == "written\n    as it was\n"
+        assert self.at_terminal("set", ".percent=25")[1] == "written\n    no change\n"
 
     def test_programs_get_the_tag_or_the_whole_state(self) -> None:
         """Ask the node only once, if it hears others."""

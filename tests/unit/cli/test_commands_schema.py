@@ -8,14 +8,15 @@ from tempfile import TemporaryDirectory
 from onevalue.document.values import VALUE_SIZE_DEFAULT
 from onevalue.store.schema import Schema
 from tests.support.command_in_memory import answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
-from tests.unit.cli.test_commands_undo import AskingTestCase
+from tests.unit.cli.test_commands_undo import PromptTestCase
 
 SCHEMA = '{"type": "object", "properties": {"percent": {"maximum": 100}}}'
 REFUSAL = ".percent must be at most 100, not 250 (schema). onevalue set --force writes it all the same\n"
 
 
-class SchemaTestCase(AskingTestCase):
+class SchemaTestCase(PromptTestCase):
     """A folder with a schema, and a node whose value is an object."""
 
     def setUp(self) -> None:
@@ -50,18 +51,22 @@ class CheckTests(SchemaTestCase):
     def test_an_invalid_value_is_status_1_with_the_reason(self) -> None:
         for text, told in [
             ('{"percent": 250}', REFUSAL),
-            ('"' + "x" * VALUE_SIZE_DEFAULT + '"', "a value has at most 65536 bytes of canonical JSON, not 65538\n"),
+            (
+                '"' + "x" * VALUE_SIZE_DEFAULT + '"',
+                "the value is 65538 bytes of canonical JSON, over the limit of 65536 bytes\n",
+            ),
         ]:
             said = self.run_("check", self.file("value.json", text), "--schema", self.schema)
             assert said == (1, "", f"onevalue: {told}")
 
     def test_a_syntax_error_names_the_file_and_line(self) -> None:
         path = self.file("value.json", '{\n  "percent": 25,\n}\n')
-        place = '      "percent": 25,\n                   ^\n'
-        assert self.run_("check", path) == (1, "", f"onevalue: {path}, line 2: a comma too many before }}\n{place}")
-        assert "the value: a comma too many" in self.usage("check", "[1,]")
+        status, out, err = self.run_("check", path)
+        assert (status, out, path in err) == (1, "", True)
+        check_wording(err)
+        check_wording(self.usage("check", "[1,]"))
         assert "nothing.json: No such file" in self.run_("check", "nothing.json")[2]
-        assert "standard input: a comma too many" in self.run_("check", "-", stdin=b"[1,]")[2]
+        check_wording(self.run_("check", "-", stdin=b"[1,]")[2])
 
     def test_an_invalid_schema_is_a_usage_error(self) -> None:
         value, schema = self.file("value.json", "1"), self.file("broken.json", "[]")
@@ -70,8 +75,8 @@ class CheckTests(SchemaTestCase):
     def test_unknown_schema_keywords_get_a_warning(self) -> None:
         value, schema = self.file("value.json", "250"), self.file("typo.json", '{"type": "integer", "maxium": 100}')
         status, _, err = self.run_("check", value, "--schema", schema)
-        told = ".maxium checks nothing, as JSON Schema has no such word. Write maximum"
-        assert (status, err) == (0, f"onevalue: {schema}: {told}\n")
+        assert (status, schema in err) == (0, True)
+        check_wording(err)
 
     def test_it_does_not_load_twisted(self) -> None:
         program = "import sys; from onevalue.cli.main import main; main(); sys.exit('twisted' in sys.modules)"

@@ -6,6 +6,7 @@ from typing import Any
 from onevalue.client.failover import Lost
 from onevalue.document.values import Value
 from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
 TAG = "4-0123456789abcdef"
@@ -44,8 +45,8 @@ class SetTests(CommandTestCase):
 
     def test_invalid_json_is_a_usage_error(self) -> None:
         """Say how to write a text, and ask no node."""
-        assert "write '\"v1.2\"' or --string v1.2" in self.usage("set", "v1.2")
-        assert "no UTF-8 at byte 1" in self.usage("set", "-", stdin=b'"\xff"')
+        check_wording(self.usage("set", "v1.2"))
+        check_wording(self.usage("set", "-", stdin=b'"\xff"'))
         self.usage("set")
         self.usage("set", "1", "--string", "x")
         self.usage("set", "1", "--ack-timeout", "1")
@@ -65,14 +66,14 @@ class SetTests(CommandTestCase):
                 assert self.run_("set", *arguments, stdin=stdin)[0] == 0
                 assert self.asked[0][1].body == sent.encode()
         self.asked.clear()
-        assert 'has "a" twice' in self.usage("set", '{"a":1,"a":2}')
-        assert 'has "a" twice' in self.usage("set", "--stdin", stdin=b'{"a":1,"a":2}')
+        check_wording(self.usage("set", '{"a":1,"a":2}'))
+        check_wording(self.usage("set", "--stdin", stdin=b'{"a":1,"a":2}'))
         assert "1e400: a number is too large" in self.usage("set", "1e400")
 
     def test_invalid_utf_8_is_a_usage_error(self) -> None:
         """Do not show the surrogates that Python makes of such bytes."""
         for arguments in [["--string", "a\udcff"], ['"\udcff"']]:
-            assert self.usage("set", *arguments) == "onevalue: the value is no UTF-8\n"
+            check_wording(self.usage("set", *arguments))
 
     def test_out_of_range_input_is_a_usage_error(self) -> None:
         """Name the option of a wrong tag, number or time, and ask no node."""
@@ -156,7 +157,7 @@ class SetTests(CommandTestCase):
         for ack, status in [(["--ack", "majority"], 5), (["--ack", "all"], 5), (["--ack", "01"], 0), ([], 0)]:
             self.script = {"PUT /v1/value": [Lost("reset"), found]}
             ended, out, err = self.run_("set", "1", "--if-match", tag, *ack, "--url", f"{URL},{URL}", "--json")
-            assert (ended, "it was written, but whether enough nodes hold it" in err) == (status, status == 5)
+            assert (ended, "was written, but it is unknown whether enough nodes" in err) == (status, status == 5)
             told = json.loads(out)
             assert (told["written"] if status else told)["tag"] == state_json(5, 1)["tag"]
 

@@ -10,6 +10,7 @@ from onevalue.client.failover import Lost
 from onevalue.store.reports import Report
 from onevalue.store.stage import Stage, staged
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
 STATE = {"value": 25, "generation": 3, "origin": "n2", "time": 1.7e9}
@@ -65,7 +66,7 @@ class StatusTests(CommandTestCase):
             "GET /v1/fleet": [answer(200, FLEET)],
         }
         _, out, _ = self.run_("status")
-        assert 'lost     .release: "v1.5" by ann on n1 (5 min ago), as bob@n3 changed it to "v1.4" at the same' in out
+        check_wording(next(line for line in out.splitlines() if line.startswith("lost ")))
         assert "onevalue set '.release=\"v1.5\"'\n" in out
         assert "onevalue set .notice=null\n" in out
         assert "onevalue history .long\n" in out
@@ -91,7 +92,7 @@ class StatusTests(CommandTestCase):
         since = f"since {utc(when)} (4 days ago) by"
         assert lines[:3] == [
             f"     .checkout {since} ann@n1: INC-412\\u001b. To turn it on: onevalue set .checkout=true",
-            f"""         .flags."a.b c" {since} somebody on n2. To turn it on: onevalue set '.flags."a.b c"=true'""",
+            f"""         .flags."a.b c" {since} someone on n2. To turn it on: onevalue set '.flags."a.b c"=true'""",
             f"         . {since} bob on n2. To turn it on: onevalue set true",
         ]
 
@@ -209,7 +210,7 @@ class StatusTests(CommandTestCase):
             ({"state": state | told}, f"{utc(when)} (5 min ago) by ann on n2: INC\\u001b412"),
             ({"state": state | {"author": "ann@n2"}}, f"{utc(when)} (5 min ago) by ann@n2"),
             ({"changed": state}, f"{utc(when)} (5 min ago) by n2"),
-            ({"state": state | {"generation": 0}}, "never: this is the value of the start"),
+            ({"state": state | {"generation": 0}}, "never: this is the initial value"),
         ]
         for changed, shown in cases:
             assert self.lines(**changed)["changed"] == shown
@@ -229,7 +230,7 @@ class StatusTests(CommandTestCase):
         found = self.lines(fleet={"expected": 12, "have": 11}, **changed)
         assert found["value"] == '{"a": 1}'
         since = f"on 2 of 12 hosts since {utc(when)} (5 min ago) by ann@n1"
-        assert found["rollout"] == f"{since}. To take it back: onevalue rollout --back"
+        assert found["rollout"] == f"{since}. To roll it back: onevalue rollout --back"
         assert found["hosts"] == "11 of 12 know of the rollout"
 
     def test_a_long_value_is_truncated(self) -> None:
@@ -240,11 +241,11 @@ class StatusTests(CommandTestCase):
     def test_exposure_is_summarized(self) -> None:
         """Leave explanations to --all, but name `onevalue init` if the node does."""
         exposure = ["HTTP on [::]:8080 is open: whoever reaches it can write", "gossip is plain: anybody can join"]
-        assert self.lines()["open"] == "nothing to strangers"
+        assert self.lines()["open"] == "nothing without authentication"
         short = "HTTP on [::]:8080 is open; gossip is plain"
         assert self.lines(exposure=exposure)["open"] == short
         exposure[1] += ". `onevalue init` makes the key that closes it"
-        assert self.lines(exposure=exposure)["open"] == f"{short}. To close it: onevalue init"
+        assert self.lines(exposure=exposure)["open"] == f"{short}. To secure it: onevalue init"
 
     def test_both_requests_go_to_the_same_node(self) -> None:
         """Go on with the next node if one fails."""

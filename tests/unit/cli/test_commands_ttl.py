@@ -48,7 +48,7 @@ class RepairTests(TtlTestCase):
         self.ok("set", winner)
         draft = State(Generation(base.generation + 1), patched(base.value, patch), "n2", base.time, "cy")
         self.node.store.merge(apply_write(base, draft, "n2~1", Intent(for_s=for_s)), Source.EVENT)
-        return shlex.split(self.run_("status")[1].partition("To bring it back: onevalue ")[2].splitlines()[0])
+        return shlex.split(self.run_("status")[1].partition("To restore it: onevalue ")[2].splitlines()[0])
 
     def test_restoring_a_flag_leaves_its_override(self) -> None:
         self.ok("set", '.f.sale={"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off"}')

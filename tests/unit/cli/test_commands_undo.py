@@ -12,6 +12,7 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
 
@@ -55,7 +56,7 @@ class UndoTests(PromptTestCase):
         tag = self.node.store.current.tag
         status, _, err = self.at_terminal("undo", types="\n")
         assert (status, self.value) == (1, {"on": False, "percent": 10})
-        assert re.match(f"This takes back {tag}, written .*Z by .+@.+: INC-412\n", err)
+        assert re.match(f"This reverts {tag}, written .*Z by .+@.+: INC-412\n", err)
         assert '-  "on": false,\n+  "on": true,\n' in err
         status, out, _ = self.at_terminal("undo", types="y\n")
         assert (status, out) == (0, "written\n    .on: false -> true\n")
@@ -80,8 +81,8 @@ class UndoTests(PromptTestCase):
 
     def test_an_undo_of_an_undo_says_so(self) -> None:
         """Name the way further back: whoever wants that does not want the change again."""
-        assert "further back" not in self.run_("undo", "--yes")[2]
-        assert "To go further back: onevalue history" in self.run_("undo", "--yes")[2]
+        assert "onevalue history" not in self.run_("undo", "--yes")[2]
+        assert "onevalue history" in self.run_("undo", "--yes")[2]
 
     def test_later_changes_to_other_keys_are_kept(self) -> None:
         """Take back the write that the user names, by its tag or number."""
@@ -103,7 +104,7 @@ class UndoTests(PromptTestCase):
         self.script["GET /v1/history"] = [answer(200, {"history": each, "history_max": 9}) for each in pages]
         status, _, err = self.run_("undo", "2", "--yes")
         assert (status, self.node.store.current.generation) == (1, 2)
-        assert "several writes have the number 2. Nothing was written" in err
+        assert "several writes have generation 2. Nothing was written" in err
         assert [line.split()[0] for line in err.splitlines()[1:]] == [one["tag"], other["tag"]]
 
     def test_a_generation_also_used_on_another_host_undoes_nothing(self) -> None:
@@ -114,7 +115,7 @@ class UndoTests(PromptTestCase):
             entries = [{**state_json(4, 9), "changes": told}, state_json(2, 8), state_json(1, 7)]
             self.script["GET /v1/history"] = [answer(200, {"history": entries})]
             err = self.run_("undo", "2", "--yes")[2]
-            assert ("the one of n3: see `onevalue history` there" in err) != is_clear, err
+            assert ("a write on n3: see `onevalue history` there" in err) != is_clear, err
 
     def test_without_a_terminal_it_needs_yes(self) -> None:
         """Say how to do it. The tag in the command keeps it from taking back another write."""
@@ -131,7 +132,7 @@ class UndoTests(PromptTestCase):
         self.write(".percent=30")
         draft = State(other.generation + 1, {**other.value, "new": 1}, "n3", other.time - 1)
         store.merge(apply_write(other, draft, "n3"), Source.EVENT)
-        assert self.run_("undo")[2].endswith("To do it: onevalue undo --yes\n")
+        assert self.run_("undo")[2].endswith("onevalue undo --yes\n")
         assert self.run_("undo", "--yes")[0] == 0
         assert self.value == {"on": False, "percent": 20, "new": 1}
 
@@ -148,14 +149,14 @@ class UndoTests(PromptTestCase):
         tag = self.write(".on=true", ".percent=50")
         self.write(".percent=60")
         err = self.run_("undo", tag, "--yes")[2].splitlines()
-        assert err[1:3] == ["This takes back what nobody has changed since:", "  onevalue set .on=false"]
+        assert err[1:3] == ["To revert only the keys that have not changed since:", "  onevalue set .on=false"]
 
     def test_a_concurrent_write_of_the_same_key_is_not_overwritten(self) -> None:
         """Exit with status 3, and say how to look again."""
         tag = self.node.store.current.tag
         self.rival = lambda: self.write(".on=7")
         status, _, err = self.run_("undo", "--yes")
-        assert (status, f"Look again: onevalue undo {tag}" in err) == (3, True)
+        assert (status, f"onevalue undo {tag}" in err) == (3, True)
         assert self.value["on"] == 7
 
     def test_a_concurrent_write_of_another_key_is_kept(self) -> None:
@@ -211,16 +212,11 @@ class EditTests(PromptTestCase):
         assert (status, "Nothing was written" in err, self.node.store.current.generation) == (0, True, 2)
 
     def test_edits_are_never_lost(self) -> None:
-        """Keep the file if it is no JSON, if the editor fails, and if the user says no."""
-        for program, types, told in [
-            ("s/,$//", "y\nn\n", "In your text, line 2: a comma is missing here"),
-            ("s/10/11/", "n\n", "nothing was written"),
-            ("nonsense", "", "the editor ended with status 1"),
-            ("s/10/11/", "", "nobody has answered"),
-        ]:
+        for program, types in [("s/,$//", "y\nn\n"), ("s/10/11/", "n\n"), ("nonsense", ""), ("s/10/11/", "")]:
             status, _, err = self.edit(program, types)
             [file] = self.folder.iterdir()
-            assert (status, f"Your text is in {file}\n" in err, told in err) == (1, True, True), err
+            assert (status, str(file) in err) == (1, True), err
+            check_wording(err, file)
             file.unlink()
         assert self.node.store.current.generation == 2
 
@@ -241,7 +237,7 @@ class EditTests(PromptTestCase):
         ]:
             self.rival = lambda rival=rival: self.write(*rival)
             status, _, err = self.edit(program, "y\ny\n")
-            assert (status, "Both of you changed .percent" in err) == (0, True), err
+            assert (status, "You both changed .percent" in err) == (0, True), err
             assert self.value == value
 
     def test_a_script_is_referred_to_set(self) -> None:

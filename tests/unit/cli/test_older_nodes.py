@@ -8,6 +8,7 @@ from onevalue.common.types import Generation
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 
 
 class OlderNodeTests(CommandTestCase):
@@ -31,7 +32,7 @@ class OlderNodeTests(CommandTestCase):
         self.hosts("alive", "alive", "failed", "left")
         lines = dict(line.split(maxsplit=1) for line in self.run_("status")[1].splitlines())
         assert lines["health"] == "not healthy: n3 is down"
-        assert lines["hosts"] == "2 up, 1 down; who has the value is not known; n3 is down"
+        assert lines["hosts"] == "2 up, 1 down; sync status unknown; n3 is down"
 
     def test_a_check_distinguishes_this_host_from_others(self) -> None:
         for statuses, own, ended in (
@@ -50,7 +51,7 @@ class OlderNodeTests(CommandTestCase):
         self.hosts("alive", "failed")
         status, out, err = self.at_terminal("set", "26")
         assert (status, out) == (0, "26, on 1 of 2 hosts (was 25)\nn2 is down\n")
-        assert "it reaches no other host" in err
+        assert "no other host is reachable" in err
 
     def test_a_concurrently_overwritten_write_is_reported(self) -> None:
         """The other one reaches this node a moment later."""
@@ -63,7 +64,9 @@ class OlderNodeTests(CommandTestCase):
     def test_an_invalid_response_is_an_error(self) -> None:
         self.hosts()
         self.script["GET /v1/members"] = [Response(200, None, b'{"members": [7]}')]
-        assert self.run_("status") == (1, "", "onevalue: the answer is no list of members\n")
+        status, out, err = self.run_("status")
+        assert (status, out) == (1, "")
+        check_wording(err)
 
     def test_a_ttl_is_refused_before_writing(self) -> None:
         """The node would ignore the parameter and keep the change."""

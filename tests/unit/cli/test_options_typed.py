@@ -11,6 +11,7 @@ from onevalue.client.nodes import split, url_of
 from onevalue.common.types import Generation
 from onevalue.store.state import State
 from tests.support.command_in_memory import CommandTestCase
+from tests.support.golden import check_wording
 from tests.support.web_node import WebNode
 
 TAG = "12-0123456789abcdef"
@@ -55,20 +56,14 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
 }
 """For each type: what people type, and the value that it has."""
 
-REFUSED: dict[Callable[[str], object], dict[str, tuple[str, ...]]] = {
-    seconds: {
-        "is no time. Write it as 30s, 2m or 1h": ("ten", "1,5", "", "s", "1h30m", "5 parsecs", "1:30"),
-        "more than 0 seconds": ("0", "-1", "inf", "nan", "0s"),
-    },
-    tag: {"is no tag. `onevalue history` lists them": ("", "latest", "12", "12-", "HEAD~1", "-1", f"#{TAG}", "12-xyz")},
-    acks: {"all or majority, or an integer from 1 to 10000": ("", "most", "0", "-1", "1.5", "10001", "half", "\u0662")},
-    within(int, 1, 9): {"is no whole number": ("", "all", "5.5", "1k", TAG), "from 1 to 9": ("0", "10", "-1")},
-    key_path: {
-        "write it with dots: .list.0": (".list[0]", "list[0]", ".list['0']", '.["list"][0]'),
-        "is no path. Write it as .flags.checkout": ("a b", ".a..b", ".a.", "..", ".a=1", '."a'),
-    },
+REFUSED: dict[Callable[[str], object], tuple[str, ...]] = {
+    seconds: ("ten", "1,5", "", "s", "1h30m", "5 parsecs", "1:30", "0", "-1", "inf", "nan", "0s"),
+    tag: ("", "latest", "12", "12-", "HEAD~1", "-1", f"#{TAG}", "12-xyz"),
+    acks: ("", "most", "0", "-1", "1.5", "10001", "half", "\u0662"),
+    within(int, 1, 9): ("", "all", "5.5", "1k", TAG, "0", "10", "-1"),
+    key_path: (".list[0]", "list[0]", ".list['0']", '.["list"][0]', "a b", ".a..b", ".a.", "..", ".a=1", '."a'),
 }
-"""For each type: the words of the refusal, and what is refused so."""
+"""Invalid input for each type."""
 
 PARTS = {
     ".percnt": ".percent",
@@ -90,12 +85,11 @@ class TypeTests(SynchronousTestCase):
             assert {text: read(text) for text in cases} == cases
 
     def test_other_input_is_rejected_with_a_reason(self) -> None:
-        for read, cases in REFUSED.items():
-            for told, texts in cases.items():
-                for text in texts:
-                    with pytest.raises(ArgumentTypeError) as caught:
-                        read(text)
-                    assert told in str(caught.value), text
+        for read, texts in REFUSED.items():
+            for text in texts:
+                with pytest.raises(ArgumentTypeError) as caught:
+                    read(text)
+                check_wording(caught.value)
 
 
 class KeyTests(CommandTestCase):
@@ -105,5 +99,5 @@ class KeyTests(CommandTestCase):
         value = {"percent": 10, "ratio": {"a": 1}, "checkout.v2": True}
         self.node = WebNode(state=State(Generation(4), value))
         for typed, meant in PARTS.items():
-            assert self.run_("get", typed)[2].endswith(f". Do you mean {meant}?\n"), typed
+            assert self.run_("get", typed)[2].endswith(f". Did you mean {meant}?\n"), typed
         assert self.run_("get", ".flags")[2] == "onevalue: the value has no .flags\n"

@@ -19,6 +19,7 @@ from onevalue.client.responses import Response
 from onevalue.document.values import Value
 from onevalue.store.state import ERA_SIZE
 from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 
 REFUSAL = answer(401, {"detail": "a token is wanted"})
@@ -82,7 +83,7 @@ class OwnWritesTests(CommandTestCase):
     def test_each_local_write_is_handled_once(self) -> None:
         """From the first start on, also those that are made while the command is not there, however many."""
         self.write(1, {"a": 1})
-        assert "the next write at http://127.0.0.1:8080 is the first one to be told" in self.watch()
+        assert "starting with the next write at http://127.0.0.1:8080" in self.watch()
         assert self.lines() == []
         self.write(2, {"a": 2}, "event")
         self.write(3, {"a": 3})
@@ -144,7 +145,7 @@ class OwnWritesTests(CommandTestCase):
         self.write(1, 1)
         self.write(2, 2)
         err = self.watch("m1", beats=2)
-        assert err.count(f"failed with status 1, with {self.history[0]['tag']}, trying again") == 2
+        assert err.count(f"failed with status 1 (state {self.history[0]['tag']}), retrying") == 2
         assert self.lines() == ["m1 1"] * 2
         self.watch()
         assert self.lines() == ["m1 1", "m2 1 -> 2"]
@@ -180,7 +181,7 @@ class OwnWritesTests(CommandTestCase):
         self.write(1, 1)
         self.script["GET /v1/history"] = [answer(503, {"detail": "the disk does not answer"})]
         err = self.watch(beats=2)
-        assert "the history cannot be read, trying again: http://127.0.0.1:8080: 503 the disk" in err, err
+        assert "retrying: http://127.0.0.1:8080: 503 the disk" in err, err
         assert self.told.exists()
         self.script["GET /v1/history"] = [answer(403, {"detail": "not with this token"})]
         assert "not with this token" in self.watch(beats=2)
@@ -190,7 +191,7 @@ class OwnWritesTests(CommandTestCase):
         self.watch()
         self.write(1, 1)
         self.told.with_name("told.new").mkdir()
-        assert f"After a restart, {self.history[0]['tag']} is told again" in self.watch(beats=3)
+        assert f"A restart will repeat {self.history[0]['tag']}" in self.watch(beats=3)
         assert self.lines() == ["m1 1"]
 
     def test_a_signal_waits_for_the_run(self) -> None:
@@ -206,7 +207,7 @@ class OwnWritesTests(CommandTestCase):
         self.script["GET /v1/watch"] = [Response(200, None, f"data: {json.dumps(self.history[-1])}\n\n".encode())]
         with patch.object(own_writes, "STOP_TIME_MAX_S", 1):
             status, _, err = self.run_(*line, f"{end}; time.sleep(60)")
-        assert (status, "was ended by signal 9" in err) == (0, True)
+        assert (status, "by signal 9" in err) == (0, True)
         assert json.loads(self.told.read_text())["tag"] == self.history[0]["tag"]
 
     def test_a_signal_ends_a_pause_at_once(self) -> None:
@@ -219,10 +220,10 @@ class OwnWritesTests(CommandTestCase):
     def test_usage_errors_come_before_any_request(self) -> None:
         """A file of something else, several nodes, and no program."""
         line = ("watch", "--own-writes", str(self.told))
-        assert "--own-writes needs a program" in self.usage(*line)
-        assert "Name that of this host with --url" in self.usage(*line, "--url", "a,b", "--exec", "true")
+        check_wording(self.usage(*line))
+        check_wording(self.usage(*line, "--url", "a,b", "--exec", "true"))
         for text in ("", "[]", '{"tag": 7}', "\0\xff"):
             self.told.write_text(text)
-            assert "this file was not made by `onevalue watch`" in self.usage(*line, "--exec", "true")
+            check_wording(self.usage(*line, "--exec", "true"))
             assert self.told.read_text() == text
         assert list(self.told.parent.iterdir()) == [self.told]

@@ -34,7 +34,7 @@ class SourceTests(SynchronousTestCase):
         """Read no more than the longest text of a value, and name the limit of a value."""
         endless = Endless()
         self.patch(sys, "stdin", io.TextIOWrapper(io.BufferedReader(endless)))
-        with pytest.raises(TooLargeError, match=r"standard input has more .* at most 1000 bytes of canonical JSON"):
+        with pytest.raises(TooLargeError, match=r"standard input .* 1000 bytes"):
             value_from("-", 1000)
         assert SOURCE_SIZE_MAX < endless.size <= SOURCE_SIZE_MAX + io.DEFAULT_BUFFER_SIZE
 

@@ -3,12 +3,13 @@
 from onevalue.cli import main as cli
 from onevalue.cli import suggestions as habits
 from tests.support.command_in_memory import CommandTestCase
+from tests.support.golden import check_wording
 
 COMMANDS = """
 put 5                   onevalue set VALUE
 apply -f x.json         onevalue set @FILE
-del .percent            onevalue set .PART=null
-unset percent           onevalue set .PART=null
+del .percent            onevalue set .KEY=null
+unset percent           onevalue set .KEY=null
 rollback                onevalue undo
 revert 12               onevalue undo
 log                     onevalue history
@@ -62,16 +63,16 @@ class SuggestionTests(CommandTestCase):
     def test_options_of_other_tools_get_a_suggestion(self) -> None:
         for typed, right in rows(OPTIONS):
             first, second = self.usage(*typed.split()).splitlines()
-            assert first.endswith(f". Write {right}"), first
+            assert first.endswith(f". Use {right}"), first
             assert "--help" in second
 
     def test_an_argument_to_status_is_suggested_as_a_host(self) -> None:
         for verb in ("status", "members"):
-            assert "To ask the node of a host: --url n3" in self.usage(verb, "n3")
+            check_wording(self.usage(verb, "n3"))
 
     def test_an_unquoted_message_is_suggested_with_quotes(self) -> None:
-        assert "A reason is one argument: -m 'INC 412 again'" in self.usage("set", "5", "-m", "INC", "412", "again")
-        assert "A reason" not in self.usage("undo", "5", "-m", "INC", "--yes", "6")
+        check_wording(self.usage("set", "5", "-m", "INC", "412", "again"))
+        assert "-m " not in self.usage("undo", "5", "-m", "INC", "--yes", "6")
 
     def test_no_suggestion_shadows_a_real_name(self) -> None:
         """A verb knows its own options before anybody looks here. A command is never one of ours."""

@@ -1,6 +1,5 @@
 """Test what `onevalue set` makes of what people type: the right value, or a message with the line to type instead."""
 
-import re
 import shlex
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -10,6 +9,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import State
 from tests.support.command_in_memory import CommandTestCase
+from tests.support.golden import check_wording
 from tests.support.web_node import WebNode
 
 BEFORE: dict[str, Value] = {
@@ -24,182 +24,90 @@ BEFORE: dict[str, Value] = {
 
 REFUSED = """
 .checkout=False
-    .checkout=False is no JSON: write .checkout=false
 .checkout=off
-    .checkout=off is no JSON: write .checkout=false or '.checkout="off"'
 .checkout=None
-    .checkout=None is no JSON: write .checkout=false to turn it off, or .checkout=null to remove this part
 .checkout=NULL
-    .checkout=NULL is no JSON: write .checkout=false to turn it off, or .checkout=null to remove this part
 .checkout=nul
-    .checkout=nul is no JSON: write .checkout=false to turn it off, or .checkout=null to remove this part
 .checkout None
-    a part and its value are one argument, as in .percent=25
 .checkout=ture
-    .checkout=ture is no JSON: write .checkout=true or '.checkout="ture"'
 False
-    False is no JSON: write false
 nil
-    nil is no JSON: write null
 .percent=1,5
-    .percent=1,5 is no JSON: write .percent=1.5
 .percent=1,500
-    .percent=1,500 is no JSON: write .percent=1500 or .percent=1.5
 .percent=.5
-    .percent=.5 is no JSON: write .percent=0.5
 .percent=05
-    .percent=05 is no JSON: write .percent=5 or '.percent="05"'
 .percent=10%
-    .percent=10% is no JSON: write .percent=10 or '.percent="10%"'
 .percent=\u22125
-    '.percent=\u22125' is no JSON: write .percent=-5
 .percent=123456789012345678901
-    .percent=123456789012345678901: an integer must be from -9223372036854775808 to 9223372036854775807; write
-    it as a text: '.percent="123456789012345678901"'
 .percent=1e400
-    .percent=1e400: a number is too large for 64 bits of floating point; write it as a text:
-    '.percent="1e400"'
 .5
-    .5 is no JSON: write 0.5
 .release=1.10
-    1.10 would be written as 1.1. For the text: onevalue set '.release="1.10"', for the number: onevalue set
-    .release=1.1
 .new=1.10
-    1.10 would be written as 1.1. For the text: onevalue set '.new="1.10"', for the number: onevalue set
-    .new=1.1
 1.10
-    1.10 would be written as 1.1. For the text: onevalue set '"1.10"', for the number: onevalue set 1.1
 .release=v1.3
-    .release=v1.3 is no JSON: write '.release="v1.3"'
 '.release=1.3 beta'
-    '.release=1.3 beta' is no JSON: write '.release="1.3 beta"'
 v1.3
-    v1.3 is no JSON: write '"v1.3"' or --string v1.3
 .release=
-    .release= has no value. Write .release=null to remove this part, or '.release=""' for an empty text
 ''
-    '' has no value. Write null for nothing, or '""' for an empty text
 .checkout.v2=false
-    .checkout.v2 is not there, but ."checkout.v2" is. To change that: onevalue set '."checkout.v2"=false'
 .deep.a.b.c=2
-    .deep.a.b.c is not there, but .deep."a.b".c is. To change that: onevalue set '.deep."a.b".c=2'
 /ratio/a=2
-    ./ratio/a is not there, but .ratio.a is. To change that: onevalue set .ratio.a=2
 '$.ratio.a=2'
-    .$.ratio.a is not there, but .ratio.a is. To change that: onevalue set .ratio.a=2
 .ratio[a]=2
-    '.ratio[a]=2' changes no part of the value. Write it with dots: .ratio.a=2
 .percent:=2
-    a part is set with = alone: onevalue set .percent=2
 .percent+=2
-    a part is set with = alone: onevalue set .percent=12.5
 .hosts+=4
-    a part is set with = alone: onevalue set '.hosts=[1, 2, 4]'
 .percent-=0.5
-    a part is set with = alone: onevalue set .percent=10.0
 '.new=$N'
-    '.new=$N' has $N, which no shell replaces in single quotes. If you mean this text, write '.new="$N"'
 .new=@ann
-    ann cannot be read: No such file or directory. If this is a text, write '.new="@ann"'
 @
-    @ stands before the name of a file. If this is a text, write '"@"'
 .fresh:=2
-    a part is set with = alone: onevalue set .fresh=2
 .percent==2
-    one = is enough: .percent=2
 .percent:2
-    '.percent:2' changes no part of the value. Write it with =: .percent=2
 '.new flag=true'
-    '.new flag=true' changes no part of the value. A name with a blank needs quotes: '."new flag"=true'
 .percent=2,
-    .percent=2, is no JSON: write .percent=2
 .release=v1.3,
-    .release=v1.3, is no JSON: write '.release="v1.3"'
 .percent 2
-    a part and its value are one argument: onevalue set .percent=2
 .percent = 2
-    a part and its value are one argument: onevalue set .percent=2
 .notice=Maintenance at 10
-    a part and its value are one argument: onevalue set '.notice="Maintenance at 10"'
 .checkout off .notice=Back at "10" .percent 5
-    a part and its value are one argument: onevalue set .checkout=false '.notice="Back at 10"' .percent=5
 .ratio={"a": 1, "b": [2, 3]}
-    a part and its value are one argument: onevalue set '.ratio={"a": 1, "b": [2, 3]}'
 .percent=6,.checkout=true
-    blanks separate parts: onevalue set .percent=6 .checkout=true
 '.percent=6; .release=v2'
-    blanks separate parts: onevalue set .percent=6 '.release="v2"'
 5 .percent=6
-    5 is no part, and parts are set alone, as .percent=25
 Maintenance at 10
-    a value is one argument, in single quotes: onevalue set '"Maintenance at 10"'. Parts are set as .percent=25
-    .color=null
 {"a": 1, "b": true}
-    a value is one argument, in single quotes: onevalue set '{"a": 1, "b": true}'. Parts are set as .percent=25
-    .color=null
 percent 2
-    to set a part, write .percent=2. A text is written with --string
 percent: 2
-    to set a part, write .percent=2. A text is written with --string
 checkout: False
-    to set a part, write .checkout=false. A text is written with --string
 ~/flags.json
-    '~/flags.json' is no JSON. To write what is in this file: '@~/flags.json'
 .ratio=~/flags.json
-    '.ratio=~/flags.json' is no JSON. To write what is in this file: '.ratio=@~/flags.json'
 """
-"""What people type, and below it the message. Nothing is written."""
+"""Arguments that are rejected, one command per line."""
 
-WRITTEN: dict[str, tuple[Value, str]] = {
-    ".percent=25": ({**BEFORE, "percent": 25}, ""),
-    "'.percent = 25'": ({**BEFORE, "percent": 25}, ""),
-    "percent=25": ({**BEFORE, "percent": 25}, ""),
-    ".percent=1.10": (
-        {**BEFORE, "percent": 1.1},
-        "and .percent is the number 1.1. If 1.10 is a version: onevalue set '.percent=\"1.10\"'",
-    ),
-    ".release=2.0": (
-        {**BEFORE, "release": 2.0},
-        'and .release was the text "1.9" and is a number now. For a text: onevalue set \'.release="2.0"\'',
-    ),
-    ".release=@~/number.json": (
-        {**BEFORE, "release": 2.5},
-        'and .release was the text "1.9" and is a number now. For a text: onevalue set \'.release="2.5"\'',
-    ),
-    ".ratio=5": (
-        {**BEFORE, "ratio": 5},
-        "and .ratio was an object, and all that was in it is gone. To bring it back: onevalue undo",
-    ),
-    ".checkout=0": (
-        {**BEFORE, "checkout": 0},
-        "and .checkout was true and is a number now. For a switch: onevalue set .checkout=false",
-    ),
-    '\'.ratio={"a": {"b": null, "c": 1}}\'': (
-        {**BEFORE, "ratio": {"a": {"c": 1}}},
-        "and .ratio.a.b is not there, as null removes a part",
-    ),
-    ".percent=1.0": ({**BEFORE, "percent": 1.0}, ""),
-    ".percent=1e3": ({**BEFORE, "percent": 1000.0}, ""),
-    "'.checkout=\"off\"'": (
-        {**BEFORE, "checkout": "off"},
-        "and .checkout was true and is a text now, which counts as true. For a switch: onevalue set .checkout=false",
-    ),
-    ".new=true": ({**BEFORE, "new": True}, "and .new is new"),
-    ".chekcout=false": (
-        {**BEFORE, "chekcout": False},
-        "and .chekcout is new. If you mean .checkout: onevalue set .checkout=false .chekcout=null",
-    ),
-    ".ratio.A=2": (
-        {**BEFORE, "ratio": {"a": 1, "A": 2}},
-        "and .ratio.A is new. If you mean .ratio.a: onevalue set .ratio.a=2 .ratio.A=null",
-    ),
-    "'.\"checkout.v2\"=false'": ({**BEFORE, "checkout.v2": False}, ""),
-    "@~/flags.json": ({"notice": "Café"}, ""),
-    "@~/notepad.json": ({"notice": "Café"}, ""),
-    "@~/powershell.json": ({"notice": "Café"}, ""),
-    ".ratio=@~/flags.json": ({**BEFORE, "ratio": {"notice": "Café"}}, ""),
+WRITTEN: dict[str, tuple[Value, bool]] = {
+    ".percent=25": ({**BEFORE, "percent": 25}, False),
+    "'.percent = 25'": ({**BEFORE, "percent": 25}, False),
+    "percent=25": ({**BEFORE, "percent": 25}, False),
+    ".percent=1.10": ({**BEFORE, "percent": 1.1}, True),
+    ".release=2.0": ({**BEFORE, "release": 2.0}, True),
+    ".release=@~/number.json": ({**BEFORE, "release": 2.5}, True),
+    ".ratio=5": ({**BEFORE, "ratio": 5}, True),
+    ".checkout=0": ({**BEFORE, "checkout": 0}, True),
+    '\'.ratio={"a": {"b": null, "c": 1}}\'': ({**BEFORE, "ratio": {"a": {"c": 1}}}, True),
+    ".percent=1.0": ({**BEFORE, "percent": 1.0}, False),
+    ".percent=1e3": ({**BEFORE, "percent": 1000.0}, False),
+    "'.checkout=\"off\"'": ({**BEFORE, "checkout": "off"}, True),
+    ".new=true": ({**BEFORE, "new": True}, True),
+    ".chekcout=false": ({**BEFORE, "chekcout": False}, True),
+    ".ratio.A=2": ({**BEFORE, "ratio": {"a": 1, "A": 2}}, True),
+    "'.\"checkout.v2\"=false'": ({**BEFORE, "checkout.v2": False}, False),
+    "@~/flags.json": ({"notice": "Café"}, False),
+    "@~/notepad.json": ({"notice": "Café"}, False),
+    "@~/powershell.json": ({"notice": "Café"}, False),
+    ".ratio=@~/flags.json": ({**BEFORE, "ratio": {"notice": "Café"}}, False),
 }
-"""What people type, the value that it makes, and what standard error says."""
+"""Arguments, the resulting value, and whether there is a warning."""
 
 
 MEANT: dict[Value, str] = {
@@ -241,11 +149,10 @@ class TypedTests(CommandTestCase):
         return status, err
 
     def test_invalid_input_writes_nothing_and_gets_a_suggestion(self) -> None:
-        for entry in re.split(r"\n(?=\S)", REFUSED.strip()):
-            words, *lines = entry.split("\n")
-            told = " ".join(map(str.strip, lines))
+        for words in REFUSED.strip().split("\n"):
             status, err = self.set_(words)
-            assert (status in {1, 2}, err) == (True, f"onevalue: {told}\n"), words
+            assert status in {1, 2}, words
+            check_wording(f"{words}\n{err}")
             assert self.node.store.current.value == BEFORE
 
     def advice(self, word: str) -> list[str]:
@@ -276,13 +183,15 @@ class TypedTests(CommandTestCase):
             ('{"a": 1 "b": 2}', None),
         ]:
             status, err = self.set_(shlex.quote(typed))
-            told = "" if meant is None else f"If you mean this, write {shlex.quote(meant)}\n"
+            told = "" if meant is None else f"Did you mean {shlex.quote(meant)}\n"
             assert (status, err.partition("^\n")[2]) == (2, told), typed
 
     def test_suspicious_input_is_written_with_a_warning(self) -> None:
-        for words, (value, told) in WRITTEN.items():
+        for words, (value, warns) in WRITTEN.items():
             status, err = self.set_(words)
-            assert (status, err) == (0, f"onevalue: written, {told}\n" if told else ""), words
+            assert (status, bool(err)) == (0, warns), words
+            if warns:
+                check_wording(err)
             assert self.node.store.current.value == value, words
 
     def test_a_version_without_quotes_in_an_object_is_written_and_named(self) -> None:
@@ -296,14 +205,14 @@ class TypedTests(CommandTestCase):
             assert "line 1: 1.10 is the number 1.1" in self.run_("set", words)[2]
 
     def test_a_terminal_warns_only_about_misspelt_new_keys(self) -> None:
-        """It shows all that has changed. The line that is advised mends the write."""
+        """It shows all that has changed. The suggested command corrects the write."""
         self.node = WebNode(state=State(Generation(4), BEFORE))
         self.node.membership.contact_s = 0.1
         assert self.at_terminal("set", ".new=1")[2] == ""
-        advice = self.at_terminal("set", ".percnt=2")[2].partition("If you mean .percent: onevalue ")[2]
+        advice = self.at_terminal("set", ".percnt=2")[2].partition("If you meant .percent: onevalue ")[2]
         assert self.run_(*shlex.split(advice))[2] == ""
         assert self.node.store.current.value == {**BEFORE, "new": 1, "percent": 2}
 
     def test_a_missing_value_is_explained(self) -> None:
         self.asked.clear()
-        assert "there is no value. Write JSON behind `set`" in self.usage("set")
+        check_wording(self.usage("set"))

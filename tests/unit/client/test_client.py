@@ -91,7 +91,7 @@ class GetTests(ClientTestCase):
         assert peer.closed
         error = self.failure(getting, UnreachableError)
         assert str(error).startswith(f"{URLS[0]}: User timeout caused connection failure")
-        assert str(error).endswith("; http://10.0.0.2:82: no answer in time")
+        assert str(error).endswith("; http://10.0.0.2:82: timed out")
 
     def test_an_unresponsive_node_times_out(self) -> None:
         """Close its connection."""

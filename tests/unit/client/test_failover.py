@@ -12,6 +12,7 @@ from onevalue.common.errors import OutcomeOpenError, UnreachableError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.store.state import ERA_SIZE, State
+from tests.support.golden import check_wording
 
 URLS = ["http://a", "http://b", "http://c"]
 GOOD = Response(200, '"1-x"', b"{}")
@@ -73,9 +74,9 @@ class WriteTests(SynchronousTestCase):
         for outcome in outcomes:
             with pytest.raises(OutcomeOpenError) as raised:
                 run_plan(write(URLS), [REFUSED, outcome])
-            assert str(raised.value).startswith("whether it was written is not known: ")
+            check_wording(raised.value)
             assert "http://b" in str(raised.value)
-        with pytest.raises(OutcomeOpenError, match="whether the event was sent is not known: http://a: reset"):
+        with pytest.raises(OutcomeOpenError, match="whether the event was sent: http://a: reset"):
             run_plan(write(URLS, action="the event was sent"), [GONE])
 
     def test_a_rejection_is_final(self) -> None:
@@ -105,7 +106,7 @@ class ConditionalWriteTests(SynchronousTestCase):
     def test_finding_its_own_state_does_not_confirm_replication(self) -> None:
         """Raise OutcomeOpenError if other nodes must have it, unless a node says that they do."""
         plan = write(URLS, proposed_state(TAG, 7), confirmed=True)
-        with pytest.raises(OutcomeOpenError, match=r"it was written, but .*: reset; .*: 412") as raised:
+        with pytest.raises(OutcomeOpenError, match=r"was written, but .*: reset; .*: 412") as raised:
             run_plan(plan, [GONE, conflict(5, 7)])
         assert raised.value.document["written"]["value"] == 7
         answers = [GOOD, problem(504, written={}), problem(409, written={}, winner={})]
@@ -118,7 +119,7 @@ class ConditionalWriteTests(SynchronousTestCase):
         tag = State(Generation(ERA_SIZE + 4), 1).tag
         for confirmed in (False, True):
             plan = write(URLS[:2], proposed_state(tag, 7), confirmed=confirmed)
-            with pytest.raises(OutcomeOpenError, match="whether it was written is not known"):
+            with pytest.raises(OutcomeOpenError, match="unknown whether the value was written"):
                 run_plan(plan, [GONE, conflict(ERA_SIZE + 5, 7)])
 
     def test_finding_another_state_leaves_the_outcome_unknown(self) -> None:

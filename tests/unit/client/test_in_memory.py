@@ -103,7 +103,7 @@ class WatchTests(SynchronousTestCase):
         self.addCleanup(nobody.stop)
         assert nobody.value == 0
         warning = records.get_nowait()
-        assert (warning.levelname, "goes on with the default: http" in warning.getMessage()) == ("WARNING", True)
+        assert (warning.levelname, "with the default: http" in warning.getMessage()) == ("WARNING", True)
         sender = Sender(event(4, 1), None, event(5, 2))
         self.addCleanup(sender.pieces.put, None)
         with scripted_node(sender) as node:
@@ -111,7 +111,7 @@ class WatchTests(SynchronousTestCase):
             self.addCleanup(watched.stop)
             assert [each.generation for each in islice(watched, 2)] == [4, 5]
             assert records.empty()
-        assert "goes on with the last value" in records.get(timeout=PATIENCE_S).getMessage()
+        assert "with the last value" in records.get(timeout=PATIENCE_S).getMessage()
 
     def test_a_stream_without_a_state_is_not_a_recovery(self) -> None:
         """A node whose streams tell something else leaves the program with the default. That is said once."""
@@ -126,7 +126,7 @@ class WatchTests(SynchronousTestCase):
             watched = onevalue.Nodes([node.url]).watch(default=0)
             self.addCleanup(watched.stop)
             assert watched.value == 0
-            assert "the answer is no state" in records.get_nowait().getMessage()
+            assert "invalid response" in records.get_nowait().getMessage()
             for _ in range(3):
                 asked.get(timeout=PATIENCE_S)
             assert records.empty()
@@ -163,7 +163,7 @@ class WatchTests(SynchronousTestCase):
         assert (waiting.is_alive(), watched.value) == (False, 1)
         unused = onevalue.Nodes([free_url()]).watch()
         unused.stop()
-        with pytest.raises(onevalue.UnreachableError, match="no node has answered"):
+        with pytest.raises(onevalue.UnreachableError, match="no node has responded"):
             _ = unused.value
 
     def test_asyncio_waits_for_changes_too(self) -> None:

@@ -20,6 +20,7 @@ from onevalue.client.task_attempt import (
     TaskAttempt,
     Wait,
 )
+from tests.support.golden import check_wording
 
 RUN, OTHER, THIRD = "0" * 12, "1" * 12, "2" * 12
 
@@ -86,23 +87,20 @@ class TaskAttemptTests(SynchronousTestCase):
         played = Played(Fault("Connection refused"))
         assert (played.status, played.runs) == (FAILED, 0)
         assert played.now >= PATIENCE_S
-        assert played.said[-1] == "no answer for 60 s: Connection refused. Nothing was run here"
+        check_wording(played.said[-1])
 
     def test_the_others_wait_for_the_end(self) -> None:
         """They end with the same status, and do not look too often."""
         played = Played(*[task(heard=each) for each in range(100, 130)], task(status=3))
         assert (played.status, played.runs) == (3, 0)
-        assert played.said == [
-            "web-2 runs migrate; this host waits for the end",
-            "migrate has failed with status 3 on web-2. To run it once more: onevalue once --again migrate COMMAND",
-        ]
+        check_wording("\n".join(played.said))
 
     def test_a_dead_host_is_reported_and_the_task_is_not_rerun(self) -> None:
         """Somebody must look there first."""
         played = Played(task())
         assert (played.status, played.runs) == (FAILED, 0)
         assert SILENCE_MAX_S <= played.now < SILENCE_MAX_S + 10
-        assert "web-2 had begun to run migrate, and has not been heard of for 30 s" in played.said[-1]
+        check_wording(played.said[-1])
         assert "run" not in played.asked[-1] or not played.asked[-1]["run"], "a majority has the last word"
 
     def test_time_without_a_quorum_does_not_count(self) -> None:

@@ -39,5 +39,5 @@ class CertificateTests(SynchronousTestCase):
         """Python would trust all authorities of the system."""
         for content in (b"", b"no certificate", b"-----BEGIN PRIVATE KEY-----\n-----END PRIVATE KEY-----\n"):
             self.path.write_bytes(content)
-            with pytest.raises(ssl.SSLError, match="holds no certificate"):
+            with pytest.raises(ssl.SSLError, match="no certificate"):
                 trusted_in(str(self.path))

@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.document.flag_documents import WARNINGS_MAX, flag_warnings
 from onevalue.document.flag_rules import SHOWN_LENGTH_MAX
 from onevalue.document.values import Value
+from tests.support.golden import check_wording
 
 ON: dict[str, Any] = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
 PRO: Any = {"==": [{"var": "plan"}, "pro"]}
@@ -37,9 +38,8 @@ class FlagTests(SynchronousTestCase):
         wrongs: list[Value] = [{}, None, ["on", "off"], True]
         for wrong in wrongs:
             assert faults(variants=wrong) == 'variants must be an object such as {"on": true, "off": false}'
-        mixed = "variants must have one type, and on is a boolean, but off is a text"
-        assert faults(variants={"on": True, "off": "false"}) == mixed
-        assert faults(variants={"on": 1, "off": False}).endswith("on is a number, but off is a boolean")
+        check_wording(faults(variants={"on": True, "off": "false"}))
+        check_wording(faults(variants={"on": 1, "off": False}))
         assert faults(variants={"on": True, "off": None}) == "variant off must not be null"
         rights: list[Value] = [{"on": 1, "off": 0.5}, {"on": {}, "off": []}, {"on": "", "off": "x"}]
         for right in rights:
@@ -61,10 +61,9 @@ class FlagTests(SynchronousTestCase):
             ("variants", "variant"),
         ]:
             flag = {wrong if each == name else each: value for each, value in ON.items()}
-            assert flag_warnings({"flags": {"sale": flag}}) == [
-                f"programs cannot use flag sale: it has no {name}, but {wrong}"
-            ]
-        assert faults(targetting={"if": []}) == "it has no targeting, but targetting"
+            [warning] = flag_warnings({"flags": {"sale": flag}})
+            check_wording(warning)
+        check_wording(faults(targetting={"if": []}))
         others: list[dict[str, Value]] = [{"description": "x", "owner": {}}, {"variant": "on"}, {"target": "web"}]
         for right in others:
             assert faults(**right) == ""
@@ -72,10 +71,10 @@ class FlagTests(SynchronousTestCase):
     def test_metadata(self) -> None:
         """It has texts, numbers and booleans, in a flag and for all flags."""
         assert faults(metadata={"team": "shop", "since": 7, "beta": True}) == ""
-        assert faults(metadata={"team": []}) == "metadata.team must be a text, a number or a boolean"
+        check_wording(faults(metadata={"team": []}))
         assert faults(metadata=[1]) == "metadata must be an object"
         [said] = flag_warnings({"flags": {"sale": ON}, "metadata": {"team": None}})
-        assert said.endswith("metadata.team must be a text, a number or a boolean")
+        check_wording(said)
 
 
 class RuleTests(SynchronousTestCase):
@@ -83,9 +82,9 @@ class RuleTests(SynchronousTestCase):
 
     def test_weights(self) -> None:
         """They are whole numbers, or rules that compute them."""
-        for weight, shown in [("10", '"10"'), (2.5, "2.5"), (-1, "-1"), (True, "true"), (None, "null")]:
+        for weight in ["10", 2.5, -1, True, None]:
             said = of_rule({"fractional": [["on", weight], ["off", 90]]})
-            assert said == f"the weight {shown} must be a whole number from 0 on, such as 10"
+            check_wording(said)
         for right in (10, 10.0, 0, PRO):
             assert of_rule({"fractional": [["on", right], ["off", 90]]}) == ""
         assert of_rule({"fractional": [["on", 0]]}) == "the weights in fractional add up to 0"
@@ -93,33 +92,33 @@ class RuleTests(SynchronousTestCase):
 
     def test_a_single_percentage_bucket(self) -> None:
         """All users would get it. As flagd has it, 1, 100 or no weight means just that."""
-        assert of_rule({"fractional": [{"var": "email"}, ["on", 10]]}).endswith('for the others, such as ["off", 90]')
+        check_wording(of_rule({"fractional": [{"var": "email"}, ["on", 10]]}))
         for right in ([["on", 1]], [["on", 100]], [["on"]]):
             assert of_rule({"fractional": right}) == ""
 
     def test_invalid_buckets(self) -> None:
         """They are lists. A fixed text in front of them would give all users the same."""
-        assert "shares such as" in of_rule({"fractional": [{"var": "email"}, {"on": 10}]})
-        assert 'by "email", the same for all users' in of_rule({"fractional": ["email", ["on", 10], ["off", 90]]})
+        check_wording(of_rule({"fractional": [{"var": "email"}, {"on": 10}]}))
+        check_wording(of_rule({"fractional": ["email", ["on", 10], ["off", 90]]}))
         assert of_rule({"fractional": [{"var": "email"}, ["on", 10], ["off", 90]]}) == ""
 
     def test_an_operator_that_does_not_exist(self) -> None:
         """Name the one that is meant, wherever it stands."""
-        assert of_rule({"fif": [PRO, "on", "off"]}) == "there is no operator fif. Is it if?"
-        assert of_rule({"if": [{"and": [PRO, {"equals": [1, 2]}]}, "on"]}).startswith("there is no operator equals")
-        assert of_rule({"if": [PRO, "on"], "else": "off"}) == "a rule has one operator, and here are if and else"
+        check_wording(of_rule({"fif": [PRO, "on", "off"]}))
+        check_wording(of_rule({"if": [{"and": [PRO, {"equals": [1, 2]}]}, "on"]}))
+        check_wording(of_rule({"if": [PRO, "on"], "else": "off"}))
 
     def test_arguments_that_an_operator_cannot_use(self) -> None:
         """It would give null for all users."""
         version = {"var": "version"}
-        for rule, said in [
-            ({"==": [{"var": "plan"}]}, "== takes a list of 2, not of 1"),
-            ({"starts_with": [{"var": "email"}, 5]}, "starts_with compares texts, and 5 is none"),
-            ({"sem_ver": [version, "=>", "1.2.0"]}, 'sem_ver compares by = != < <= > >= ~ ^, not by "=>"'),
-            ({"sem_ver": [version, ">=", "1.x"]}, '"1.x" is no version such as 1.2.3'),
-            ({"==": [{"var": "$flagd.time"}, 1]}, "there is no $flagd.time, only $flagd.timestamp and $flagd.flagKey"),
+        for rule in [
+            {"==": [{"var": "plan"}]},
+            {"starts_with": [{"var": "email"}, 5]},
+            {"sem_ver": [version, "=>", "1.2.0"]},
+            {"sem_ver": [version, ">=", "1.x"]},
+            {"==": [{"var": "$flagd.time"}, 1]},
         ]:
-            assert of_rule({"if": [rule, "on", "off"]}) == said
+            check_wording(of_rule({"if": [rule, "on", "off"]}))
         assert of_rule({"if": [{"sem_ver": [version, "^", "v1.2"]}, "on", "off"]}) == ""
 
     def test_a_result_that_is_not_a_variant(self) -> None:
@@ -136,7 +135,7 @@ class RuleTests(SynchronousTestCase):
             ({"if": [PRO, True, "off"]}, "true"),
             ({"if": [PRO, 1, "off"]}, "1"),
         ]:
-            assert of_rule(rule) == f"gives {result}, but the variants are on, off"
+            assert of_rule(rule) == f"returns {result}, but the variants are on, off"
         for right in ({"if": [PRO, "on", None]}, {"if": [PRO, "on"]}, {"var": "variant"}, {}):
             assert of_rule(right) == ""
         assert faults(variants={"true": 1, "false": 2}, defaultVariant="true", targeting=PRO) == ""
@@ -146,9 +145,7 @@ class RuleTests(SynchronousTestCase):
         flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
         document: dict[str, Value] = {"flags": {"a": flag, "b": flag}, "$evaluators": {"pro": PRO, "unused": {"x": 1}}}
         assert flag_warnings(document) == []
-        assert [each.partition(": ")[2] for each in flag_warnings({**document, "$evaluators": {}})] == [
-            "targeting: there is no rule pro in $evaluators"
-        ] * 2
+        check_wording([each.partition(": ")[2] for each in flag_warnings({**document, "$evaluators": {}})])
         assert "operator is" in flag_warnings({**document, "$evaluators": {"pro": {"is": 1}}})[1]
         assert flag_warnings({**document, "$evaluators": 1}) == [
             "programs cannot use any flag: `$evaluators` must be an object"
@@ -164,7 +161,7 @@ class DocumentTests(SynchronousTestCase):
         values: list[Value] = [sale, {"flags": {}, "sale": ON}, {"Flags": sale}, {"flags": {"flags": sale}}]
         for value in values:
             [said] = flag_warnings(value)
-            assert said == 'programs cannot use flag sale: flags must stand in `flags`, as in {"flags": {"sale": ...}}'
+            check_wording(said)
         assert "it has no name" in flag_warnings(ON)[0]
 
     def test_a_list_of_flags(self) -> None:
@@ -199,6 +196,6 @@ class DocumentTests(SynchronousTestCase):
         """Name the first mistakes, and say that there are more. Cut long names, and show no control characters."""
         flags: dict[str, Value] = {f"\x1b{number:03}{'x' * 1000}": {**ON, "state": "on"} for number in range(200)}
         found = flag_warnings({"flags": flags})
-        assert (len(found), found[-1]) == (WARNINGS_MAX + 1, "there are more mistakes in the flags")
+        assert (len(found), found[-1]) == (WARNINGS_MAX + 1, "the flags have further errors")
         assert max(map(len, found)) < SHOWN_LENGTH_MAX + 80
         assert all(each.isprintable() for each in found)

@@ -43,7 +43,7 @@ class PathTests(SynchronousTestCase):
     def test_an_invalid_path_is_rejected(self) -> None:
         """Say how to write a path."""
         for text in ("", "flags", "..", ".a.", ".a..b", ".a b", '."a', ".a=1", ".a[0]", '."\\x"'):
-            with pytest.raises(PathError, match="is no path"):
+            with pytest.raises(PathError, match="invalid path"):
                 path_of(text)
 
     def test_an_assignment_is_a_path_and_a_rest(self) -> None:
@@ -56,7 +56,7 @@ class PathTests(SynchronousTestCase):
         for text, path in {"": (), "/": ("",), "/a/0": ("a", "0"), "/a~1b/m~0n/~01": ("a/b", "m~n", "~1")}.items():
             assert path_of_pointer(text) == path
         for text in ("a", "/~", "/~2"):
-            with pytest.raises(PathError, match="is no JSON pointer"):
+            with pytest.raises(PathError, match="invalid JSON pointer"):
                 path_of_pointer(text)
 
     def test_a_path_reaches_fields_and_list_elements(self) -> None:
@@ -140,7 +140,7 @@ class MergeTests(SynchronousTestCase):
             ({}, {"a": [1]}, {"a": [2]}, ".a"),
         ]
         for base, ours, theirs, where in conflicts:
-            with pytest.raises(MergeConflictError, match="both changed") as caught:
+            with pytest.raises(MergeConflictError, match="both sides changed") as caught:
                 merged(base, ours, theirs)
             assert path_text(caught.value.path) == where
         assert merged({"a": 1}, {"a": 2, "b": 1}, {"a": 2, "c": 1}) == {"a": 2, "b": 1, "c": 1}

@@ -19,6 +19,7 @@ from onevalue.document.values import (
     parse_json,
     parse_value,
 )
+from tests.support.golden import check_wording
 from tests.support.strategies import LAW, values
 
 
@@ -50,26 +51,14 @@ class ReadingTests(SynchronousTestCase):
 
     def test_ambiguous_json_is_rejected(self) -> None:
         """Say why the text is refused."""
-        for text, why in [
-            (b"", "there is nothing"),
-            (b"1\n2", "a second value"),
-            (b"\xff", "no UTF-8 at byte 0"),
-            (b'"\xed\xa0\x80"', "no UTF-8"),
-            (b'"\\ud800"', "half a surrogate pair"),
-            (b'{"\\udc00": 1}', "half a surrogate pair"),
-            (b'{"a": 1, "b": 2, "a": 1}', 'an object has "a" twice'),
-            (b'{"a": 1, "\\u0061": 1}', 'an object has "a" twice'),
-            (b"NaN", "NaN"),
-            (b"[-Infinity]", "-Infinity"),
-            (b"1e999", "too large"),
-            (b"-1e999", "too large"),
-            (str(VALUE_MAX + 1).encode(), "write it as a text"),
-            (str(VALUE_MIN - 1).encode(), "write it as a text"),
-            (b"1" * 5000, "write it as a text"),
-            (b'"\t"', "control character"),
+        for text in [
+            *(b"", b"1\n2", b"\xff", b'"\xed\xa0\x80"', b'"\\ud800"', b'{"\\udc00": 1}', b'"\t"'),
+            *(b'{"a": 1, "b": 2, "a": 1}', b'{"a": 1, "\\u0061": 1}', b"NaN", b"[-Infinity]", b"1e999", b"-1e999"),
+            *(str(VALUE_MAX + 1).encode(), str(VALUE_MIN - 1).encode(), b"1" * 5000),
         ]:
-            with pytest.raises(RemoteProtocolError, match=why):
+            with pytest.raises(RemoteProtocolError) as raised:
                 parse_json(text)
+            check_wording(raised.value)
         for fine in [str(VALUE_MAX), str(VALUE_MIN), "1e308", "-0", '"\\ud83d\\ude00"']:
             parse_json(fine.encode())
 
@@ -77,9 +66,9 @@ class ReadingTests(SynchronousTestCase):
         """Read up to the bound; brackets in texts, and arrays side by side, do not count."""
         assert json.dumps(parse_json(nested(VALUE_DEPTH_MAX))).count("[") == VALUE_DEPTH_MAX
         for depth in (VALUE_DEPTH_MAX + 1, 900, 5000, 100_000):
-            with pytest.raises(RemoteProtocolError, match="64 deep"):
+            with pytest.raises(RemoteProtocolError, match="64 levels"):
                 parse_json(nested(depth))
-        with pytest.raises(RemoteProtocolError, match="64 deep"):
+        with pytest.raises(RemoteProtocolError, match="64 levels"):
             parse_json(b'{"a":' * 65 + b"1" + b"}" * 65)
         parse_json(b'"' + b"[{" * 1000 + b'"')
         parse_json(b"[" + b",".join([b"[{}]"] * 1000) + b"]")
@@ -112,7 +101,7 @@ class ReadingTests(SynchronousTestCase):
     def test_unbalanced_brackets_are_too_deep_or_invalid(self) -> None:
         """Refuse them wherever they are, without another error."""
         for text in (b"[" * 9, b"]" * 9, b"[]" * 9 + b"[", b"]" * 99 + b"[" * 99, b"[" * 100_000, b"[[]" * 1000):
-            with pytest.raises(RemoteProtocolError, match=r"not JSON|more than 5 deep"):
+            with pytest.raises(RemoteProtocolError, match=r"not JSON|more than 5 levels"):
                 parse_json(text, 5)
 
 
@@ -125,5 +114,5 @@ class SizeTests(SynchronousTestCase):
         assert parse_value(b'"%b"' % (b"\\u00e9" * 100), 202) == "é" * 100
         assert parse_value(b"[\n%b1\r\n]" % (b"\t " * 1000), 3) == [1]
         for text, size in [(b'"abcd"', 5), (b"1e15", 4), (b'"\\u00e9"', 3), (b"1" * 10_000_000, 100)]:
-            with pytest.raises(TooLargeError, match=f"at most {size} bytes"):
+            with pytest.raises(TooLargeError, match=f"limit of {size} bytes"):
                 parse_value(text, size)

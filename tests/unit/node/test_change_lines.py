@@ -11,6 +11,7 @@ from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from tests.support.golden import check_wording
 
 
 class ChangeLinesTests(SynchronousTestCase):
@@ -41,9 +42,9 @@ class ChangeLinesTests(SynchronousTestCase):
     def test_a_line_says_who_changed_what_and_why(self) -> None:
         """Leave out what is not known."""
         assert self.learn(0, "ann", "INC-412") == "ann on n1 set the value to 0 (was 42), generation 1: INC-412"
-        assert self.learn(1) == "somebody on n1 set the value to 1 (was 0), generation 2"
-        assert self.learn(2, origin="") == "somebody set the value to 2 (was 1), generation 3"
-        merge = "somebody on n1 set the value to 3 (was 2) before this node joined, generation 4"
+        assert self.learn(1) == "someone on n1 set the value to 1 (was 0), generation 2"
+        assert self.learn(2, origin="") == "someone set the value to 2 (was 1), generation 3"
+        merge = "someone on n1 set the value to 3 (was 2) before this node joined, generation 4"
         assert self.learn(3, source=Source.JOIN) == merge
 
     def test_a_changed_ttl_is_logged(self) -> None:
@@ -68,15 +69,15 @@ class ChangeLinesTests(SynchronousTestCase):
         """Nobody wants to read `$rollout` in a log."""
         old: Value = {"release": "v1.2"}
         self.learn(old)
-        assert self.learn(staged(old, Stage(("n1",), {}))) == "somebody on n1: rollout on 1 host, generation 2"
-        assert self.learn(old) == "somebody on n1: rollout taken back, generation 3"
+        assert self.learn(staged(old, Stage(("n1",), {}))) == "someone on n1: rollout on 1 host, generation 2"
+        assert self.learn(old) == "someone on n1: rollout taken back, generation 3"
 
     def test_a_write_that_ends_a_rollout_is_logged(self) -> None:
         """A kill switch, for example: its line says what it did."""
         old: dict[str, Value] = {"release": "v1", "checkout": True}
         self.learn(old)
         self.learn(staged(old, Stage(("n2",), {**old, "release": "v2"})))
-        told = "somebody on n1 set .checkout to false (was true); rollout taken back, generation 3"
+        told = "someone on n1 set .checkout to false (was true); rollout taken back, generation 3"
         assert self.learn({**old, "checkout": False}) == told
 
     def test_a_conflict_is_logged_with_its_restore_command(self) -> None:
@@ -90,8 +91,9 @@ class ChangeLinesTests(SynchronousTestCase):
         self.lines.clear()
         self.store.merge(write("n2", {"a": 2, "c": 3}, 6.0), Source.ANTI_ENTROPY)
         assert self.lines[0] == "n2's on n2 set .a to 2 (was 1) and 1 more, generation 2"
-        lost = "two people changed .a at the same time: 1 by n1's on n1 is lost, 2 by n2's on n2 stands."
-        assert self.lines[1:] == [f"{lost} To bring it back: onevalue set .a=1"]
+        [conflict] = self.lines[1:]
+        assert conflict.endswith("onevalue set .a=1")
+        check_wording(conflict)
 
     def test_merging_two_clusters_is_logged(self) -> None:
         """One value stands whole, and the history has the other."""

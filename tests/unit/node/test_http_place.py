@@ -78,7 +78,7 @@ class InheritedTests(SynchronousTestCase):
         for each in (datagrams, deaf):
             self.addCleanup(each.close)
         for found, domain, words in [
-            (inet, socket.AF_INET6, "write domain=INET$"),
+            (inet, socket.AF_INET6, "use domain=INET$"),
             (datagrams, socket.AF_INET, "ListenStream="),
             (deaf, socket.AF_INET, "Accept=no"),
         ]:
@@ -95,21 +95,21 @@ class InheritedTests(SynchronousTestCase):
     def test_a_missing_socket_is_a_one_line_error(self) -> None:
         """By its name, its number, or when it was closed since."""
         for text, words in [
-            ("systemd:domain=INET:name=http", "did not open for this process.*FileDescriptorName=http$"),
-            ("systemd:domain=INET:index=0", "did not open for this process"),
+            ("systemd:domain=INET:name=http", "did not pass to this process.*FileDescriptorName=http$"),
+            ("systemd:domain=INET:index=0", "did not pass to this process"),
             ("systemd:domain=INET", "exactly one of descriptor index or name"),
         ]:
             with pytest.raises(ValueError, match=words):
                 read_http(text)
-        with pytest.raises(ValueError, match="did not open"):
+        with pytest.raises(ValueError, match="did not pass"):
             inherited(TEXT, AdoptedStreamServerEndpoint(None, 999, socket.AF_INET))
 
     def test_an_ambiguous_name_is_rejected(self) -> None:
         """Refuse it: only one socket would be served, and clients of the others would get no answer."""
         for text, names, words in [
-            (TEXT, "http:gossip:http", "could be 2 sockets"),
-            (TEXT, "http:gossip", "did not open"),
-            ("systemd:domain=INET:index=0", "http:http", "did not open"),
+            (TEXT, "http:gossip:http", "2 sockets"),
+            (TEXT, "http:gossip", "did not pass"),
+            ("systemd:domain=INET:index=0", "http:http", "did not pass"),
         ]:
             self.patch(os, "environ", {"LISTEN_FDNAMES": names})
             with pytest.raises(ValueError, match=words):

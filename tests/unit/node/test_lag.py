@@ -6,6 +6,7 @@ from twisted.logger import LogEvent, formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.node.lag import BUCKETS_S, LINE_PAUSE_S, PEAK_AGE_MAX_S, PROBE_INTERVAL_S, STALL_MIN_S, LagProbe
+from tests.support.golden import check_wording
 
 
 class LateClock(Clock):
@@ -68,12 +69,12 @@ class LagTests(SynchronousTestCase):
     def test_stalls_are_logged_at_a_limited_rate(self) -> None:
         """One line for the first, and then one that counts those between."""
         self.clock.late(STALL_MIN_S + 0.1)
-        assert self.lines == ["this node stood still for 0.35 s"]
+        check_wording("\n".join(self.lines))
         for _ in range(int(LINE_PAUSE_S / (STALL_MIN_S + 0.1 + PROBE_INTERVAL_S))):
             self.clock.late(STALL_MIN_S + 0.1)
         assert len(self.lines) == 1
         self.clock.late(4.0)
-        assert self.lines[1:] == ["this node stood still for 4.00 s; 11 times since the last such line"]
+        check_wording("\n".join(self.lines[1:]))
 
     def test_a_short_stall_does_not_hide_a_long_one(self) -> None:
         """A node that starts on a busy host often stalls briefly."""

@@ -88,7 +88,7 @@ class NodeTests(SynchronousTestCase):
 
     def test_a_listen_error_has_advice(self) -> None:
         """A port that is taken, an address of another host, a port that is root's."""
-        for number, words in [(98, "ss -lntup"), (99, "does not have this address"), (13, "wants root")]:
+        for number, words in [(98, "ss -lntup"), (99, "does not have this address"), (13, "needs root")]:
             fault = CannotListenError("10.0.0.1", 80, OSError(number, os.strerror(number)))
             with pytest.raises(SystemExit, match=re.escape(words)):
                 node_of(self.clock, [Part("a", self.notes, fault)], []).startService()

@@ -174,7 +174,7 @@ class HttpAccessTests(SynchronousTestCase):
             option = f"--{name.replace('_', '-')}={self.tokens}"
             assert getattr(parse(option), name) is None
             self.tokens.write_text("")
-            with pytest.raises(usage.UsageError, match="holds no"):
+            with pytest.raises(usage.UsageError, match="contains no"):
                 parse(option)
 
     def test_the_configuration_never_prints_a_token(self) -> None:
@@ -188,8 +188,8 @@ class HttpAccessTests(SynchronousTestCase):
             (one.certificate, self.folder / "none", f"{self.folder}/none: No such file"),
             (self.folder / "none", one.key, f"{self.folder}/none: No such file"),
             (one.certificate, self.folder, f"{self.folder}: Is a directory"),
-            (one.key, one.key, "no certificate (certKey=) or no key (privateKey=) that can be used"),
-            (one.certificate, one.certificate, "no certificate (certKey=) or no key (privateKey=) that can be used"),
+            (one.key, one.key, "certificate (certKey=) or key (privateKey=)"),
+            (one.certificate, one.certificate, "certificate (certKey=) or key (privateKey=)"),
             (one.certificate, other.key, "keys do not match"),
         ]:
             with pytest.raises(usage.UsageError) as caught:

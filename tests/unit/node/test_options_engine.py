@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.secret_files import auth_file
 from onevalue.node.config import OPTIONS
+from tests.support.golden import check_wording
 from tests.unit.node.test_options import parse
 
 
@@ -59,7 +60,7 @@ class EngineOptionTests(SynchronousTestCase):
 
     def test_an_unknown_engine_is_refused(self) -> None:
         """With those that there are."""
-        assert "--engine: 'raft' is none of gossip, agent" in refusal("--engine", "raft")
+        check_wording(refusal("--engine", "raft"))
 
     def test_a_wrong_address_is_refused(self) -> None:
         """And named."""
@@ -71,12 +72,14 @@ class EngineOptionTests(SynchronousTestCase):
         assert len(useless) == 14
         for option in useless:
             value = {"tag": ["a=b"], "setting": ["probe_interval_s=2"], "forget-voters": []}.get(option, ["10.0.0.1"])
-            assert f"--{option}: not with --engine agent" in refusal("--engine", "agent", f"--{option}", *value)
+            assert f"--{option}: cannot be used with --engine agent" in refusal(
+                "--engine", "agent", f"--{option}", *value
+            )
         for words in (["--voters", "a,b,c"], ["--forget-voters"]):
-            assert "a strict cluster needs the embedded engine" in refusal("--engine", "agent", *words)
+            assert "strict cluster" in refusal("--engine", "agent", *words)
         assert "(from CLUSTER_ADDR)" in refusal("--engine", "agent", CLUSTER_ADDR="10.0.0.1")
         for option in ("agent", "agent-auth-file"):
-            assert f"--{option}: only with --engine agent" in refusal(f"--{option}", "x")
+            assert f"--{option}: requires --engine agent" in refusal(f"--{option}", "x")
 
     def test_http_listens_on_loopback_by_default(self) -> None:
         """Where the agent is says nothing of who should reach this node."""

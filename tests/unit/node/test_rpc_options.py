@@ -30,7 +30,7 @@ class RpcOptionsTests(SynchronousTestCase):
     def test_without_the_option_there_is_no_rpc(self) -> None:
         """Refuse a key without --rpc."""
         assert parse().rpc is None
-        with pytest.raises(UsageError, match=r"^--rpc-auth-file: only with --rpc"):
+        with pytest.raises(UsageError, match=r"^--rpc-auth-file: requires --rpc"):
             parse("--rpc-auth-file", self.file("key"))
 
     def test_host_and_port(self) -> None:
@@ -64,7 +64,7 @@ class RpcOptionsTests(SynchronousTestCase):
             ("\nsecret", 0o600, "no key in its first line"),
             ("  \n", 0o600, "no key in its first line"),
             ("", 0o600, "no key in its first line"),
-            ("secret" * AUTH_KEY_SIZE_MAX, 0o600, f"more than {AUTH_KEY_SIZE_MAX} bytes"),
+            ("secret" * AUTH_KEY_SIZE_MAX, 0o600, f"larger than {AUTH_KEY_SIZE_MAX} bytes"),
         ]:
             with pytest.raises(UsageError, match=why) as caught:
                 parse("--rpc=127.0.0.1", "--rpc-auth-file", self.file(text, mode))

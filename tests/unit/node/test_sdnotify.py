@@ -17,9 +17,9 @@ from onevalue.common.members import Status
 from onevalue.common.types import Generation
 from onevalue.node.reloading import Reloader
 from onevalue.node.systemd import (
-    READY_LOOK_S,
+    READY_INTERVAL_S,
     READY_TIME_MAX_S,
-    STATUS_LOOK_S,
+    STATUS_INTERVAL_S,
     NotifySocket,
     SystemdNotifier,
     take_notify_socket,
@@ -66,22 +66,22 @@ class NotifySocketTests(SynchronousTestCase):
         """A path, and a name of the abstract kind; all assignments are one datagram."""
         for address in (str(self.folder / "notify"), f"@onevalue-test-{os.getpid()}"):
             systemd = self.listen(address)
-            assert NotifySocket(address).tell("READY=1", "STATUS=Grüße")
+            assert NotifySocket(address).send("READY=1", "STATUS=Grüße")
             assert systemd.received() == ["READY=1,STATUS=Grüße"]
 
     def test_a_missing_listener_is_not_an_error(self) -> None:
         """Nor is an address that cannot be, nor text that is none."""
         for address in (str(self.folder / "nobody"), "/" + "x" * 200, "@\0" + "y" * 200, "/a\0b"):
-            assert not NotifySocket(address).tell("READY=1")
+            assert not NotifySocket(address).send("READY=1")
         systemd = self.listen(str(self.folder / "notify"))
-        assert NotifySocket(str(self.folder / "notify")).tell("STATUS=\udcff")
+        assert NotifySocket(str(self.folder / "notify")).send("STATUS=\udcff")
         assert systemd.received() == ["STATUS=?"]
 
     def test_a_full_queue_does_not_block(self) -> None:
         """The manager reads nothing: what does not fit is not sent, and the sender says so."""
         address = str(self.folder / "notify")
         self.listen(address)
-        told = [NotifySocket(address).tell("STATUS=" + "x" * 1000) for _ in range(3000)]
+        told = [NotifySocket(address).send("STATUS=" + "x" * 1000) for _ in range(3000)]
         assert told[0]
         assert not told[-1]
 
@@ -142,7 +142,7 @@ class NotifierTests(SynchronousTestCase):
         manager = NotifySocket(str(self.folder / "notify"), watchdog_s)
         notices = SystemdNotifier(self.clock, manager, parts, monotonic=lambda: 12.5)
         notices.startService()
-        self.clock.advance(READY_LOOK_S)
+        self.clock.advance(READY_INTERVAL_S)
         return notices
 
     def learn(self) -> None:
@@ -164,7 +164,7 @@ class NotifierTests(SynchronousTestCase):
         self.clock.advance(1.0)
         assert self.systemd.received() == []
         self.node.replicator.addresses_tried(1.0, nobody_else=True)
-        self.clock.advance(READY_LOOK_S)
+        self.clock.advance(READY_INTERVAL_S)
         [line] = self.systemd.received()
         assert line.startswith("READY=1,STATUS=ready;")
 
@@ -172,9 +172,9 @@ class NotifierTests(SynchronousTestCase):
         """It is called ready in the end, and its status says what is amiss."""
         self.learn()
         self.make()
-        self.clock.pump([READY_LOOK_S] * int((READY_TIME_MAX_S - 1) / READY_LOOK_S))
+        self.clock.pump([READY_INTERVAL_S] * int((READY_TIME_MAX_S - 1) / READY_INTERVAL_S))
         assert not any("READY=1" in line for line in self.systemd.received())
-        self.clock.pump([READY_LOOK_S] * 20)
+        self.clock.pump([READY_INTERVAL_S] * 20)
         [line] = self.systemd.received()
         assert line.startswith("READY=1,STATUS=not ready: this node is still learning")
 
@@ -182,13 +182,13 @@ class NotifierTests(SynchronousTestCase):
         """At most every two seconds, whatever there is to tell."""
         self.make()
         self.systemd.received()
-        self.clock.pump([STATUS_LOOK_S] * 10)
+        self.clock.pump([STATUS_INTERVAL_S] * 10)
         assert self.systemd.received() == []
         for generation in range(1, 50):
             self.node.store.merge(State(Generation(generation), "x" * 100 + "\n"), Source.NOTIFY)
         others = make_member("n2", http="http:8080"), make_member("n3", status=Status.FAILED, http="http:8080")
         self.membership.set_members(make_member("n1"), *others)
-        self.clock.advance(STATUS_LOOK_S)
+        self.clock.advance(STATUS_INTERVAL_S)
         value = '"' + "x" * 36 + "..."
         assert self.systemd.received() == [f"STATUS=ready; holds {value} at generation 49; 2 of 3 hosts up; n3 is down"]
 
@@ -199,12 +199,12 @@ class NotifierTests(SynchronousTestCase):
         self.node.journal.problem = "database or disk is full"
         self.membership.engine_trouble = "The Serf agent is away."
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
-        self.clock.advance(STATUS_LOOK_S)
+        self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
         disk = "the disk of n1 takes no writes: database or disk is full"
         assert line.endswith(f"1 of 1 hosts up; The Serf agent is away; {disk}")
         self.membership.engine_trouble = None
-        self.clock.advance(STATUS_LOOK_S)
+        self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
         assert "; No other member answers: this node is cut off, or all the others are down; the disk" in line
 
@@ -257,10 +257,10 @@ class NotifierTests(SynchronousTestCase):
         notices = self.make(watchdog_s=30.0)
         self.systemd.received()
         notices.stopping()
-        assert self.systemd.received() == ["STOPPING=1,STATUS=stopping: this node leaves its cluster"]
+        assert self.systemd.received() == ["STOPPING=1,STATUS=stopping: leaving the cluster"]
         self.membership.set_members(make_member("n1"), make_member("n2"))
         with notices.reloading():
-            self.clock.advance(STATUS_LOOK_S)
+            self.clock.advance(STATUS_INTERVAL_S)
         assert self.systemd.received() == []
         notices.stopService()
         notices.stopService()
@@ -271,11 +271,11 @@ class NotifierTests(SynchronousTestCase):
         self.systemd.socket.close()
         (self.folder / "notify").unlink()
         self.make()
-        self.clock.pump([READY_LOOK_S] * 10)
+        self.clock.pump([READY_INTERVAL_S] * 10)
         assert len(self.lines) == 1
         self.systemd = Systemd(str(self.folder / "notify"))
         self.addCleanup(self.systemd.socket.close)
-        self.clock.advance(READY_LOOK_S)
+        self.clock.advance(READY_INTERVAL_S)
         assert [line.partition(",")[0] for line in self.systemd.received()] == ["READY=1"]
 
     def test_it_continues_after_an_error(self) -> None:
@@ -283,8 +283,8 @@ class NotifierTests(SynchronousTestCase):
         self.make()
         self.systemd.received()
         with patch.object(Writer, "not_ready", property(lambda _: 1 / 0)):
-            self.clock.advance(STATUS_LOOK_S)
+            self.clock.advance(STATUS_INTERVAL_S)
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1
         self.membership.set_members(make_member("n1"), make_member("n2", http="http:8080"))
-        self.clock.advance(STATUS_LOOK_S)
+        self.clock.advance(STATUS_INTERVAL_S)
         assert self.systemd.received() == ["STATUS=ready; holds 42 at generation 0; 2 of 2 hosts up"]

@@ -87,7 +87,11 @@ class ExposureTests(SynchronousTestCase):
         ring = Keyring([bytes(16)], random.randbytes)
         for config, envelope, words in [
             (CLOSED, Envelope(), []),
-            (opened, Envelope(), ["neither encrypted nor authenticated: whoever reaches it can join. `onevalue init`"]),
+            (
+                opened,
+                Envelope(),
+                ["neither encrypted nor authenticated: anyone who can reach it can join. `onevalue init`"],
+            ),
             (opened, Envelope(b"", ring, verify_incoming=False), ["--verify-incoming"]),
             (opened, Envelope(b"", ring, verify_outgoing=False), ["--verify-outgoing"]),
             (opened, Envelope(b"", ring), []),

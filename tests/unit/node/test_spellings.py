@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import http_at
 from onevalue.common.option_text import bare, in_units, items
+from tests.support.golden import check_wording
 from tests.unit.node.test_options import ADVERTISED, OWN, parse
 
 TAKEN: list[tuple[str, str, str, object]] = [
@@ -48,17 +49,17 @@ TAKEN: list[tuple[str, str, str, object]] = [
 ]
 
 REFUSED = [
-    ("join", "http://10.0.0.1:8080/", "is a URL: write 10.0.0.1"),
-    ("join", "10.0.0.256", "is no address"),
-    ("join", "10.0.0.1|10.0.0.2", "has a character that no host name has"),
-    ("join", "$SEEDS", "has $SEEDS, which no shell has replaced"),
-    ("value-file", "${HOME}/value", "has ${HOME}, which no shell has replaced"),
-    ("http", "http://127.0.0.1:8080", "is a URL, and names no place to listen: write 127.0.0.1:8080"),
-    ("initial", "False", "False is no JSON: write false"),
-    ("initial", "v1.2", 'v1.2 is no JSON: write "v1.2"'),
-    ("initial", "'{}'", "take out the ' before and after all of it"),
+    ("join", "http://10.0.0.1:8080/"),
+    ("join", "10.0.0.256"),
+    ("join", "10.0.0.1|10.0.0.2"),
+    ("join", "$SEEDS"),
+    ("value-file", "${HOME}/value"),
+    ("http", "http://127.0.0.1:8080"),
+    ("initial", "False"),
+    ("initial", "v1.2"),
+    ("initial", "'{}'"),
 ]
-"""What cannot be meant, and what the message says."""
+"""Invalid values."""
 
 
 class SpellingTests(SynchronousTestCase):
@@ -79,10 +80,10 @@ class SpellingTests(SynchronousTestCase):
             assert (getattr(config, field), config.odd) == (expected, ()), (option, text)
 
     def test_invalid_values_prevent_startup_with_advice(self) -> None:
-        for option, text, told in REFUSED:
+        for option, text in REFUSED:
             with pytest.raises(usage.UsageError) as raised:
                 parse(*ADVERTISED, f"--{option}={text}")
-            assert told in str(raised.value)
+            check_wording(raised.value)
 
     def test_identity_options_are_literal_and_get_a_warning(self) -> None:
         """A running cluster may count on it."""
@@ -98,7 +99,7 @@ class SpellingTests(SynchronousTestCase):
             config = parse(*ADVERTISED, f"--{option}={text}")
             assert getattr(config, field) == expected
             [warning] = config.odd
-            assert warning.startswith(f"--{option}: {text!r} counts as it is"), warning
+            assert warning.startswith(f"--{option}: {text!r} is taken literally"), warning
         usual = parse(*ADVERTISED, "--name=a b", "--tag=role=web, zone=a b", "--voters=n1, n2,n3", "--label=a'b")
         assert usual.odd == ()
 

@@ -140,7 +140,7 @@ class WholeNodeTests(WholeNodeTestCase):
         with capturedLogs() as events:
             build_node(config)
         [told] = [text for event in events if "environment" in (text := str(formatEvent(event)))]
-        assert told.endswith("which have no effect: ONEVALUE_JOIM, ONEVALUE_PORT")
+        assert told.endswith("variables: ONEVALUE_JOIM, ONEVALUE_PORT")
 
     def test_two_nodes_join_and_leave_over_ipv4(self) -> "Deferred[Any]":
         """And leave nothing behind."""

@@ -120,7 +120,7 @@ class SchemaTests(SynchronousTestCase):
     def test_a_fault_of_the_schema_is_named(self) -> None:
         for text, told in [
             (b"{", "is no JSON Schema: not JSON: "),
-            (b'{"type": "null", "type": "null"}', 'an object has "type" twice'),
+            (b'{"type": "null", "type": "null"}', 'duplicate key "type"'),
             (b"[]", "is no JSON Schema: it must be an object"),
             (b'{"properties": {"a": {"maximum": "x"}}}', r'\.properties\.a\.maximum must be of type number, not "x"'),
             (b" " * SCHEMA_SIZE_MAX + b"{}", f"has more than {SCHEMA_SIZE_MAX} bytes"),
@@ -131,13 +131,13 @@ class SchemaTests(SynchronousTestCase):
 
     def test_a_word_that_is_no_type_is_named_with_the_one_that_is_meant(self) -> None:
         for given, told in [
-            ("int", '"int" is no type: write "integer"'),
-            ("Integer", '"Integer" is no type: write "integer"'),
-            ("bool", '"bool" is no type: write "boolean"'),
-            (["strng", "null"], '"strng" is no type: write "string"'),
-            ("any", '"any" is no type: leave "type" out'),
-            ("percent", '"percent" is no type: write one of null, boolean, integer, number, string, array, object'),
-            (5, "a type is one of null, boolean, "),
+            ("int", '"int" is not a type: use "integer"'),
+            ("Integer", '"Integer" is not a type: use "integer"'),
+            ("bool", '"bool" is not a type: use "boolean"'),
+            (["strng", "null"], '"strng" is not a type: use "string"'),
+            ("any", '"any" is not a type: omit "type"'),
+            ("percent", '"percent" is not a type: use one of null, boolean, integer, number, string, array, object'),
+            (5, "a type must be one of null, boolean, "),
         ]:
             with pytest.raises(ValueError, match=re.escape(f"is no JSON Schema: .properties.a.type: {told}")):
                 schema({"properties": {"a": {"type": given}}})
@@ -153,14 +153,14 @@ class SchemaTests(SynchronousTestCase):
 
     def test_a_word_that_checks_nothing_is_named_with_the_one_that_is_meant(self) -> None:
         """Without it, the schema lets pass what its writer wants to refuse."""
-        idle = " checks nothing, as JSON Schema has no such word. "
+        idle = " is ignored, because it is not a JSON Schema keyword. "
         for document, told in [
-            ({"maxium": 3, "type": "integer"}, f".maxium{idle}Write maximum"),
-            ({"type": "object", "Properties": {}}, f".Properties{idle}Write properties"),
-            ({"properties": {"a": {"anyOf": [{"type": "null"}, {"max": 1}]}}}, f".properties.a.anyOf.1.max{idle}Write"),
-            ({"items": {"type": "null", "nullable": True}}, f'.items.nullable{idle}Write "type": ["string", "null"]'),
-            ({"type": "null", "owner": "x"}, f".owner{idle}If it is a note, call it x-owner"),
-            ({"checkout": True, "percent": 5}, "it has no word of JSON Schema, so it checks nothing. "),
+            ({"maxium": 3, "type": "integer"}, f".maxium{idle}Use maximum"),
+            ({"type": "object", "Properties": {}}, f".Properties{idle}Use properties"),
+            ({"properties": {"a": {"anyOf": [{"type": "null"}, {"max": 1}]}}}, f".properties.a.anyOf.1.max{idle}Use"),
+            ({"items": {"type": "null", "nullable": True}}, f'.items.nullable{idle}Use "type": ["string", "null"]'),
+            ({"type": "null", "owner": "x"}, f".owner{idle}If it is an annotation, name it x-owner"),
+            ({"checkout": True, "percent": 5}, "it has no JSON Schema keyword, so it validates nothing. "),
         ]:
             [warning] = schema(document).warnings
             assert warning.startswith(f"/etc/schema.json: {told}"), warning

@@ -16,7 +16,7 @@ from tests.unit.web.test_writes import Cluster
 MERGE = {"Content-Type": "application/merge-patch+json"}
 
 
-class PartsTestCase(SynchronousTestCase):
+class KeysTestCase(SynchronousTestCase):
     """A node whose value is an object."""
 
     def setUp(self) -> None:
@@ -38,7 +38,7 @@ class PartsTestCase(SynchronousTestCase):
         return state
 
 
-class PatchTests(PartsTestCase):
+class PatchTests(KeysTestCase):
     """PATCH /v1/value."""
 
     def test_a_patch_changes_only_what_it_names(self) -> None:
@@ -91,7 +91,7 @@ class PatchTests(PartsTestCase):
         assert self.value() == {"a": 1, "b": 2}
 
 
-class PointerTests(PartsTestCase):
+class PointerTests(KeysTestCase):
     """GET /v1/value.json?pointer=."""
 
     def test_a_part_is_read_alone(self) -> None:
@@ -118,7 +118,7 @@ class PointerTests(PartsTestCase):
             assert self.node.get(f"/v1/value.json?pointer={pointer}").status == 400
 
 
-class UndoTests(PartsTestCase):
+class UndoTests(KeysTestCase):
     """GET /v1/undo."""
 
     def undo(self, tag: str = "", status: int = 200) -> Any:
@@ -174,7 +174,7 @@ class UndoTests(PartsTestCase):
         assert "has not answered" in self.undo(status=503)["detail"]
 
 
-class CreditTests(PartsTestCase):
+class CreditTests(KeysTestCase):
     """Who wrote a value, and why."""
 
     def content(self, path: str) -> bytes:

@@ -163,9 +163,9 @@ class WriteTests(ProblemTestCase):
         bodies += [b"\xff", "٤٢".encode(), b'{"a":1,"a":2}', b'"\\ud800"', b"1e999"]
         for body in bodies:
             self.assert_problem(node.put(body), 400, "")
-        self.assert_problem(node.put(b'{"a":1,"a":2}'), 400, 'an object has "a" twice')
+        self.assert_problem(node.put(b'{"a":1,"a":2}'), 400, 'duplicate key "a"')
         said = node.put(b'{\n "a": 1,\n}')
-        self.assert_problem(said, 400, "not JSON: line 2: a comma too many before }")
+        self.assert_problem(said, 400, "not JSON: line 2: trailing comma before }")
         assert said.json["excerpt"] == '     "a": 1,\n           ^'
         assert node.store.current.generation == 0
 
@@ -175,7 +175,7 @@ class WriteTests(ProblemTestCase):
         for body in [b'"0123456789"', b" " * 12 + b'"\\u0030123456789"']:
             assert node.put(body).json["value"] == "0123456789"
         for body in [b'"01234567890"', b"[1e15,1e15]", b"[" + b"0," * 1000 + b"0]"]:
-            self.assert_problem(node.put(body), 413, "at most 12 bytes")
+            self.assert_problem(node.put(body), 413, "limit of 12 bytes")
         assert node.store.current.generation == 2
         assert node.get("/v1/status").json["value_size_max"] == 12
 
@@ -188,8 +188,8 @@ class WriteTests(ProblemTestCase):
         assert patch(body=b'{"checkout": false}').json["value"] == {**large, "checkout": False}
         assert node.put(b"5").status == 200
         body = json.dumps(large).encode()
-        self.assert_problem(node.put(body), 413, "at most 40 bytes")
-        self.assert_problem(patch(body=body), 413, "at most 40 bytes")
+        self.assert_problem(node.put(body), 413, "limit of 40 bytes")
+        self.assert_problem(patch(body=body), 413, "limit of 40 bytes")
         forced = node.request("PUT", "/v1/value?force=true", body, {"Content-Type": "application/json"})
         assert forced.json["value"] == large
 

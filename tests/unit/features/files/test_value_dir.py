@@ -295,10 +295,10 @@ class OptionTests(Folder):
         (self.folder / "link").symlink_to("value")
         folder, missing = f"--value-dir={self.path}", f"{self.folder}/missing"
         for path in (self.path / "mode", self.path / "..data", self.path / "..data" / "new"):
-            with pytest.raises(usage.UsageError, match=r"^--value-file: .*(belongs to --value-dir|is a folder)"):
+            with pytest.raises(usage.UsageError, match=r"^--value-file: .*(collides with --value-dir|is a directory)"):
                 parse(folder, f"--value-file={path}")
         for file in (missing, f"{self.folder}/../{self.folder.name}/missing"):
-            with pytest.raises(usage.UsageError, match=r"^--value-file: .*belongs to --value-dir"):
+            with pytest.raises(usage.UsageError, match=r"^--value-file: .*collides with --value-dir"):
                 parse(f"--value-dir={missing}", f"--value-file={file}")
         assert parse(folder, f"--value-file={self.path}/all").value_file == self.path / "all"
 
@@ -307,9 +307,9 @@ class OptionTests(Folder):
         assert parse(f"--value-dir={self.path}").value_dir == check_directory(str(self.path)) == self.path
         assert parse(f"--value-dir={self.folder}").value_dir == self.folder
         self.path.write_text("a file")
-        for path, words in ((self.path, "is no folder"), (self.folder / "no" / "dir", "Make it")):
+        for path, words in ((self.path, "is not a directory"), (self.folder / "no" / "dir", "Create it")):
             with pytest.raises(usage.UsageError, match=words):
                 parse(f"--value-dir={path}")
         for path in (self.folder, self.folder / "in"):
-            with pytest.raises(usage.UsageError, match="data folder"):
+            with pytest.raises(usage.UsageError, match="data directory"):
                 parse(f"--data-dir={self.folder}", f"--value-dir={path}")

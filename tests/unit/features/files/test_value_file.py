@@ -167,12 +167,12 @@ class PathTests(Folder):
         (self.folder / "nowhere").symlink_to("no/value")
         (self.folder / "round").symlink_to("round")
         for path, words in [
-            (self.folder, "is a folder"),
-            (self.folder / "no" / "value", "Make it"),
-            (self.folder / "fifo" / "value", "is no folder"),
-            (self.folder / "fifo", "is no regular file"),
-            (Path("/dev/null"), "is no regular file"),
-            (self.folder / "nowhere", "is no folder. Make it"),
+            (self.folder, "is a directory"),
+            (self.folder / "no" / "value", "Create it"),
+            (self.folder / "fifo" / "value", "is not a directory"),
+            (self.folder / "fifo", "is not a regular file"),
+            (Path("/dev/null"), "is not a regular file"),
+            (self.folder / "nowhere", "does not exist. Create it"),
             (self.folder / "round", "Too many levels of symbolic links"),
         ]:
             for arguments, variables in [([f"--value-file={path}"], {}), ([], {"ONEVALUE_VALUE_FILE": str(path)})]:
@@ -188,7 +188,7 @@ class PathTests(Folder):
         data.mkdir()
         self.path.symlink_to("data/journal.sqlite")
         for path in (f"{data}/../data/journal.sqlite", self.path):
-            with pytest.raises(usage.UsageError, match="data folder"):
+            with pytest.raises(usage.UsageError, match="data directory"):
                 parse(f"--data-dir={data}", f"--value-file={path}")
 
     def test_a_file_that_the_node_reads_is_no_place_for_it(self) -> None:
@@ -210,7 +210,7 @@ class PathTests(Folder):
             (pair.key, https, "--http"),
             (pair.certificate, https, "--http"),
         ]:
-            with pytest.raises(usage.UsageError, match=f"^--value-file: .* is the file of {other}. Name another"):
+            with pytest.raises(usage.UsageError, match=f"^--value-file: .* the file of {other}$"):
                 parse(option, f"--value-file={path}")
         assert parse(https, f"--value-file={self.folder}/other").value_file == self.folder / "other"
 

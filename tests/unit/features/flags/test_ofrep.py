@@ -405,5 +405,5 @@ class OptionTests(SynchronousTestCase):
         sites = ("https://shop.example", "http://localhost:3000", "http://[::1]:81")
         assert parse("--cors-origin", ",".join(sites)).cors_origins == sites
         for wrong in ("*", "shop.example", "https://shop.example/page", "null"):
-            with pytest.raises(UsageError, match="is no origin"):
+            with pytest.raises(UsageError, match="is not an origin"):
                 parse("--cors-origin", wrong)

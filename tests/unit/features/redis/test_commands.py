@@ -71,7 +71,7 @@ class ValueTests(RedisTestCase):
             (("SET", "value", "x", "IFEQ", "42", "NX"), b"syntax error"),
             (("SET", "value", "False", "IFEQ", "42"), b"write false"),
             (("SET", "value", b"\xff"), b"a value is UTF-8"),
-            (("SET", "value", "x" * VALUE_SIZE_DEFAULT), b"a value has at most"),
+            (("SET", "value", "x" * VALUE_SIZE_DEFAULT), b"bytes of canonical JSON"),
             (("SET", "value", '{"$rollout": 7}'), b"reserved for rollouts"),
             (("DEL", "value"), b"always a value"),
             (("PUBLISH", "value", "1"), b"SET it"),

@@ -26,7 +26,7 @@ class TextTests(SynchronousTestCase):
             ("[INFO] closed", "not JSON: "),
             ('// the flags\n/* of\nall */ {"sale": false}', "not JSON: "),
             ("'{\"sale\": false}'", "not JSON: "),
-            ('{"a": 1, "a": 2}', 'has "a" twice'),
+            ('{"a": 1, "a": 2}', 'duplicate key "a"'),
             ('{"a": NaN}', "NaN"),
             ('"two\nlines"', "not JSON: "),
             ("[" * (VALUE_DEPTH_MAX + 1) + "]" * (VALUE_DEPTH_MAX + 1), "deep"),

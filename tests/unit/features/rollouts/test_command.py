@@ -14,6 +14,7 @@ from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source
 from tests.support.command_in_memory import URL, CommandTestCase, answer
+from tests.support.golden import check_wording
 from tests.support.scripted_node import state_json
 from tests.support.web_node import WebNode
 
@@ -70,7 +71,7 @@ class RolloutTests(CommandTestCase):
         self.begin("n1")
         status, _, err = self.at_terminal("set", ".checkout=false", types="n\n")
         assert (status, ROLLOUT in dict(self.node.store.current.whole or {})) == (1, True)
-        assert "A rollout is under way on 1 host: rollout: 1 of 2 hosts\n" in err
+        assert "A rollout is in progress on 1 host: rollout: 1 of 2 hosts\n" in err
         assert self.at_terminal("set", ".checkout=false", types="\n")[0] == 0
         assert self.node.store.current.value == {**OLD, "checkout": False}
 
@@ -84,7 +85,7 @@ class RolloutTests(CommandTestCase):
         self.begin("n1")
         assert self.run_("rollout", "--back", "-m", "INC-412")[:2] == (0, "All hosts have the old value again\n")
         assert (self.node.store.current.value, self.node.store.current.message) == (OLD, "INC-412")
-        assert self.run_("rollout", "--back")[::2] == (1, "onevalue: no rollout is under way\n")
+        assert self.run_("rollout", "--back")[::2] == (1, "onevalue: no rollout is in progress\n")
 
     def test_in_a_strict_cluster_a_rollback_by_anyone_counts(self) -> None:
         """A node freezes, and the next one has the old value already."""
@@ -102,30 +103,30 @@ class RolloutTests(CommandTestCase):
         left = {**cast("dict[str, Value]", self.node.store.current.value), "checkout": False}
         assert self.node.store.merge(State(Generation(7), left, "n2", 12.5), Source.EVENT)
         self.members_respond({"n1": '{"tag": "7-0", "applied": null}'})
-        assert "nobody would notice" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
+        assert "--check" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
     def test_one_rollout_at_a_time(self) -> None:
         self.begin("n1")
-        assert "a rollout is under way: ann@n2" in self.run_("rollout", ".release=1")[2]
+        assert "a rollout is in progress: ann@n2" in self.run_("rollout", ".release=1")[2]
 
     def test_nothing_is_written_if_nobody_would_notice_a_failure(self) -> None:
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")
         assert (status, self.node.store.current.value) == (2, OLD)
-        assert "nobody would notice" in err
+        assert "--check" in err
 
     def test_nothing_is_written_if_there_is_no_such_check(self) -> None:
         for check in ("/nonexistent/healthy.sh", ""):
             self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
             status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%", "--check", check)
             assert (status, self.node.store.current.value) == (2, OLD)
-            assert f"--check: there is no command {check!r}" in err
+            check_wording(err)
 
     def plan_only(self, *words: str) -> tuple[list[tuple[str, ...]], str]:
         """Prepare a rollout on three hosts without carrying it out. Return its stages and standard error."""
         stages: list[tuple[str, ...]] = []
         self.members_respond(dict.fromkeys(("web-1", "web-2", "web-3"), '{"tag": "5-0", "applied": null}'))
-        self.patch(RunningRollout, "carry_out", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
+        self.patch(RunningRollout, "run", lambda rolling: stages.extend(rolling.stages) or Exit.DONE)
         return stages, self.run_("rollout", '.release="v1.3"', *words)[2]
 
     def test_a_check_with_a_shell_operator_is_refused_and_the_advice_works(self) -> None:
@@ -163,7 +164,7 @@ class RolloutTests(CommandTestCase):
         members = {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]}
         self.script["GET /v1/members"] = [answer(200, members)]
         self.members_respond({}, {}, {"n1": '{"tag": "5-0", "applied": null}'})
-        assert "nobody would notice" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
+        assert "--check" in self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
     def test_a_possible_minority_partition_starts_no_rollout(self) -> None:
         """It could overwrite a kill switch of the other part. Hosts that were never seen count, too."""
@@ -176,9 +177,9 @@ class RolloutTests(CommandTestCase):
             self.members_respond(*[{"n1": '{"tag": "5-0", "applied": null}'}] * 3)
             return self.run_("rollout", '.release="v1.3"', "--stages", "n1,100%")[2]
 
-        assert "1 of 2 hosts are down or cut off" in begins(2, "alive", "failed", "left")
-        assert "2 of 4 hosts are down or cut off" in begins(4, "alive", "alive")
-        assert "nobody would notice" in begins(3, "alive", "alive", "failed", "left")
+        assert "1 of 2 hosts are down" in begins(2, "alive", "failed", "left")
+        assert "2 of 4 hosts are down" in begins(4, "alive", "alive")
+        assert "--check" in begins(3, "alive", "alive", "failed", "left")
         assert self.node.store.current.value == OLD
 
     def test_advice_names_the_rollout_and_not_a_write_to_all_hosts(self) -> None:
@@ -189,37 +190,37 @@ class RolloutTests(CommandTestCase):
         ]:
             assert right in self.run_("rollout", *words)[2]
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
-        self.patch(RunningRollout, "carry_out", lambda _: Exit.DONE)
-        told = 'was the text "v1.2" and is a number now. For a text: onevalue rollout \'.release="2.0"\''
+        self.patch(RunningRollout, "run", lambda _: Exit.DONE)
         err = self.run_("rollout", ".release=2.0", "--stages", "n1,100%", "--check", "true")[2]
-        assert err == f"onevalue: this is rolled out, and .release {told}\n"
+        check_wording(err)
 
     def test_nothing_is_written_without_a_host_in_the_first_stage(self) -> None:
         """Hosts of older versions are in no stage, and the user hears of them."""
         self.members_respond({"n1": '{"tag": "5-0"}'})
         status, _, err = self.run_("rollout", '.release="v1.3"', "--check", "true")
         assert (status, self.node.store.current.value) == (2, OLD)
-        assert "--stages: no host that answers is 10%" in err
+        check_wording(err)
 
     def test_a_cluster_of_only_voters_gets_an_explanation(self) -> None:
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
         self.script["GET /v1/status"] = [answer(200, {"strict": {"voters": [{"name": "n1", "answers": True}]}})]
         status, _, err = self.run_("rollout", '.release="v1.3"', "--stages", "50%,100%", "--check", "true")
         assert (status, self.node.store.current.value) == (2, OLD)
-        assert "no host that answers is 50%. Voters do not count, as they get the change last" in err
+        check_wording(err)
 
     def test_what_cannot_be_rolled_out_is_refused(self) -> None:
-        for words, why in (
-            ([], "needs a new value"),
-            ([".a=1", "--back"], "needs a new value"),
-            (["43"], "only an object"),
-            (["{"], "a } is missing"),
-            (["{}", "{}"], "one argument"),
-            ([".a=1", "--every", "soon"], "is no time"),
-            (['.release="v1.2"'], "like this already"),
+        for words in (
+            [],
+            [".a=1", "--back"],
+            ["43"],
+            ["{"],
+            ["{}", "{}"],
+            [".a=1", "--every", "soon"],
+            ['.release="v1.2"'],
         ):
             status, _, err = self.run_("rollout", *words)
-            assert (status in {1, 2}, why in err) == (True, True), (words, err)
+            assert status in {1, 2}, (words, err)
+            check_wording(err)
         self.node.put(b"43")
         assert "only an object" in self.run_("rollout", "{}")[2]
         assert self.node.store.current.value == 43

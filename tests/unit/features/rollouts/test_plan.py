@@ -53,7 +53,7 @@ class StagesTests(SynchronousTestCase):
 
     def test_the_first_stage_must_have_a_host(self) -> None:
         for text in ("nobody", "canary=no", "0%", "101%"):
-            with pytest.raises(EmptyStageError, match="no host that answers is"):
+            with pytest.raises(EmptyStageError, match="no available host matches"):
                 stages_of([text, "100%"], HOSTS, b"{}")
 
 
@@ -87,7 +87,7 @@ class PlanTests(SynchronousTestCase):
         """Take the change back if a new host of the stage does not say in time that it works with the value."""
         held, old = HostStatus(f"6-{HASH}", None), HostStatus(f"5-{HASH}", None)
         for first, why in (
-            (None, "a does not answer"),
+            (None, "a does not respond"),
             (old, "a does not have the new value"),
             (held, "a has not reported that it works with the new value"),
             (HostStatus(held.tag, Report(HASH, ok=True)), "a has not reported that it works with the new value"),

@@ -22,7 +22,7 @@ OLD: dict[str, Value] = {"release": "v1"}
 NEW: dict[str, Value] = {"release": "v2"}
 OTHER_URL = "http://127.0.0.1:8081"
 STAGE, VALUE = "PUT /v1/rollout", "PUT /v1/value"
-BACK = "Taking the change back\nThe old value is back on all hosts: stopped by hand\n"
+BACK = "Rolling back\nRolled back on all hosts: stopped manually\n"
 
 
 class DisturbedCase(CommandTestCase):
@@ -126,7 +126,7 @@ class ByTagTests(DisturbedCase):
 
         self.disturb[STAGE] = interrupt
         status, err = self.roll_out()
-        assert (status, "somebody else has written: ann@n2" in err) == (130, True)
+        assert (status, "has ended the rollout: ann@n2" in err) == (130, True)
         assert self.node.store.current.value == {"release": "v0"}
 
     def test_a_lost_response_to_the_last_write_changes_nothing(self) -> None:
@@ -153,7 +153,7 @@ class ByTagTests(DisturbedCase):
         with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
             status, err = self.roll_out()
         assert status == 1
-        assert "The old value may not be back on all hosts" in err
+        assert "The old value may not be restored on all hosts" in err
         assert "onevalue rollout --back" in err
 
     def test_a_refused_stage_leaves_nothing_to_roll_back(self) -> None:
@@ -166,7 +166,7 @@ class ByTagTests(DisturbedCase):
         self.disturb[VALUE] = self.overtake
         status, err = self.roll_out()
         assert (status, "All hosts" in err) == (3, False)
-        assert "somebody else has written: ann@n2" in err
+        assert "has ended the rollout: ann@n2" in err
 
     def begin_epoch(self) -> None:
         """Begin a new era, as voters do when one of them has a new disk. This one is open, and needs no voters."""

@@ -76,7 +76,7 @@ class ByIdTests(DisturbedCase):
 
         self.before(WAIT, interfere)
         status, err = self.roll_out()
-        assert (status, err.endswith('has written: ann\n    .release: "v1" -> "v0"\n')) == (3, True), err
+        assert (status, err.endswith('ended the rollout: ann\n    .release: "v1" -> "v0"\n')) == (3, True), err
 
     def test_a_change_of_its_key_just_before_the_start_is_not_overwritten(self) -> None:
         self.before(STAGE, lambda: self.write({"release": "v0"}, "ann"))
@@ -131,7 +131,7 @@ class ByIdTests(DisturbedCase):
         self.held = 1000
         with patch.object(writes_by_id, "OUTCOME_TIME_MAX_S", 0.0):
             status, err = self.roll_out()
-        assert (status, "The old value may not be back on all hosts" in err) == (1, True)
+        assert (status, "The old value may not be restored on all hosts" in err) == (1, True)
 
     def test_a_node_that_has_newer_writes_but_not_yet_the_stage_does_not_end_the_rollout(self) -> None:
         first, second = self.node, WebNode(state=self.node.store.current)
@@ -173,7 +173,7 @@ class ByIdTests(DisturbedCase):
         assert (status, "rollout" in err) == (0, False)
         status, _, err = self.at_terminal("set", '.release="v1"', types="n\n")
         assert (status, "on 1 host, started by ann\nThis write ends it" in err) == (1, True)
-        assert "by ann on n1. To take it back" in self.run_("status")[1]
+        assert "by ann on n1. To roll it back" in self.run_("status")[1]
 
     def test_undo_says_when_it_rolls_back(self) -> None:
         self.start_elsewhere()
