@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from onevalue.document.paths import part_of
+from onevalue.document.paths import value_at_path
 from tests.support.harness import House
 from tests.support.waiting import ensure_deferred
 
@@ -33,7 +33,7 @@ async def test_a_data_folder_of_an_earlier_version_is_whole(house: House, name: 
     for then, now in zip(told.get("temporary", []), status["temporary"], strict=True):
         assert all(then[field] == now[field] for field in ("for_s", "author", "origin"))
         depth = len(then["names"])  # release 0.2 listed the whole second-level key
-        assert (then["names"], part_of(then["back"], now["names"][depth:])) == (now["names"][:depth], now["back"])
+        assert (then["names"], value_at_path(then["back"], now["names"][depth:])) == (now["names"][:depth], now["back"])
     assert f"joins {', '.join(told['peers'])}\n" in node.output
 
 

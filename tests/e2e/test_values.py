@@ -70,7 +70,7 @@ async def test_what_is_too_large_is_413_and_nothing_changes(house: House) -> Non
     small = house.node("n1", options=["--value-size-max", "100"])
     await small.start()
     answer = await write(small, "x" * 99)
-    assert (answer.status, "at most 100 bytes" in answer.json()["detail"]) == (413, True)
+    assert (answer.status, "limit of 100 bytes" in answer.json()["detail"]) == (413, True)
     assert (await small.value())["generation"] == 0
     assert (await small.call("GET", "/v1/status")).json()["value_size_max"] == 100
     other = await house.node("n2", join=[small]).start()

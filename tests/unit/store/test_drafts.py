@@ -29,7 +29,7 @@ class DraftTests(SynchronousTestCase):
     def test_the_canonical_json_counts(self) -> None:
         assert self.drafts.read(b" " * 50 + b'"\\u00e9234567"').whole == "é234567"
         for text in (b'"123456789"', b"[1e15]", b"[" + b"1," * 50 + b"1]"):
-            with pytest.raises(TooLargeError, match="at most 10 bytes"):
+            with pytest.raises(TooLargeError, match="limit of 10 bytes"):
                 self.drafts.read(text)
 
     def test_what_is_far_too_large_is_not_parsed(self) -> None:
