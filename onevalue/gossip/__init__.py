@@ -1,5 +1,5 @@
-"""The embedded gossip engine: this node as a member of a Serf cluster.
+"""The built-in gossip engine, which makes this node a member of a Serf cluster.
 
-`service` has the engine as a Twisted service. The pure core is in `serf`, above memberlist's protocol in `swim`; `wire`
-turns their messages into bytes and back.
+`service` is its Twisted service. The pure core is `serf`, on top of memberlist's SWIM in `swim`, and `wire` encodes
+their messages.
 """

@@ -1,4 +1,4 @@
-"""Says who should be there and is not, and why: hosts of the join addresses, and failed members with another key."""
+"""Explain why expected hosts are missing: those in `--join`, and failed members whose messages are unreadable."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -10,17 +10,17 @@ from onevalue.gossip.swim.unreadable import ANY_PORT, OTHER_LABEL
 
 
 def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapping[Address, str]) -> dict[str, str]:
-    """Return who is absent, each with a predicate; see IMembership.
+    """Return the missing hosts, each with the reason as a predicate; see IMembership.
 
     Args:
-        targets: the join addresses after their last attempts.
-        members: all that are known, this node and the lost ones among them.
-        unreadable: what is wrong at the addresses whose messages this node cannot read, see `Unreadable.found`.
+        targets: the join addresses, after their last attempts.
+        members: all known members, including this node and lost ones.
+        unreadable: the reason for each address whose messages are unreadable; see `Unreadable.found`.
     """
     if not targets and not unreadable:
         return {}
     taken = {member.address for member in members if member.is_present}
-    # By address, and by name: a name need not lead anywhere from here. Of thousands of members few are asked for.
+    # Match by address and by name, since a name may not resolve here. Only a few of all members are needed.
     known: dict[Address | str, list[Member]] = {}
     hosts = {host for target in targets for host, _ in target.addresses}
     names = {split_host_port(target.text, GOSSIP_PORT_DEFAULT)[0] for target in targets}
@@ -31,16 +31,16 @@ def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapp
 
     def why(addresses: Sequence[Address]) -> str | None:
         found = [unreadable.get(address) for address in addresses]
-        # A stream does not tell the port of its sender, which may be any node of that host.
+        # A stream does not reveal its sender's gossip port, so the sender may be any node on that host.
         found += [unreadable.get((host, ANY_PORT)) for host, _ in addresses if host not in taken]
-        # A node of another label with keys looks as if it had another key, until it opens a stream itself.
+        # With encryption, a wrong label looks like a wrong key until that node opens a stream itself.
         return OTHER_LABEL if OTHER_LABEL in found else next(filter(None, found), None)
 
-    strangers = {host for host, _ in unreadable}
+    unreadable_hosts = {host for host, _ in unreadable}
     found = {
         member.name: text
         for member in members
-        if member.address in strangers
+        if member.address in unreadable_hosts
         and member.status is Status.FAILED
         and (text := why([member.gossip_address])) is not None
     }
@@ -54,20 +54,20 @@ def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapp
             found.update({member.name: why([member.gossip_address]) or HAS_LEFT for member in there})
         elif not target.addresses:
             found[short(host, port)] = NOT_FOUND
-        elif not target.answered:  # who answers and is no member at this address advertises another one
+        elif not target.answered:  # a node that responds but is not a member at this address advertises another
             found[short(host, port)] = why(target.addresses) or NOT_JOINED
     return found
 
 
 def short(host: str, port: int) -> str:
-    """Return an address as people write it: without the default port."""
+    """Format an address, omitting the default port."""
     return host if port == GOSSIP_PORT_DEFAULT else host_port(host, port)
 
 
 def _is_this_machine(addresses: Sequence[Address], taken: Iterable[str]) -> bool:
-    """Return whether addresses lead to this machine alone, while members are on others.
+    """Return whether the addresses lead only to this machine, while the members are on others.
 
-    Debian gives the name of a machine the address 127.0.1.1, where its node need not listen.
+    Debian maps a machine's own name to 127.0.1.1, where its node may not listen.
     """
     is_local = bool(addresses) and all(is_loopback(host) for host, _ in addresses)
     return is_local and not any(map(is_loopback, taken))

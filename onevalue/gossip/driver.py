@@ -31,7 +31,7 @@ FAULT_PAUSE_S = 1.0
 
 
 class Driver:
-    """Connects a `Serf` to its transport and the clock. Whoever calls the core must call `drain` afterwards.
+    """Connects a `Serf` to its transport and the clock. A caller of the core must call `drain` afterwards.
 
     Args:
         reactor: the clock.
@@ -170,7 +170,7 @@ class Driver:
     def stream_malformed(self, error: RemoteProtocolError, host: str) -> None:
         """See Receiver."""
         self._serf.swim.stream_refused(error, host, self._reactor.seconds())
-        self._log.info("a gossip stream of {host} was refused: {reason}", host=host, reason=str(error))
+        self._log.info("rejected a gossip stream from {host}: {reason}", host=host, reason=str(error))
 
     def stream_ended(self, request_id: int, result: StreamMessage | Failure) -> None:
         """See Receiver."""

@@ -21,41 +21,40 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT, Address, Reactor
 from onevalue.gossip.serf.join_addresses import Dialler
 
 RESOLVE_TIME_MAX_S = 5.0
-"""Seconds that the lookup of a name may take."""
+"""The timeout of a DNS lookup."""
 
 LOOKUPS_MAX = 6
-"""Lookups under way at the same time; others fail at once.
+"""The most concurrent lookups. Further ones fail at once.
 
-Each lookup holds one of the reactor's ten threads, for half a minute if the name server is dead. Long gossip messages
-need these threads too.
+Each holds one of the reactor's ten threads, for 30 s if the name server is down, and decoding large gossip messages
+needs those threads too.
 """
 
 LOOKUP_FORGOTTEN_S = 60.0
-"""Seconds after which a lookup that has not ended counts as lost, and no longer towards LOOKUPS_MAX."""
+"""After this time, an unfinished lookup no longer counts towards LOOKUPS_MAX."""
 
 SETTLING_TIME_MAX_S = 1.0
-"""Seconds that a node which stops waits for hosts that it has just asked to join."""
+"""How long a stopping node waits for joins that it has just started."""
 
-_UNRESOLVED = "its name has no address"
+_UNRESOLVED = "its name does not resolve"
 
 Errors = list[str | None]
-"""The results of some push/pulls: None for one that was answered, else the reason."""
+"""The results of several push/pulls: None for a success, otherwise the error."""
 
 
 class Joiner:
-    """Makes all attempts of one node to join others.
+    """Runs all of a node's join attempts.
 
     Args:
-        reactor: clock, resolver and threads.
-        dialler: the join addresses, and when each is due.
-        lines: log for a join address that begins or ceases to answer.
-        begin: starts a push/pull with an address and returns its id; `ended` is called with this id later. With a name
-            that is not "", the push/pull is only for the node of this name.
-        changed: called after each step, because the core may have something to send then.
+        dialler: has the join addresses, and decides when each is due.
+        lines: logs when a join address starts or stops responding.
+        begin: starts a push/pull with an address, and returns the id with which `ended` will be called. If the name is
+            not "", the push/pull happens only with the node of that name.
+        changed: called after each step, because the core may then have output.
 
     Attributes:
-        about_to_join: called with each address before a push/pull with it. It must not raise.
-        has_joined: called with each address that has answered a push/pull. It must not raise.
+        about_to_join: called with each address before its push/pull. Must not raise.
+        has_joined: called with each address that completed one. Must not raise.
     """
 
     def __init__(
@@ -77,7 +76,7 @@ class Joiner:
         self._changed = changed
         self._lookups = InFlight()
         self._waiting: dict[int, Deferred[Errors]] = {}
-        self._answers: dict[str, bool] = {}  # whether each join address answered last time
+        self._answers: dict[str, bool] = {}  # whether each join address responded last time
         self._stopped = False
 
     def dial(self) -> None:
@@ -86,33 +85,33 @@ class Joiner:
             attempt: Deferred[Errors] = maybeDeferred(self._attempt, target, partial(self._dialler.resolved, target))
             attempt.addBoth(self._dialled, target)
 
-    def join(self, texts: Sequence[str]) -> Deferred[int]:
-        """Dial these addresses once; fire with the number of push/pulls that were answered."""
-        return self.outcomes(texts).addCallback(lambda outcomes: sum(errors.count(None) for errors in outcomes))
+    def join(self, addresses: Sequence[str]) -> Deferred[int]:
+        """Dial these addresses once, and fire with the number of successful push/pulls."""
+        return self.outcomes(addresses).addCallback(lambda outcomes: sum(errors.count(None) for errors in outcomes))
 
-    def outcomes(self, texts: Sequence[str]) -> Deferred[list[Errors]]:
-        """Dial these addresses once; fire with the results for each text. A text that is no address has one error."""
-        attempts = [maybeDeferred(self._attempt, text, list) for text in texts]
+    def outcomes(self, addresses: Sequence[str]) -> Deferred[list[Errors]]:
+        """Dial these addresses once, and fire with the results for each. An invalid address has one error."""
+        attempts = [maybeDeferred(self._attempt, text, list) for text in addresses]
         for attempt in attempts:
             attempt.addErrback(lambda failure: [failure.getErrorMessage()])
         return gatherResults(attempts, consumeErrors=True)
 
     def ended(self, request_id: int, error: str | None) -> None:
-        """Take the result of the push/pull with this id: None if it was answered, else the reason."""
+        """Record the result of a push/pull: None for a success, otherwise the error."""
         waiter = self._waiting.pop(request_id, None)
         if waiter is not None:
             waiter.callback([error])
 
     def moved(self, own: Address) -> None:
-        """Dial whom this node has lost: it has a new address, so the network may have been away."""
+        """Redial lost members. This node has a new address, so the network may have been down."""
         self._dialler.moved(own, self._reactor.seconds())
 
     def settled(self) -> Deferred[None]:
-        """Fire when no push/pull is under way any more, or after SETTLING_TIME_MAX_S. Never fails."""
+        """Fire when no push/pull is in progress, or after SETTLING_TIME_MAX_S. Never fails."""
         settled: Deferred[None] = Deferred()
 
         def end(_: object) -> None:
-            if not settled.called:  # else it took too long
+            if not settled.called:  # otherwise it has timed out
                 settled.callback(None)
 
         DeferredList(list(self._waiting.values())).addCallback(end)
@@ -166,7 +165,7 @@ class Joiner:
         if answers:
             self._lines.info("joined at {target}", target=target)
         else:
-            line = "nobody to join at {target} yet, dialling it again and again: {reason}"
+            line = "nobody to join at {target} yet, will keep trying: {reason}"
             log = self._lines.warn if errors[0] == _UNRESOLVED else self._lines.info
             log(line, target=target, reason=errors[0])
 
@@ -185,10 +184,10 @@ class Resolver:
         self._asked: dict[str, float] = {}  # names whose lookup has not ended, and when it began
 
     def resolve(self, host: str) -> Deferred[list[str]]:
-        """Fire with the numeric addresses of a host, in the resolver's order.
+        """Fire with the numeric addresses of a host, in the resolver's order. Never fails.
 
-        There are none if the name is unknown, if the lookup takes too long or is cancelled, if the same name is being
-        looked up already, or if too many lookups are under way. Never fails.
+        The list is empty if the name is unknown, the lookup times out or is cancelled, the same name is already being
+        resolved, or there are too many lookups.
         """
         try:
             return succeed([str(ip_address(host))])
@@ -205,7 +204,7 @@ class Resolver:
 
 
 def _is_resolvable(host: str) -> bool:
-    """Return False for a name that Twisted's resolver cannot encode: it would log a traceback and never answer."""
+    """Return False for a name that Twisted's resolver cannot encode. It would log a traceback and never fire."""
     try:
         return bool(host.encode("idna"))
     except UnicodeError:

@@ -1,7 +1,7 @@
-"""Queries and key requests as Deferreds, answers to the queries of other nodes, and keyrings on disk.
+"""Serf queries and key requests as Deferreds, responses to other nodes' queries, and saving the keyring.
 
-The core makes the queries, with their deadlines, and reports what happens as events. `QueryManager` passes
-each event to the caller that waits for it.
+The core runs the queries and their deadlines, and emits events. `QueryManager` routes each event to the caller that is
+waiting for it.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,7 +26,7 @@ from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 KEEPING_TIME_MAX_S = 10.0
-"""Seconds that writing a keyring to disk may take. After that the change of keys is refused."""
+"""The timeout for saving a keyring. After it, the key change is rejected."""
 
 Keep = Callable[[Sequence[bytes]], None]
 """Writes the keys of a keyring to disk, in a thread. Raises OSError."""
@@ -34,18 +34,16 @@ Keep = Callable[[Sequence[bytes]], None]
 T = TypeVar("T")
 
 QueryNews = events.QueryAcked | events.QueryAnswered | events.QueryDone
-"""What happens to a query of this node."""
+"""An event of one of this node's queries."""
 
 
 class QueryManager:
     """The queries and key requests of one node.
 
     Args:
-        reactor: clock and threads.
-        serf: the core.
-        lines: log for changes of the keyring.
-        drain: sends what the core has to send.
-        keep: writes a changed keyring to disk; None if keyrings are not kept.
+        lines: logs keyring changes.
+        drain: sends the core's output.
+        keep: saves a changed keyring; None if keyrings are not saved.
         keys: returns the keys in use, the primary first.
     """
 
@@ -98,20 +96,20 @@ class QueryManager:
             lambda: QueryResult(tuple(acks), tuple(answers), tuple(times)),
         )
 
-    def ask(self, question: OutgoingQuery, tell: Callable[[QueryNews], None]) -> Callable[[], None]:
-        """Send a query, and call `tell` with each ack and answer, and last with QueryDone.
+    def ask(self, question: OutgoingQuery, on_event: Callable[[QueryNews], None]) -> Callable[[], None]:
+        """Send a query, and call `on_event` with each ack and response, and finally with QueryDone.
 
-        The first calls may come before this method returns. The returned function ends the query early; then `tell` is
-        called no more.
+        The first calls may come before this method returns. The returned function cancels the query and all further
+        calls.
 
         Raises:
             LocalProtocolError, BusyError: see `Serf.ask`. Nothing was sent.
         """
-        return self._begin(lambda: self._serf.ask(question, self._reactor.seconds()), tell)
+        return self._begin(lambda: self._serf.ask(question, self._reactor.seconds()), on_event)
 
-    def _begin(self, ask: Callable[[], int], tell: Callable[[QueryNews], None]) -> Callable[[], None]:
+    def _begin(self, ask: Callable[[], int], on_event: Callable[[QueryNews], None]) -> Callable[[], None]:
         request_id = ask()
-        self._queries[request_id] = tell
+        self._queries[request_id] = on_event
         self._drain()
         return partial(self._end, request_id)
 
@@ -129,7 +127,7 @@ class QueryManager:
         return self.ask_about_keys(KeyAction[action.upper()], key, relay_factor).addCallback(_key_result)
 
     def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int) -> Deferred[events.KeyOutcome]:
-        """Do the same as `change_keys`, but fire with the keys themselves instead of fingerprints."""
+        """Like `change_keys`, but fire with the keys instead of their fingerprints."""
         outcome = events.KeyOutcome(self._serf.present)
 
         def heard(news: QueryNews) -> None:
@@ -145,10 +143,10 @@ class QueryManager:
     def _result(
         self, ask: Callable[[], int], heard: Callable[[QueryNews], None], result: Callable[[], T]
     ) -> Deferred[T]:
-        """Ask, pass on what happens to the query, and fire with `result()` at its end."""
+        """Start a query, forward its events, and fire with `result()` when it ends."""
         done: Deferred[T] = Deferred(lambda _: end())
 
-        def tell(news: QueryNews) -> None:
+        def on_event(news: QueryNews) -> None:
             heard(news)
             if isinstance(news, events.QueryDone):
                 done.callback(result())
@@ -157,12 +155,12 @@ class QueryManager:
             self._results.pop(done, None)
             return outcome
 
-        end = self._begin(ask, tell)
+        end = self._begin(ask, on_event)
         self._results[done] = None
         return done.addBoth(over)
 
     def stop(self) -> None:
-        """Fail all queries and key requests that are under way."""
+        """Fail all pending queries and key requests."""
         self._queries = {}
         for done in list(self._results):
             done.errback(Failure(LocalProtocolError("this node is stopping")))
@@ -186,11 +184,11 @@ class QueryManager:
             self._serf.respond(received, payload, self._reactor.seconds())
 
     def _tell(self, news: QueryNews) -> None:
-        tell = self._queries.get(news.request_id)
+        on_event = self._queries.get(news.request_id)
         if isinstance(news, events.QueryDone):
             self._queries.pop(news.request_id, None)
-        if tell is not None:
-            tell(news)
+        if on_event is not None:
+            on_event(news)
 
     def _keep_keyring(self, change: events.KeyringChange) -> None:
         """Write the changed keyring to disk, then report to the core whether that worked."""
@@ -203,7 +201,7 @@ class QueryManager:
                 line = "the keyring has changed: primary key {primary}, others {others}"
                 self._lines.info(line, primary=prints[0], others=", ".join(prints[1:]) or "none")
             else:
-                self._lines.error("a changed keyring could not be kept, so the old one stays: {why}", why=error)
+                self._lines.error("cannot save the changed keyring, so the old one stays in use: {why}", why=error)
             self._serf.keyring_kept(change.change_id, error, self._reactor.seconds())
             self._drain()
 
@@ -211,11 +209,10 @@ class QueryManager:
 
 
 class KeyringWriter:
-    """Writes changed keyrings to disk, one after the other, and gives up on a disk that hangs.
+    """Saves changed keyrings one at a time, with a timeout for a hung disk.
 
     Args:
-        reactor: clock and threads.
-        lines: log for a file that could not be corrected.
+        lines: logs if the file cannot be restored.
         keep: writes the keys.
         keys: returns the keys in use.
     """
@@ -225,7 +222,7 @@ class KeyringWriter:
         self._lines = lines
         self._keep = keep
         self._keys = keys
-        self._writing = DeferredLock()  # one that took too long may still be under way
+        self._writing = DeferredLock()  # a write that timed out may still be running
 
     def write(self, keys: Sequence[bytes]) -> Deferred[None]:
         """Fire when the keys are on disk; fail if the disk refuses them or takes longer than KEEPING_TIME_MAX_S."""
@@ -234,25 +231,25 @@ class KeyringWriter:
         def written(result: Failure | None) -> None:
             if not done.called:
                 done.callback(result)  # a Failure fires the errbacks
-            elif result is None:  # too late: the change was refused, so the file must have the keys in use again
+            elif result is None:  # too late: the change was rejected, so restore the keys in use
                 self._writing.run(self._write_keys_in_use).addErrback(self._not_corrected)
 
         self._writing.run(self._write_in_thread, keys).addBoth(written)
         return done.addTimeout(KEEPING_TIME_MAX_S, self._reactor, onTimeoutCancel=_too_slow)
 
     def _write_keys_in_use(self) -> Deferred[None]:
-        # In the next turn: keys that were written just before this come into use later in the present turn.
+        # Wait for the next turn: keys that were saved just before this come into use later in the current one.
         return deferLater(self._reactor, 0, self._keys).addCallback(self._write_in_thread)
 
     def _write_in_thread(self, keys: Sequence[bytes]) -> Deferred[None]:
         return deferToThreadPool(self._reactor, self._reactor.getThreadPool(), self._keep, keys)
 
     def _not_corrected(self, failure: Failure) -> None:
-        self._lines.error("the keyring on disk is not the one in use: {why}", why=failure.getErrorMessage())
+        self._lines.error("the saved keyring differs from the one in use: {why}", why=failure.getErrorMessage())
 
 
 def _too_slow(_: Failure | None, seconds: float) -> Failure:
-    return Failure(TimeoutError(f"the disk did not take it within {seconds:g} s"))
+    return Failure(TimeoutError(f"the write did not finish within {seconds:g} s"))
 
 
 def _key_result(outcome: events.KeyOutcome) -> KeyResult:

@@ -1,4 +1,4 @@
-"""What people see of the core: its events as lines of the log and of the live page, its status, and its metrics."""
+"""Render the core's events as log lines and page events, and its state as status fields and metrics."""
 
 from collections.abc import Iterator, Sequence
 
@@ -19,7 +19,7 @@ PAYLOAD_SHOWN_MAX = 128
 """Bytes of a user event's payload that a line shows."""
 
 UNREACHED_AFTER = 2
-"""Accusations that this node refutes, without a single ping from others, before it says that they do not reach it."""
+"""This node reports itself unreachable after refuting this many suspicions without receiving a ping."""
 
 Line = tuple[str, dict[str, object]]
 """A format, and its fields."""
@@ -46,7 +46,7 @@ _KINDS: dict[type, str] = {
     Refuted: "refuted",
     events.UserEvents: "event",
 }
-"""Events that the live page shows. Refused packets are not among them: anybody can send them, at any rate."""
+"""The events that the page shows. Rejected packets are omitted, since anyone can send them at any rate."""
 
 
 def lines_of(event: events.SerfEvent, local_name: str) -> list[Line]:
@@ -85,20 +85,20 @@ def _lines(event: events.SerfEvent, local_name: str) -> Iterator[Line]:
         case MemberSuspected():
             yield "{name} is suspected by {by}", {"name": event.member.name, "by": event.by}
         case SuspicionEnded():
-            yield "{name} is alive after all", {"name": event.member.name}
+            yield "{name} is no longer suspected", {"name": event.member.name}
         case Refuted():
             # Claims in a push/pull count as this node's own (gossip-wire.md 3.2), and alive messages have no accuser.
             by = "a member" if event.by in {"", local_name} else event.by
-            yield "{by} said that this node had failed or changed, and this node contradicted", {"by": by}
+            yield "refuted a claim by {by} that this node had failed or changed", {"by": by}
         case NameConflict(known):
-            line = "another node, at {other}, calls itself {name} too, as the one at {at}."
+            line = "the node at {other} uses the name {name}, like the one at {at}."
             line += " Unless it has just moved, give it another --name"
             other = host_port(*to_address(event.addr, event.port))
             yield line, {"other": other, "name": known.name, "at": host_port(*known.address)}
         case events.UserEvents():
             yield from _user_event_lines(event)
         case PacketRefused():
-            yield "a packet from {at} was refused: {reason}", {"at": host_port(*event.source), "reason": event.reason}
+            yield "rejected a packet from {at}: {reason}", {"at": host_port(*event.source), "reason": event.reason}
         case _:
             pass
 
@@ -124,29 +124,29 @@ def _user_event_lines(event: events.UserEvents) -> Iterator[Line]:
 
 
 def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> str | None:
-    """Return a sentence if this node and others cannot reach each other at the addresses that they advertise.
+    """Return a warning if this node and its peers cannot reach each other at their advertised addresses.
 
     Args:
         serf: the core.
-        own: addresses of this node.
-        lacks: the address at which it listens, while its host does not have that.
+        own: this node's addresses.
+        lacks: its bind address, while the host does not have it.
     """
     if lacks is not None:
-        return f"others do not reach {serf.name}: this host does not have {lacks}, the address of --bind"
+        return f"other nodes cannot reach {serf.name}: this host does not have {lacks}, the address of --bind"
     host, port = serf.swim.local.address
     members = serf.members()
     speaks_ipv6 = any(":" in each for each, _ in own)
     far = [] if speaks_ipv6 else [each.name for each in members if ":" in each.address and each.is_present]
     if far:
         more = f" and {len(far) - 1} more" if len(far) > 1 else ""
-        return f"{serf.name} speaks IPv4 only, and does not reach the IPv6 address of {far[0]}{more}"
+        return f"{serf.name} has only IPv4, and cannot reach the IPv6 address of {far[0]}{more}"
     if serf.swim.counters["refutations"] - serf.swim.refuted_before < UNREACHED_AFTER:
         return None
     others = [member.address for member in members if member.name != serf.name and member.is_present]
     alike = [address for address in others if (":" in address) == (":" in host)]
     found = source_towards(alike[0]) if alike else None
-    speaks = f"; it speaks to them from {found}" if found not in {None, host} else ""
-    return f"others do not reach {serf.name} at {host_port(host, port)}{speaks}"
+    source = f"; its packets come from {found}" if found not in {None, host} else ""
+    return f"other nodes cannot reach {serf.name} at {host_port(host, port)}{source}"
 
 
 def figures_of(serf: Serf) -> EngineFigures:
@@ -184,7 +184,7 @@ def _encryption_status(envelope: Envelope) -> dict[str, object] | None:
 
 
 def _dispute_status(dispute: Dispute | None, now: float) -> dict[str, object] | None:
-    """Return where the other node of this name is; None if there is none."""
+    """Return the address of another node that uses this node's name; None if there is none."""
     if dispute is None:
         return None
     return {

@@ -1,7 +1,7 @@
-"""Lets tools for Serf use the embedded engine, in Serf's own terms.
+"""The built-in engine as Serf's tools see it.
 
-The agent RPC needs more than `IMembership` offers: members with their versions, each event of the core, queries whose
-answers come one by one, tags, coordinates, and the keys themselves.
+The agent RPC needs more than `IMembership` offers: protocol versions, every core event, streamed query responses, tags,
+coordinates, and the keys themselves.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -26,16 +26,16 @@ from onevalue.gossip.wire.serf_messages import Coordinate, UserEventMessage, dec
 __all__ = ["Heard", "JoinResult", "QueryNews", "SerfSide"]
 
 Heard = UserEventMessage | events.SerfEvent
-"""What observers get: each user event as its message, this node's own ones too, and every other event of the core."""
+"""What observers receive: the message of each user event, including this node's own, and all other core events."""
 
 
 @dataclass(frozen=True, slots=True)
 class JoinResult:
-    """The results of a join.
+    """The result of a join.
 
     Attributes:
-        count: number of addresses that answered a push/pull.
-        errors: the texts whose addresses did not answer, each with the reason.
+        count: how many addresses completed a push/pull.
+        errors: each target that did not, with the reason.
     """
 
     count: int
@@ -43,18 +43,14 @@ class JoinResult:
 
 
 class SerfSide:
-    """One node of a Serf cluster, as Serf's own tools see a node.
+    """One node of a Serf cluster, in the terms of Serf's own tools.
 
     Args:
-        reactor: clock.
-        serf: the core.
-        drain: sends what the core has to send.
-        joiner: joins other nodes.
-        inquiries: sends queries.
+        drain: sends the core's output.
         on_error: logs an observer's exception.
 
     Attributes:
-        lacks: the address at which this node listens, while its host does not have it.
+        lacks: this node's bind address, while the host does not have it.
     """
 
     def __init__(
@@ -98,17 +94,16 @@ class SerfSide:
         return {} if own is None else own.tags
 
     def change_tags(self, sets: Mapping[str, str], deletes: Iterable[str]) -> None:
-        """Delete some tags of this node, set others, and tell all members. A restart undoes the change.
+        """Delete and set tags of this node, and gossip the change. It lasts until a restart.
 
-        DEPARTURE (own-tag): Serf has no tag of its own.
+        DEPARTURE (own-tag): Serf has no reserved tag.
 
         Raises:
-            LocalProtocolError: a tag is the node's own or has no name, or all tags together are too long. No tag has
-                changed then.
+            LocalProtocolError: a tag is reserved or has no name, or the tags are too long. Nothing has changed.
         """
         deletes = list(deletes)
         if HTTP_TAG in sets or HTTP_TAG in deletes:
-            raise LocalProtocolError(f"the tag {HTTP_TAG!r} is set by the node itself, and stays as it is")
+            raise LocalProtocolError(f"the tag {HTTP_TAG!r} is managed by the node and cannot be changed")
         if "" in sets:
             raise LocalProtocolError("a tag must have a name")
         kept = {key: value for key, value in self.tags.items() if key not in deletes}
@@ -117,36 +112,36 @@ class SerfSide:
 
     @property
     def address(self) -> Address:
-        """The address that this node tells others."""
+        """The advertised address."""
         return self._serf.swim.local.address
 
     def move(self, host: str, http_tag: str) -> None:
-        """Tell all members that this node has another address, and where its HTTP is there."""
+        """Announce a new address and HTTP tag to all members."""
         address, now = (host, self.address[1]), self._reactor.seconds()
         self._serf.move(address, {**self.tags, HTTP_TAG: http_tag}, now)
         self._serf.swim.refuted_before = self._serf.swim.counters[
             "refutations"
-        ]  # whoever called it failed looked there
+        ]  # those who declared it failed probed the old address
         self._joiner.moved(address)
         self._drain()
 
     def observe_joins(self, before: Callable[[Address], object], after: Callable[[Address], object]) -> None:
-        """Call `before` with each address that this node is about to join, and `after` if it has answered.
+        """Call `before` with each address that this node is about to join, and `after` on success.
 
         They must not raise.
         """
         self._joiner.about_to_join, self._joiner.has_joined = before, after
 
     def force_leave(self, name: str, *, prune: bool) -> None:
-        """Make a failed member count as left; with `prune`, forget it. A member that is alive contradicts.
+        """Mark a failed member as left, and with `prune` forget it. An alive member refutes that.
 
         Raises:
-            LocalProtocolError: the member is this node. Nothing has changed.
+            LocalProtocolError: the member is this node.
         """
         self._serf.force_leave(name, prune=prune, now=self._reactor.seconds())
         self._drain()
 
-    def join(self, texts: Sequence[str], *, replay: bool) -> Deferred[JoinResult]:
+    def join(self, addresses: Sequence[str], *, replay: bool) -> Deferred[JoinResult]:
         """Make a push/pull with each address, and fire with the results.
 
         Without `replay`, observers do not get the user events that push/pulls bring until then.
@@ -155,13 +150,13 @@ class SerfSide:
 
         def over(outcomes: list[Errors]) -> JoinResult:
             self._joins_without_replay -= not replay
-            pairs = [(text, error) for text, errors in zip(texts, outcomes, strict=True) for error in errors]
+            pairs = [(text, error) for text, errors in zip(addresses, outcomes, strict=True) for error in errors]
             failed = [(text, error) for text, error in pairs if error is not None]
             return JoinResult(len(pairs) - len(failed), failed)
 
-        return self._joiner.outcomes(texts).addCallback(over)
+        return self._joiner.outcomes(addresses).addCallback(over)
 
-    # User events and other news -------------------------------------------------------------------------------------
+    # Events -------------------------------------------------------------------------------------------------------
 
     def send_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:
         """Send a user event to all members. Raises LocalProtocolError if it is too large."""
@@ -174,7 +169,7 @@ class SerfSide:
         return raw
 
     def observe(self, observer: Callable[[Heard], None]) -> Callable[[], None]:
-        """Call `observer` with all that happens, until the returned function is called."""
+        """Call `observer` with every event, until the returned function is called."""
         return self._observers.connect(observer)
 
     def hear(self, event: events.SerfEvent) -> None:
@@ -201,22 +196,22 @@ class SerfSide:
         return self._inquiries.ask(question, tell)
 
     def respond(self, received: ReceivedQuery, payload: bytes) -> None:
-        """Answer a query, unless it is too late. Raises LocalProtocolError if the answer is too long."""
+        """Respond to a query, unless it has expired. Raise LocalProtocolError if the response is too long."""
         self._serf.respond(received, payload, self._reactor.seconds())
         self._drain()
 
     def ask_about_keys(self, action: KeyAction, key: bytes = b"") -> Deferred[events.KeyOutcome]:
-        """Have all members install, use, remove or list keys; fire when all have answered, or their time is up.
+        """Ask all members to install, use, remove or list keys. Fire when all have responded, or after a timeout.
 
         Raises:
-            BusyError: too many such requests are under way. Nothing was sent.
+            BusyError: too many key requests are in progress. Nothing was sent.
         """
         return self._inquiries.ask_about_keys(action, key, 0)
 
-    # Figures --------------------------------------------------------------------------------------------------------
+    # Statistics ---------------------------------------------------------------------------------------------------
 
     def stats(self) -> dict[str, str]:
-        """Return the figures that `serf info` shows of Serf, under Serf's names, without `encrypted`."""
+        """Return Serf's section of `serf info`, without `encrypted`."""
         serf, queues, clocks = self._serf, self._serf.queue_lengths, self._serf.clocks
         statuses = [member.status for member in serf.members()]
         numbers = {

@@ -207,7 +207,7 @@ class GossipService(Observable, Service):
         return None if heard is None else max(0.0, self._reactor.seconds() - heard)
 
     def exchanged(self, name: str) -> None:
-        """Ignore the contact over HTTP: the core hears the members itself."""
+        """Do nothing: gossip already records contact with members."""
 
     def compare_held(self, held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
         """See IMembership."""

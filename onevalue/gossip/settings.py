@@ -1,8 +1,7 @@
-"""Settings of gossip and of the spreading of values, checked when they are made.
+"""Settings of gossip and replication, validated on construction.
 
-`SwimSettings` are memberlist's and `SerfSettings` are Serf's; the first paragraph of each field ends with its name
-there. `SpreadSettings` say how a value reaches the other nodes. LAN, WAN and LOCAL are memberlist's three profiles. The
-options of the command line end up here.
+`SwimSettings` are memberlist's and `SerfSettings` are Serf's; each field's summary ends with its name there.
+`SpreadSettings` control replication. LAN, WAN and LOCAL are memberlist's three profiles.
 """
 
 from dataclasses import dataclass, fields
@@ -22,13 +21,13 @@ class SwimSettings:
     """
 
     probe_timeout_s: float = 0.5
-    """Seconds to wait for the direct ack of a probe before other members are asked to ping. ProbeTimeout.
+    """Seconds to wait for a direct ack before asking other members to ping. ProbeTimeout.
 
-    It should be longer than nearly every round trip. Smaller asks others in vain; larger finds failures later.
+    It should exceed nearly every round trip. Smaller causes needless indirect pings; larger detects failures later.
     """
 
     indirect_checks: int = 3
-    """Number of members that are asked to ping a member that did not answer. IndirectChecks.
+    """How many members are asked to ping a member that did not respond. IndirectChecks.
 
     Larger means fewer false suspicions and more packets.
     """
@@ -36,13 +35,13 @@ class SwimSettings:
     retransmit_mult: int = 4
     """Each message is sent `retransmit_mult * ceil(log10(members + 1))` times. RetransmitMult.
 
-    Larger reaches all members more surely where packets are lost, and sends more.
+    Larger tolerates more packet loss, and sends more.
     """
 
     suspicion_mult: int = 4
     """A suspicion lasts at least `suspicion_mult * max(1, log10(members))` probe intervals. SuspicionMult.
 
-    Larger gives slow members more time to contradict; smaller finds failures sooner.
+    Larger gives slow members more time to refute; smaller detects failures sooner.
     """
 
     suspicion_max_timeout_mult: int = 6
@@ -52,27 +51,27 @@ class SwimSettings:
     """
 
     awareness_max_multiplier: int = 8
-    """A node that seems slow to itself probes up to this many times more slowly. AwarenessMaxMultiplier.
+    """A node that detects its own slowness probes up to this many times more slowly. AwarenessMaxMultiplier.
 
-    Larger means fewer false suspicions by such a node; 1 switches this off.
+    Larger means fewer false suspicions by such a node; 1 disables this.
     """
 
     gossip_interval_s: float = 0.2
     """Seconds between two rounds of gossip. GossipInterval.
 
-    Smaller spreads news faster and sends more packets.
+    Smaller spreads updates faster and sends more packets.
     """
 
     gossip_nodes: int = 3
     """Number of random members that get each round of gossip. GossipNodes.
 
-    Larger spreads news faster and sends more packets.
+    Larger spreads updates faster and sends more packets.
     """
 
     gossip_to_the_dead_s: float = 30.0
-    """Seconds for which a dead member still gets gossip, so that it can contradict. GossipToTheDeadTime.
+    """Seconds for which a dead member still gets gossip, so that it can refute. GossipToTheDeadTime.
 
-    Larger brings back more members that are alive after all, and sends more packets to hosts that are gone.
+    Larger recovers more false failures, and sends more packets to dead hosts.
     """
 
     push_pull_interval_s: float = 30.0
@@ -90,9 +89,9 @@ class SwimSettings:
     """
 
     stream_timeout_s: float = 10.0
-    """Seconds that a TCP exchange may take. TCPTimeout.
+    """The timeout of a TCP exchange. TCPTimeout.
 
-    Larger bears slower links; smaller notices sooner that a peer is gone.
+    Larger tolerates slower links; smaller notices a dead peer sooner.
     """
 
     packet_size_max: int = 1400
@@ -108,9 +107,9 @@ class SwimSettings:
     """
 
     tcp_pings: bool = True
-    """Whether a probe pings by TCP too when UDP fails. DisableTcpPings, the other way round.
+    """Whether a failed UDP probe is retried by TCP. The inverse of DisableTcpPings.
 
-    Without it a member whose UDP port is blocked counts as failed.
+    Without it, a member whose UDP port is blocked counts as failed.
     """
 
     def __post_init__(self) -> None:
@@ -131,17 +130,17 @@ class SerfSettings:
     """Serf's settings (gossip-wire.md 5.12). The last two are OneValue's own."""
 
     broadcast_timeout_s: float = 3.0
-    """Seconds that a leave waits for its intent to be gossiped, and again for its departure. BroadcastTimeout.
+    """Seconds that a leave waits for its intent to be gossiped, and again for its dead message. BroadcastTimeout.
 
-    Larger tells more members that the node left on purpose; smaller stops the node sooner.
+    Larger informs more members that the leave was intentional; smaller stops the node sooner.
 
-    DEPARTURE (leave-time): Serf waits 5 s; a node that is told to stop has a budget of 3 s for each.
+    DEPARTURE (leave-time): Serf waits 5 s, but a stopping node has a budget of 3 s for each.
     """
 
     leave_propagate_delay_s: float = 1.0
-    """Seconds for which a node that has left still answers. LeavePropagateDelay.
+    """Seconds for which a node keeps responding after it has left. LeavePropagateDelay.
 
-    Larger lets the news reach more members before the node is silent; smaller stops the node sooner.
+    Larger lets the leave reach more members first; smaller stops the node sooner.
     """
 
     reap_interval_s: float = 15.0
@@ -171,7 +170,7 @@ class SerfSettings:
     recent_intent_timeout_s: float = 300.0
     """Seconds for which a join or leave intent of an unknown member is kept. RecentIntentTimeout.
 
-    Larger bears more delay between the intent and the news of the member; smaller takes less memory.
+    Larger tolerates more delay between the intent and the alive message; smaller takes less memory.
     """
 
     user_event_size_max: int = 512
@@ -187,9 +186,9 @@ class SerfSettings:
     """
 
     query_timeout_mult: int = 16
-    """A query lasts `query_timeout_mult * ceil(log10(members + 1))` gossip intervals by default. QueryTimeoutMult.
+    """By default a query lasts `query_timeout_mult * ceil(log10(members + 1))` gossip intervals. QueryTimeoutMult.
 
-    Larger waits for slower answers; smaller ends a query sooner if a member does not answer.
+    Larger waits for slower responses; smaller gives up sooner on a silent member.
     """
 
     query_size_max: int = 1024
@@ -199,15 +198,15 @@ class SerfSettings:
     """
 
     query_response_size_max: int = 1024
-    """Bytes of an answer of this node, encoded, with the header of a relay; from 256 to 9216. QueryResponseSizeLimit.
+    """Bytes of an encoded query response, including a relay header; from 256 to 9216. QueryResponseSizeLimit.
 
-    Larger carries more, in packets that the network may split or lose.
+    Larger carries more, in packets that the network may fragment or lose.
     """
 
     join_retry_min_s: float = 0.25
-    """Seconds until a join address is dialled again for the first time. The pause then doubles each time.
+    """The first delay before a join address is redialled. It then doubles each time.
 
-    Smaller joins sooner when a cluster starts; larger sends less to hosts that are not there yet.
+    Smaller joins sooner when a cluster starts; larger sends less to hosts that are not up yet.
 
     DEPARTURE (dial-for-ever): Serf gives up.
     """
@@ -234,7 +233,7 @@ class SerfSettings:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SpreadSettings:
-    """How a value spreads (docs/internals.md, "Replication")."""
+    """Settings of replication (docs/internals.md, "Replication")."""
 
     members_to_notify: int = 2
     """Number of random members with which each round of anti-entropy exchanges states, from 0 to 64.
@@ -249,17 +248,17 @@ class SpreadSettings:
     """
 
     plain_member_retry_s: float = 60.0
-    """Seconds between two attempts to talk HTTP to a member without the `http` tag.
+    """Seconds between two HTTP attempts to a member without the `http` tag.
 
-    The attempts end when the member answers as the original program does. Smaller finds it sooner after its start;
-    larger sends less to members that are no such nodes.
+    They end when it responds like the original program. Smaller finds such a node sooner; larger sends less to Serf
+    agents.
     """
 
     encrypted: bool = False
-    """Whether the cluster's key encrypts what nodes send to the port of gossip.
+    """Whether traffic to the gossip port is encrypted.
 
-    Then a member without the `http` tag is a Serf agent, since the original program cannot be a member. Without a key,
-    members with HTTPS get the value by that.
+    If so, a member without the `http` tag must be a Serf agent, since the original program has no keys. If not, members
+    that serve HTTPS are called by HTTPS.
     """
 
     tie_patience_s: float = 5.0
@@ -271,7 +270,7 @@ class SpreadSettings:
     events_per_s: float = 5.0
     """Value events per second that this node originates, on average.
 
-    Larger spreads a value that changes often faster; smaller keeps gossip free for other news.
+    Larger spreads a value that changes often faster; smaller keeps gossip free for other updates.
     """
 
     events_burst: int = 5
@@ -281,14 +280,14 @@ class SpreadSettings:
     """
 
     direct_members_max: int = 100
-    """Number of members up to which the origin sends its value event straight to all; above, heads of slices help.
+    """The most members to which the origin sends a value event directly. In a larger cluster, slice heads relay it.
 
-    All copies of one event should leave at once: a thousand take half a second at `direct_copies_per_s`. Larger spares
-    the way through heads; smaller spares the origin.
+    All copies should leave at once, and a thousand take 0.5 s at `direct_copies_per_s`. Larger saves a hop; smaller
+    reduces the origin's load.
     """
 
     direct_copies_per_s: float = 2000.0
-    """Copies of value events per second that this node sends straight to members, at most.
+    """Copies of value events per second that this node sends directly to members, at most.
 
     Larger spreads faster in large clusters; smaller protects the network from bursts.
     """

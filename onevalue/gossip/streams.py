@@ -1,9 +1,8 @@
-"""The TCP connections of gossip: each carries one message in, and at most one out.
+"""The TCP streams of gossip. Each carries one request and at most one response.
 
-`InboundStream` answers a request of another node, `OutboundStream` sends one of ours. Messages can have megabytes, and
-decoding them takes long; so a thread does it, while the connection is paused.
-
-Nodes call each other by HTTP at the same port. An inbound stream that begins so is handed over to another protocol.
+`InboundStream` serves another node's request, and `OutboundStream` sends ours. A message can have megabytes, so a
+thread decodes it while the connection is paused. Nodes also call each other by HTTP on the same port; such a connection
+is handed over to another protocol.
 """
 
 from collections.abc import Callable
@@ -24,20 +23,18 @@ from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing, StreamDecoder
 
 REACTOR_DECODE_MAX = 512
-"""Bytes of a message up to which it is decoded on the reactor, as pings and acks are. A thread decodes longer ones."""
+"""Messages up to this size, such as pings and acks, are decoded in the reactor, and longer ones in a thread."""
 
 INBOUND_BYTES_MAX = 64 * 1024 * 1024
-"""Bytes that all inbound streams together may hold. The stream that goes beyond that is cut off."""
+"""The most bytes buffered by all inbound streams. The stream that exceeds it is aborted."""
 
 
 CALL_START = b"P"
-"""First byte of a call by HTTP, which is a POST. No stream of gossip begins with it: there a number up to 13 stands, or
-244 before a label.
-"""
+"""The first byte of an HTTP POST. A gossip stream starts with a byte up to 13, or with 244 for a label."""
 
 
 TakeCall = Callable[[IAddress], IProtocol | None]
-"""Returns the protocol of a connection with calls, by the address of its other side; None to close it."""
+"""Maps a peer's address to the protocol for its HTTP calls, or to None to close the connection."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +58,12 @@ class MessageReader(Protocol):
     Bytes after the message are ignored.
 
     Args:
-        context: what all streams of the node share.
-        time_max_s: seconds until the connection is cut off.
-        open_streams: list that has this stream while the connection is open.
+        time_max_s: when the connection is aborted.
+        open_streams: contains this stream while the connection is open.
 
     Attributes:
         size: bytes received.
-        gone: fires when the connection has ended.
+        gone: fires when the connection has closed.
     """
 
     _log = Logger()
@@ -91,16 +87,16 @@ class MessageReader(Protocol):
         raise NotImplementedError
 
     def reading_failed(self, error: RemoteProtocolError) -> None:
-        """Handle that no message will come."""
+        """Handle the failure to read a message."""
         raise NotImplementedError
 
     def connectionMade(self) -> None:
-        """Start the clock."""
+        """Start the timeout."""
         self._open_streams.append(self)
         self._deadline = self._context.reactor.callLater(self._time_max_s, self._timed_out)
 
     def dataReceived(self, data: bytes) -> None:
-        """Decode what came, in a thread if the message is long."""
+        """Decode the input, in a thread if the message is long."""
         if self._over:
             return
         self._arrived.append(data)
@@ -109,7 +105,7 @@ class MessageReader(Protocol):
             self._decode()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
-        """Fail, unless a thread still decodes: its result counts."""
+        """Fail, unless a thread is still decoding the message."""
         self._lost = True
         self._leave()
         if not self._decoding:
@@ -117,7 +113,7 @@ class MessageReader(Protocol):
         self.gone.callback(None)
 
     def _leave(self) -> None:
-        """Count this stream no more, and stop its clock."""
+        """Unregister this stream, and cancel its timeout."""
         cancel(self._deadline)
         if self in self._open_streams:
             self._open_streams.remove(self)
@@ -190,8 +186,8 @@ class MessageReader(Protocol):
             self._fail("the connection ended early")
 
     def _broken(self, failure: Failure) -> None:
-        """Log a bug of ours and cut the connection, as if the network had."""
-        self._log.failure("a gossip stream failed, and is closed", failure)
+        """Log an internal error, and abort the connection."""
+        self._log.failure("a gossip stream failed and was closed", failure)
         self.abort()
 
     def _fail(self, why: str | RemoteProtocolError) -> None:
@@ -200,20 +196,17 @@ class MessageReader(Protocol):
             self.reading_failed(RemoteProtocolError(why) if isinstance(why, str) else why)
 
     def _timed_out(self) -> None:
-        self._fail(f"no whole message within {self._time_max_s:g} s")
+        self._fail(f"no complete message within {self._time_max_s:g} s")
         self.abort()
 
 
 class InboundStream(MessageReader):
-    """A connection that another node opened.
+    """A connection that another node opened. See MessageReader for the other arguments.
 
     Args:
-        context: as for MessageReader.
-        time_max_s: as for MessageReader.
-        open_streams: as for MessageReader.
-        answer: returns the answer to the message, or None to close without one.
-        malformed: called with the error, and the host of the peer, if what came is no message.
-        take_call: gets each connection with calls; None: a call is malformed.
+        answer: returns the response to the message, or None to close without one.
+        malformed: called with the error and the peer's host if the input is invalid.
+        take_call: takes over a connection with HTTP calls. Without it, a call is malformed.
     """
 
     _reads_requests = True
@@ -233,17 +226,17 @@ class InboundStream(MessageReader):
         self._take_call = take_call
 
     def dataReceived(self, data: bytes) -> None:
-        """Decode what came, unless it is a call, or all inbound streams together hold too much."""
+        """Decode the input, unless it is an HTTP call or exceeds INBOUND_BYTES_MAX."""
         if self._take_call is not None and not self.size and not self._over and data.startswith(CALL_START):
             self._hand_over(self._take_call, data)
             return
         super().dataReceived(data)
         if not self._over and sum(stream.size for stream in self._open_streams) > INBOUND_BYTES_MAX:
-            self._fail(f"the streams to this node hold more than {INBOUND_BYTES_MAX} bytes together")
+            self._fail(f"inbound streams exceed {INBOUND_BYTES_MAX} bytes in total")
             self.abort()
 
     def _hand_over(self, take_call: TakeCall, data: bytes) -> None:
-        """Give the connection to a protocol of its own, and end this stream. Others bound the calls and their time."""
+        """Transfer the connection to the HTTP server, which has its own limits, and end this stream."""
         transport: Any = self.transport
         protocol = take_call(transport.getPeer())
         if protocol is None:
@@ -256,7 +249,7 @@ class InboundStream(MessageReader):
         protocol.dataReceived(data)
 
     def message_received(self, message: StreamMessage) -> None:
-        """Answer, and close."""
+        """Respond and close."""
         reply = self._answer(message)
         if reply is None:
             self.close()
@@ -264,7 +257,7 @@ class InboundStream(MessageReader):
             self.write(reply).addCallback(lambda _: self.close()).addErrback(self._broken)
 
     def reading_failed(self, error: RemoteProtocolError) -> None:
-        """Send the reason, as memberlist does (gossip-wire.md 3.1), and close. Say nothing if nothing came.
+        """Send the error, as memberlist does (gossip-wire.md 3.1), and close. Send nothing if nothing was received.
 
         DEPARTURE (err-answers): memberlist is silent about a wrong label, and about errors inside a readable layer.
         """
@@ -276,7 +269,7 @@ class InboundStream(MessageReader):
 
 
 class OutboundStream(MessageReader):
-    """A connection that this node opened: sends `request`, then fires `done` with the answer."""
+    """A connection that this node opened. It sends `request`, then fires `done` with the response."""
 
     def __init__(
         self, context: StreamContext, time_max_s: float, open_streams: list[MessageReader], request: Outgoing
@@ -305,7 +298,7 @@ class OutboundStream(MessageReader):
 class StreamFactory(Factory):
     """Gives each connection the stream that `make` returns, and closes the connection if that returns None."""
 
-    noisy = False  # a line in the log for each connection would bury what matters
+    noisy = False  # a log line per connection would bury what matters
 
     def __init__(self, make: Callable[[], MessageReader | None]) -> None:
         self._make = make

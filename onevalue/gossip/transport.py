@@ -39,14 +39,16 @@ RECEIVE_BUFFER = 65536
 """Bytes of the largest datagram that is received whole."""
 
 UDP_BUFFER = 2 * 1024 * 1024
-"""Bytes of packets that the system keeps until the node reads them; memberlist has the same. The usual 208 KiB are full
-after some 200 packets. The system gives no more than its own limit, `net.core.rmem_max`."""
+"""The UDP receive buffer to request, as in memberlist. The default 208 KiB hold only about 200 packets.
+
+The kernel caps it at `net.core.rmem_max`.
+"""
 
 ACCEPT_QUEUE_MAX = 1024
-"""Connections that wait to be accepted. After a power cut all hosts dial the same few join addresses at once."""
+"""The listen backlog. After a power loss, all hosts dial the same few join addresses at once."""
 
 TURN_TIME_MAX_S = 0.01
-"""Seconds that one turn of the reactor spends on packets, at most one packet longer. Twisted counts bytes instead."""
+"""The time spent on packets per reactor turn, plus at most one packet. Twisted limits only the bytes."""
 
 INBOUND_STREAMS_MAX = 128
 """Number of connections that others may have open to this node. More are closed unread, as memberlist does."""
@@ -59,13 +61,13 @@ class Receiver(TypingProtocol):
         """Handle a packet."""
 
     def stream_received(self, message: StreamMessage) -> Outgoing | None:
-        """Return the answer to a message on a stream that another node opened, or None to close the stream."""
+        """Return the response to a request on an inbound stream, or None to close the stream."""
 
     def stream_malformed(self, error: RemoteProtocolError, host: str) -> None:
-        """Note that `host` opened a stream and sent something that is no message."""
+        """Record that `host` sent an invalid message on a stream."""
 
     def stream_ended(self, request_id: int, result: StreamMessage | Failure) -> None:
-        """Handle the answer to a stream that this node opened, or the reason why there is none."""
+        """Handle the response on an outbound stream, or its failure."""
 
 
 class Transport(TypingProtocol):
@@ -86,10 +88,10 @@ class Transport(TypingProtocol):
         """Send a packet, which may be lost."""
 
     def ask(self, request: StreamRequest) -> None:
-        """Open a stream. The receiver hears how it ended, at the latest at the deadline of the request."""
+        """Open a stream. The receiver is notified of its result by the request's deadline."""
 
     def close(self) -> "Deferred[Any]":
-        """Fail the streams under way and close; fire when nothing is open."""
+        """Fail the pending streams and close the ports. Fire when everything is closed."""
 
 
 class Sockets:
@@ -172,7 +174,7 @@ class Udp(DatagramProtocol):
     Args:
         reactor: clock and delayed calls.
         received: called with each packet, and the numeric host and port of its sender.
-        ipv6: True if the socket speaks IPv6. It reaches IPv4 hosts by their mapped addresses, like ::ffff:10.0.0.2.
+        ipv6: whether it is an IPv6 socket. It reaches IPv4 hosts by their mapped addresses, like ::ffff:10.0.0.2.
     """
 
     noisy = False
@@ -184,7 +186,7 @@ class Udp(DatagramProtocol):
         self._turn_end: float | None = None
 
     def datagramReceived(self, datagram: bytes, addr: Address) -> None:
-        """Pass a packet on; read no more packets in this turn of the reactor if its time is over."""
+        """Deliver a packet, and stop reading for this reactor turn if its time is used up."""
         if self._turn_end is None:
             self._turn_end = self._reactor.seconds() + TURN_TIME_MAX_S
             self._reactor.callLater(0, self._begin_turn)
@@ -202,7 +204,7 @@ class Udp(DatagramProtocol):
             port.maxThroughput = size
 
     def send(self, data: bytes, address: Address) -> None:
-        """Send a packet. One that cannot be sent is lost, which gossip can bear."""
+        """Send a packet, or drop it if that fails. Gossip tolerates loss."""
         if self.transport is None:
             return
         host, port = address
@@ -211,7 +213,7 @@ class Udp(DatagramProtocol):
         try:
             self.transport.write(data, (host, port))
         except (OSError, ValueError, OverflowError, MessageLengthError):
-            # No route, a full buffer, an address family that the socket does not speak, no such port, too long.
+            # No route, a full buffer, an unsupported address family, a closed port, or too large a packet.
             return
 
 
@@ -246,7 +248,7 @@ class Connections:
         self._take_call = take_call
         self._inbound: list[MessageReader] = []
         self._outbound: list[MessageReader] = []
-        self._under_way = InFlight()  # outbound streams, from dialling to the answer
+        self._in_flight = InFlight()  # outbound streams, from dialling to the response
         self._closed = False
 
     @property
@@ -265,16 +267,16 @@ class Connections:
         stream = OutboundStream(self._context, time_s, self._outbound, request.data)
         under_way: Deferred[Any] = endpoint.connect(StreamFactory(lambda: stream)).addCallback(lambda _: stream.done)
         under_way.addTimeout(time_s, self._reactor)
-        self._under_way.add(under_way).addBoth(lambda result: self._receiver.stream_ended(request.request_id, result))
+        self._in_flight.add(under_way).addBoth(lambda result: self._receiver.stream_ended(request.request_id, result))
 
     def close(self) -> Deferred[Any]:
-        """Cut all connections and accept no more; fire when none is left."""
+        """Abort all connections and accept no more. Fire when none is left."""
         self._closed = True
         streams = self._inbound + self._outbound
         gone = [stream.gone for stream in streams]
         for stream in streams:
             stream.abort()
-        self._under_way.cancel()
+        self._in_flight.cancel()
         return DeferredList(gone)
 
     def _open_inbound(self) -> InboundStream | None:

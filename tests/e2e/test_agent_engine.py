@@ -97,9 +97,9 @@ async def test_an_agent_that_dies_and_comes_back_is_lived_with(house: House) -> 
 
     async def is_away() -> bool:
         status = await lonely.engine()
-        return status["connected"] is False and "is away" in str(status["trouble"])
+        return status["connected"] is False and "is unavailable" in str(status["trouble"])
 
-    await eventually(is_away, 5, "the node says that its agent is away")
+    await eventually(is_away, 5, "the node says that its agent is unavailable")
     await other.set(200)
     await lonely.holds(200, within_s=10)
     assert (await lonely.set(201)).status == 200
@@ -146,7 +146,7 @@ async def test_an_agent_that_stands_still_counts_as_away_until_it_goes_on(house:
     node.agent.process.signal("STOP")
 
     async def is_away() -> bool:
-        return "has not answered stats" in str((await node.engine())["trouble"])
+        return "did not respond to stats" in str((await node.engine())["trouble"])
 
     await eventually(is_away, 20, "the node says that its agent does not answer")
     assert (await node.set(500)).status == 200

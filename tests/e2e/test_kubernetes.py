@@ -81,7 +81,7 @@ async def test_pods_find_each_other_and_keep_the_value(house: House) -> None:
         pod.spawn()
 
     async def alone() -> bool:
-        return all("its name has no address" in pod.output for pod in pods)
+        return all("its name does not resolve" in pod.output for pod in pods)
 
     await eventually(alone, START_WITHIN_S, "all have looked for the name")
     tell_names(names, pods)

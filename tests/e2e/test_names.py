@@ -52,7 +52,7 @@ async def test_of_two_nodes_of_one_name_the_later_is_no_member_says_so_and_goes_
     await twin.start()
 
     await disputed_with(twin, first.host)
-    assert f"another node, at {first.host}:{GOSSIP_PORT}, calls itself n1 too" in twin.output
+    assert f"the node at {first.host}:{GOSSIP_PORT} uses the name n1" in twin.output
     assert (await agent.members())["n1"]["addr"] == f"{first.host}:{GOSSIP_PORT}"
     assert (await n2.set(5)).status == 200
     await at_once(first.holds(5), twin.holds(5))

@@ -208,4 +208,4 @@ async def test_a_name_with_an_ipv6_address_that_is_gone_does_no_harm(house: Hous
     await hosts[0].ip("-6 address flush dev eth0")
     await at_once(here.start(), there.start())
     await lists(here, "n2", hosts[1].address)
-    assert "others do not reach" not in there.output
+    assert "other nodes cannot reach" not in there.output

@@ -1,5 +1,5 @@
-"""A node beside a Serf agent (`--engine agent`): the agent on this host has the members, and this node uses them.
+"""Membership through an external Serf agent on this host (`--engine agent`).
 
-Begin with `engine`; `client` keeps the connection, `requests` asks, `views` understands the answers. The messages are
-those of Serf's agent RPC (gossip-wire.md 6), in `rpc`, and `flow` bounds what comes in and goes out.
+Start with `engine`. `client` maintains the connection, `requests` sends commands, `views` converts the responses, `rpc`
+encodes Serf's agent RPC (gossip-wire.md 6), and `flow` has the flow control.
 """

@@ -1,7 +1,7 @@
-"""The connection to a Serf agent, over the agent's RPC (gossip-wire.md 6).
+"""The client of a Serf agent's RPC (gossip-wire.md 6).
 
-`AgentLink` connects again whenever the connection is lost, so its user need not care. `AgentConnection` is one
-connection: it sends requests, and gives each response and record to whoever asked.
+`AgentLink` reconnects whenever the connection is lost. `AgentConnection` is one connection: it sends requests, and
+routes responses and records to their callers.
 """
 
 from collections.abc import Callable, Coroutine
@@ -32,27 +32,27 @@ from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import Incoming
 
 CONNECT_TIME_MAX_S: Final = 5.0
-"""Seconds for one attempt to connect. An agent on this host answers at once, if it runs."""
+"""The connect timeout. A running local agent accepts at once."""
 
 PAUSE_MIN_S: Final = 0.25
-"""Seconds between the first two attempts to connect; the pause doubles with each attempt."""
+"""The first delay between connection attempts. It doubles each time."""
 
 PAUSE_MAX_S: Final = 5.0
-"""The longest such pause: an agent that has come back waits no longer for this node."""
+"""The longest delay between connection attempts."""
 
 REQUEST_TIME_MAX_S: Final = 10.0
-"""Seconds for an answer. An agent that takes longer counts as away, and the connection is closed."""
+"""The request timeout. After it, the agent counts as unavailable and the connection is closed."""
 
 REQUESTS_MAX: Final = 256
-"""Requests of one connection that wait for an answer."""
+"""The most pending requests per connection."""
 
 APART_MAX: Final = 8
-"""Requests that have a connection of their own at the same time."""
+"""The most concurrent requests with a dedicated connection."""
 
 LARGE: Final = 1 << 15
-"""Bodies of so many bytes and more are decoded in a thread: thousands of members take a second."""
+"""Bodies of this size or more are decoded in a thread. A list of thousands of members takes a second."""
 
-_AWAY: Final = "the agent is away: "
+_AWAY: Final = "the agent is unavailable: "
 _CLOSED: Final = "this node has closed the connection"
 _KEY_REMEDY: Final = ": put the agent's rpc_auth into the file of --agent-auth-file"
 
@@ -67,20 +67,18 @@ Steps = Callable[["AgentConnection"], Coroutine[Deferred[Any], Any, None]]
 
 
 class AgentLink:
-    """Keeps one connection to the agent, from `start` to `stop`.
+    """Maintains one connection to the agent, from `start` to `stop`.
 
     Args:
-        reactor: clock and threads.
-        endpoint: of the agent's RPC.
-        auth_key: returns the agent's key, or None if it needs none; called for each connection.
-        begin: prepares a new connection. Then the agent counts as there. What it raises ends the connection.
-        hold: runs while the agent is there. It never returns; what it raises ends the connection.
+        auth_key: returns the agent's RPC key, or None. Called for each connection.
+        begin: initializes a new connection, after which the agent counts as available. An exception closes it.
+        hold: runs while the agent is available, and never returns. An exception closes the connection.
         changed: called after each change of `why_away`.
-        ended: called when a connection has ended, and nothing more will come of what was asked on it.
+        ended: called when a connection has closed, so that no more responses will arrive on it.
 
     Attributes:
-        why_away: why the agent cannot be used now; None if it can.
-        since: when that last changed between None and a reason, in the reactor's seconds.
+        why_away: why the agent is unavailable; None if it is available.
+        since: the reactor time at which availability last changed.
     """
 
     log = Logger()
@@ -96,7 +94,7 @@ class AgentLink:
         changed: Callable[[], None],
         ended: Callable[[], None],
     ) -> None:
-        self.why_away: str | None = "it has not answered yet"
+        self.why_away: str | None = "it has not responded yet"
         self.since = reactor.seconds()
         self._reactor = reactor
         self._endpoint = endpoint
@@ -123,7 +121,7 @@ class AgentLink:
         self._running = Deferred.fromCoroutine(self._run())
 
     def stop(self) -> None:
-        """Close all connections. Requests without an answer fail."""
+        """Close all connections, and fail the pending requests."""
         self._stopped = True
         running, self._running = self._running, None
         self._apart.cancel()
@@ -134,16 +132,16 @@ class AgentLink:
     def request(
         self, command: str, body: object | None = None, on_record: Callable[[Any], object] | None = None
     ) -> Deferred[Any]:
-        """Send a request, see AgentConnection. Fail with AwayError while the agent is away."""
+        """Send a request; see AgentConnection. Fail with AwayError while the agent is unavailable."""
         connection = self._connection
         return fail(self._away()) if connection is None else connection.request(command, body, on_record=on_record)
 
     def request_apart(self, command: str, body: object | None, time_max_s: float) -> Deferred[Any]:
-        """Send a slow request on a connection of its own: an agent handles those of one connection one by one."""
+        """Send a slow request on a dedicated connection, because an agent serves each connection serially."""
         if self._connection is None:
             return fail(self._away())
         if len(self._apart) >= APART_MAX:
-            return fail(BusyError(f"{APART_MAX} such requests are under way; wait for the end of one"))
+            return fail(BusyError(f"{APART_MAX} such requests are in progress; retry when one has finished"))
         return self._apart.add(Deferred.fromCoroutine(self._request_apart(command, body, time_max_s)))
 
     def _away(self) -> AwayError:
@@ -160,7 +158,7 @@ class AgentLink:
             raise AwayError(f"{_AWAY}{_CLOSED}") from None
 
     async def _open(self) -> "AgentConnection":
-        """Return a connection on which the agent takes commands. Raise AgentError or AwayError."""
+        """Return an authenticated connection. Raise AgentError or AwayError."""
         factory = Factory.forProtocol(lambda: AgentConnection(self._reactor, self._worker))
         factory.noisy = False
         connecting: Deferred[Any] = self._endpoint.connect(factory)
@@ -182,7 +180,7 @@ class AgentLink:
         while True:
             try:
                 await self._hold_one()
-            except Exception as error:  # noqa: BLE001  # whatever it is, the next attempt comes
+            except Exception as error:  # noqa: BLE001  # retry after any error
                 if self._stopped:  # what is cancelled may raise anything
                     return
                 self._set_away(self._reason(error))
@@ -213,8 +211,8 @@ class AgentLink:
             why = str(error).removeprefix(_AWAY)
             of_key = why in {rpc.ErrorText.AUTHENTICATION_REQUIRED, rpc.ErrorText.INVALID_TOKEN}
             return f"{why}{_KEY_REMEDY}" if of_key else why
-        self.log.failure("the link to the agent failed, and goes on")
-        return f"this node failed to use it: {error!r}"
+        self.log.failure("the link to the agent failed, and will reconnect")
+        return f"internal error: {error!r}"
 
     def _set_away(self, why: str | None) -> None:
         if why == self.why_away or self._stopped:
@@ -266,27 +264,26 @@ class AgentConnection(Protocol):
         on_record: Callable[[Any], object] | None = None,
         time_max_s: float = REQUEST_TIME_MAX_S,
     ) -> Deferred[Any]:
-        """Send a request, and fire with the body of its response; None if the response has none.
+        """Send a request, and fire with the body of its response, or None if it has none.
 
-        Cancel the Deferred to ignore the answer.
+        Cancel to ignore the response.
 
         Args:
             command: see `rpc.REQUESTS`.
-            body: that the command has.
-            on_record: called with each record that follows the response. It may raise RemoteProtocolError; that closes
-                the connection.
-            time_max_s: for the answer.
+            body: the command's body, if it has one.
+            on_record: called with each record that follows the response. A RemoteProtocolError closes the connection.
+            time_max_s: the timeout, after which the connection is closed.
 
         Fails with:
-            AgentError: the agent refused.
-            AwayError: the connection was lost before the answer, or is closed now because `time_max_s` was not enough.
-            BusyError: REQUESTS_MAX requests wait for an answer.
+            AgentError: the agent rejected the request.
+            AwayError: the connection was lost or timed out.
+            BusyError: REQUESTS_MAX requests are pending.
             LocalProtocolError: the body cannot be encoded.
         """
         if self.why_lost is not None:
             return fail(AwayError(f"{_AWAY}{self.why_lost}"))
         if len(self._waiting) >= REQUESTS_MAX:
-            return fail(BusyError(f"the agent has not answered {REQUESTS_MAX} requests yet; ask again later"))
+            return fail(BusyError(f"{REQUESTS_MAX} requests to the agent are pending; retry later"))
         self._seq += 1
         try:
             data = rpc.encode_request(command, self._seq, body)
@@ -294,7 +291,7 @@ class AgentConnection(Protocol):
             return fail(error)
         answered: Deferred[Any] = Deferred()
         self._waiting[self._seq] = _Request(command, answered, on_record)
-        too_late = f"it has not answered {command} within {time_max_s:g} s"
+        too_late = f"it did not respond to {command} within {time_max_s:g} s"
         deadline = self._reactor.callLater(time_max_s, self.close, too_late)
 
         def over(result: Any) -> Any:
@@ -307,7 +304,7 @@ class AgentConnection(Protocol):
         return answered
 
     def close(self, why: str) -> None:
-        """Close the connection for this reason, unless it is closed already. What waits for an answer fails."""
+        """Close the connection for this reason, if it is open, and fail the pending requests."""
         if self.why_lost is not None:
             return
         self.why_lost = why
@@ -320,7 +317,7 @@ class AgentConnection(Protocol):
         self.lost.callback(why)
 
     def connectionMade(self) -> None:
-        """Listen to the agent."""
+        """Start reading from the agent."""
         self._incoming = Incoming(self.transport, rpc.RESPONSE_SIZE_MAX)
         Deferred.fromCoroutine(self._listen())
 
@@ -335,7 +332,7 @@ class AgentConnection(Protocol):
     # What the agent sends
 
     async def _listen(self) -> None:
-        """Take one response or record after the other. Those that follow a large one wait until that is decoded."""
+        """Process responses and records in order. Those behind a large one wait until it is decoded."""
         try:
             while True:
                 header = rpc.decode(rpc.ResponseHeader, await self._incoming.next())
@@ -346,10 +343,10 @@ class AgentConnection(Protocol):
         except ConnectionDone:
             return
         except RemoteProtocolError as error:  # the meaning of the next bytes is unknown
-            self.close(f"it does not speak as an agent does: {error}")
-        except Exception as error:  # noqa: BLE001  # from whoever asked
-            self._log.failure("what a Serf agent sent was not understood")
-            self.close(f"this node failed to use it: {error!r}")
+            self.close(f"it does not speak Serf's RPC protocol: {error}")
+        except Exception as error:  # noqa: BLE001  # raised by a caller's callback
+            self._log.failure("cannot handle a message from the Serf agent")
+            self.close(f"internal error: {error!r}")
 
     async def _decode(self, kind: type, data: bytes) -> Any:
         if len(data) < LARGE:
@@ -363,11 +360,11 @@ class AgentConnection(Protocol):
             return None if header.error in _WITHOUT_BODY else rpc.REPLIES.get(waiting.command)
         followed = self._followed.get(header.seq)
         if followed is None:
-            raise RemoteProtocolError(f"a response to {header.seq}, which was not asked")
+            raise RemoteProtocolError(f"a response to {header.seq}, which was never requested")
         return rpc.RECORDS[followed.command]
 
     def _take(self, header: rpc.ResponseHeader, body: Any) -> None:
-        """Give a whole response or record to whoever asked."""
+        """Deliver a complete response or record to its caller."""
         waiting = self._waiting.pop(header.seq, None)
         if waiting is None:
             on_record = self._followed[header.seq].on_record

@@ -1,7 +1,7 @@
-"""The external engine (`--engine agent`): the members and events of a Serf agent on this host, as an IMembership.
+"""The external engine (`--engine agent`): an IMembership backed by the Serf agent on this host.
 
-The agent gossips. This engine follows its events, compares what it knows with the agent's figures every POLL_S, and has
-the agent tell others where this node serves HTTP. While the agent is away, the members last known stay.
+It follows the agent's events, reconciles its member list with the agent's stats every POLL_S, and advertises this
+node's HTTP port as a tag. While the agent is unavailable, it keeps the last known members.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -42,10 +42,10 @@ from onevalue.gossip.agent.screened import ScreenedMembers
 from onevalue.gossip.agent.views import AgentMembers, AgentStats
 
 POLL_S: Final = 2.0
-"""Seconds between two looks at the agent's figures. They also show whether the agent still answers."""
+"""The interval for polling the agent's stats, which also serves as a liveness check."""
 
 RENEW_S: Final = 60.0
-"""All members are listed again after so many seconds, even if the figures show no difference."""
+"""The interval for relisting all members, even if the stats show no difference."""
 
 PAYLOAD_SHOWN_MAX: Final = 128
 """Bytes of a user event's payload that the log shows."""
@@ -56,18 +56,17 @@ STOP_TIME_MAX_S: Final = 2.0
 
 @implementer(IEngine)
 class AgentEngine(AgentRequests, Observable, Service):
-    """Membership by a Serf agent.
+    """Membership through a Serf agent.
 
     Args:
-        reactor: clock and threads.
-        name: of this node, which must be the agent's.
-        endpoint: of the agent's RPC.
-        at: the same, for people.
-        auth_file: with the agent's key; None if it has none.
-        http_tag: returns the text of the tag `http` for a node at this address.
+        name: this node's name, which must be the agent's.
+        endpoint: the agent's RPC.
+        at: its address, for messages.
+        auth_file: has the RPC key, if there is one.
+        http_tag: returns the `http` tag for a node at a given address.
         rng: chooses members to join.
-        peers: members of the last run, which count until the agent has shown its own.
-        clocks: Lamport times to begin with, of members, events and queries.
+        peers: the members of the last run, used until the agent has listed its own.
+        clocks: the initial member, event and query Lamport times.
     """
 
     name = "gossip"
@@ -90,7 +89,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         self.local_name = name
         self._reactor = reactor
         self._at = at
-        self._demands_key = auth_file is not None
+        self._requires_key = auth_file is not None
         self._clocks = clocks
         self._lines = LimitedLog(self.log, reactor.seconds)
         link = AgentLink(
@@ -100,7 +99,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             begin=self._begin,
             hold=self._hold,
             changed=self._link_changed,
-            ended=partial(self._give_up_queries, "the agent is away"),
+            ended=partial(self._give_up_queries, "the agent is unavailable"),
         )
         super().__init__(link, reactor.seconds)
         self._tag = OwnTag(http_tag, reactor.seconds, self.log)
@@ -123,7 +122,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         self._link.start()
 
     def stopService(self) -> Deferred[None]:
-        """Remove this node's tag from the agent, if it answers; fire when no connection is left."""
+        """Remove this node's tags from the agent, if it is connected. Fire when all connections are closed."""
         super().stopService()
         return Deferred.fromCoroutine(self._stop())
 
@@ -132,8 +131,8 @@ class AgentEngine(AgentRequests, Observable, Service):
             try:
                 untagged = self._link.request("tags", rpc.Tags({}, (HTTP_TAG, VERSION_TAG, KEYS_TAG, CLUSTER_TAG)))
                 await untagged.addTimeout(STOP_TIME_MAX_S, self._reactor)
-            except Exception as error:  # noqa: BLE001  # whatever it is, the node stops
-                self.log.info("the tag http could not be removed from the agent: {why}", why=str(error))
+            except Exception as error:  # noqa: BLE001  # the node must stop regardless
+                self.log.info("cannot remove the tag http from the agent: {why}", why=str(error))
         self._link.stop()
         self._notifier.stop()
         self._give_up_queries("this node is stopping")
@@ -176,7 +175,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         if self._link.why_away is None:
             return self._tag.problem
         why = self._link.why_away.rstrip(".")
-        return f"The Serf agent at {self._at} is away: {why}. The members are those last known."
+        return f"The Serf agent at {self._at} is unavailable: {why}. Using the last known members."
 
     def exposure(self) -> list[str]:
         """See IEngine: gossip without encryption, and an RPC without a key."""
@@ -186,9 +185,11 @@ class AgentEngine(AgentRequests, Observable, Service):
         sentences = []
         if self._stats.encrypted is False:
             gossip = f"the gossip of the Serf agent at {host_port(own.address, own.port)}"
-            sentences.append(f"{gossip} is not encrypted: whoever reaches it can join, and write the value")
-        if not self._demands_key and not is_loopback(self._at.rpartition(":")[0].strip("[]")):
-            sentences.append(f"the RPC of the Serf agent at {self._at} needs no key: whoever reaches it can control it")
+            sentences.append(f"{gossip} is not encrypted: anyone who reaches it can join and write the value")
+        if not self._requires_key and not is_loopback(self._at.rpartition(":")[0].strip("[]")):
+            sentences.append(
+                f"the RPC of the Serf agent at {self._at} needs no key: anyone who reaches it can control it"
+            )
         return sentences
 
     def rtt_s(self, one: str, other: str) -> float | None:  # noqa: ARG002  # the agent would have to be asked
@@ -196,7 +197,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         return None
 
     def clocks(self) -> tuple[int, int, int]:
-        """See IMembership: the agent's, so that a node which changes to the embedded engine goes on from there."""
+        """Return the agent's clocks, from which the node resumes if it switches to the built-in engine."""
         return self._clocks
 
     def unreached(self) -> str | None:
@@ -227,7 +228,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     # What the agent is asked to do
 
     def send_value_event(self, payload: bytes, direct: Sequence[Member]) -> None:  # noqa: ARG002  # agents only gossip
-        """See IMembership. While the agent is away, anti-entropy alone spreads the value."""
+        """See IMembership. While the agent is unavailable, only anti-entropy spreads the value."""
         sent = self._link.request("event", rpc.Event(EVENT_NAME, payload, coalesce=False))
         sent.addErrback(self._not_sent)
 
@@ -244,7 +245,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     # The connection, see AgentLink
 
     async def _begin(self, connection: AgentConnection) -> None:
-        """Follow the agent's events, and only then list its members: so no change falls between the two."""
+        """Subscribe to events before listing the members, so that no change is missed in between."""
         await self._read_stats(connection)
         await connection.request("stream", rpc.Stream("*"), on_record=partial(self._heard, connection))
         await self._renew(connection)
@@ -266,11 +267,11 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._rejoin()
 
     async def _read_stats(self, connection: AgentConnection) -> AgentStats:
-        """Ask for the agent's figures. Raise AgentError if it is the agent of another node."""
+        """Fetch the agent's stats. Raise AgentError if it has another node's name."""
         stats = AgentStats((await connection.request("stats")).sections)
         if stats.name != self.local_name:
             raise AgentError(
-                f"it calls itself {stats.name}, and this node is {self.local_name}: start this node with --name "
+                f"its name is {stats.name}, but this node is {self.local_name}: start this node with --name "
                 f"{stats.name}, or give it the agent of its own host"
             )
         self._stats = stats
@@ -284,7 +285,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._members_changed()
 
     def _note_contact(self) -> None:
-        """Count a member that the agent calls alive as heard just now."""
+        """Record contact now, if the agent lists another member as alive."""
         if any(member.is_present for member in self._members.others()):
             self._heard_at = self._reactor.seconds()
 
@@ -298,7 +299,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     def _rejoin(self) -> None:
         addresses = self._members.to_join(self._reactor.seconds())
         if addresses:
-            line = "the agent knows no other member any more, and is asked to join {addresses}"
+            line = "the agent has lost its cluster; asking it to join {addresses}"
             self.log.info(line, addresses=", ".join(addresses))
             self.join(addresses).addErrback(lambda failure: failure.trap(LocalProtocolError) and None)
 
@@ -318,7 +319,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     # Events
 
     def _heard(self, connection: AgentConnection, record: rpc.StreamRecord) -> None:
-        """Take an event of the agent. Raise RemoteProtocolError if it makes no sense, which ends the connection."""
+        """Handle an event from the agent. Raise RemoteProtocolError, which closes the connection, if it is invalid."""
         if record.event == rpc.USER:
             self._heard_user_event(record)
         elif record.event == rpc.QUERY:
@@ -340,17 +341,17 @@ class AgentEngine(AgentRequests, Observable, Service):
         )  # the agent relays
 
     def _not_sent(self, failure: Failure) -> None:
-        """Log why an event or an answer was not sent. Anti-entropy, or another query, makes up for it."""
+        """Log why an event or a response was not sent. Anti-entropy or a later query compensates."""
         failure.trap(AgentError, LocalProtocolError)
         if not failure.check(AwayError):  # that is in the log already
-            self._lines.info("the agent did not take an event or an answer: {why}", why=failure.getErrorMessage())
+            self._lines.info("the agent rejected an event or a query response: {why}", why=failure.getErrorMessage())
 
     # Observers
 
     def _members_changed(self) -> None:
-        """Tell observers of members; and once, when the first others appear, those that wait for the join addresses.
+        """Notify member observers. When the first peers appear, also report that the join addresses were tried.
 
-        An agent that shows no others may not have joined yet: a node whose agent is alone waits for the join timeout.
+        An agent without peers may not have joined yet, so its node waits for the join timeout.
         """
         self._screened.update(self._members.sorted())
         self._notifier.notify_soon()
@@ -359,9 +360,9 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._observers.addresses_tried(nobody_else=False)
 
     def _emit_member_events(self, member_events: Iterable[MemberEvent], *, log: bool = False) -> None:
-        """Tell observers in words, at most MEMBER_EVENTS_PER_TURN; with `log` write the words to the log too."""
+        """Emit at most MEMBER_EVENTS_PER_TURN membership events, and with `log` also log them."""
         self._observers.begin_turn()
-        for happening in member_events:
+        for event in member_events:
             if log:
-                self._lines.info("{what}", what=happening.text)
-            self._observers.report(partial(list, [happening]))
+                self._lines.info("{what}", what=event.text)
+            self._observers.report(partial(list, [event]))

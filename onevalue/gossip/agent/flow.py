@@ -1,6 +1,6 @@
-"""Bounds for what one connection of the agent RPC keeps in memory, and for how long it holds up the reactor.
+"""Flow control for one agent RPC connection, which bounds its memory and its share of the reactor.
 
-Both sides read by `Incoming`. The server writes by `ClientOutput`, and works in turns.
+Both sides read with `Incoming`. The server writes with `ClientOutput`.
 """
 
 from collections import deque
@@ -16,13 +16,13 @@ from onevalue.common.scheduler import cancel
 from onevalue.gossip.wire.msgpack_dialect import Splitter
 
 UNSENT_SIZE_MAX = 8 << 20
-"""Bytes of records that may wait for a client that does not read. With more the client is cut off.
+"""The most bytes of records buffered for a client that is not reading. Beyond that it is disconnected.
 
-Serf drops records instead. A client that has lost its connection knows that it has missed something.
+Serf drops records instead, which the client cannot detect.
 """
 
 BEHIND_TIME_MAX_S = 30.0
-"""A client is cut off if it has not read after so many seconds what was written to it."""
+"""A client is disconnected if it does not read its output within this time."""
 
 
 class Incoming:
@@ -41,7 +41,7 @@ class Incoming:
         self._paused = self._finished = False
 
     def feed(self, data: bytes) -> None:
-        """Take what has come."""
+        """Add received bytes."""
         if self._finished:
             return
         self._objects.append(self._splitter.feed(data))
@@ -51,12 +51,12 @@ class Incoming:
             self._transport.pauseProducing()
 
     def finish(self) -> None:
-        """Expect no more."""
+        """Mark the end of the input."""
         self._finished = True
         self._wake()
 
     def close(self) -> None:
-        """Forget what waits, and expect no more."""
+        """Discard buffered objects, and mark the end of the input."""
         self._objects.clear()
         self.finish()
 
@@ -89,15 +89,13 @@ class Incoming:
 
 @implementer(IPushProducer)
 class ClientOutput:
-    """What is written to one client.
+    """The output to one client, with backpressure.
 
-    Twisted pauses this producer while more than 64 KiB are unsent, and resumes it when all has gone. Records that are
+    Twisted pauses this producer while more than 64 KiB are unsent, and resumes it once they are flushed. Records
     written meanwhile are counted.
 
     Args:
-        reactor: time, and delayed calls.
-        transport: to the client.
-        too_slow: called when a client is cut off because it did not read.
+        too_slow: called when the client is disconnected for not reading.
     """
 
     def __init__(self, reactor: IReactorTime, transport: Any, too_slow: Callable[[], object]) -> None:
@@ -105,13 +103,13 @@ class ClientOutput:
         self._transport = transport
         self._too_slow = too_slow
         self._unsent = 0
-        self._caught_up: Deferred[None] | None = None  # fires when the client has taken all; None if it is not behind
+        self._caught_up: Deferred[None] | None = None  # fires when the output is flushed; None unless paused
         self._deadline: IDelayedCall | None = None
         self._ended = False
         transport.registerProducer(self, True)
 
     async def wait_for_room(self) -> None:
-        """Return when the client is not behind."""
+        """Wait until the client has caught up."""
         if self._caught_up is not None:
             await self._caught_up
 
@@ -121,7 +119,7 @@ class ClientOutput:
             self._transport.write(data)
 
     def send_record(self, data: bytes) -> None:
-        """Write a record, or cut the client off if more than UNSENT_SIZE_MAX would wait for it."""
+        """Write a record, or disconnect the client if that would buffer more than UNSENT_SIZE_MAX."""
         if self._ended:
             return
         if self._caught_up is not None:
@@ -132,7 +130,7 @@ class ClientOutput:
         self._transport.write(data)
 
     def finish(self) -> None:
-        """Write nothing more, and close the connection when all has gone."""
+        """Write nothing more, and close the connection once it is flushed."""
         if not self._ended:
             self._end()
             self._transport.loseConnection()
@@ -143,12 +141,12 @@ class ClientOutput:
         self._transport.abortConnection()
 
     def gone(self) -> None:
-        """Note that the connection has ended, and wake whoever waits for room."""
+        """Record that the connection has closed, and wake any waiter."""
         self._ended = True
         self.resumeProducing()
 
     def pauseProducing(self) -> None:
-        """Give the client BEHIND_TIME_MAX_S to take what was written."""
+        """Give the client BEHIND_TIME_MAX_S to read its output."""
         if self._caught_up is not None:  # Twisted calls this after each write
             return
         self._caught_up = Deferred()
@@ -156,14 +154,14 @@ class ClientOutput:
         self._set_deadline(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Go on: the client has taken all."""
+        """Resume: the output is flushed."""
         self._set_deadline(None)
         caught_up, self._caught_up = self._caught_up, None
         if caught_up is not None:
             caught_up.callback(None)
 
     def stopProducing(self) -> None:
-        """Do nothing: the protocol hears of the lost connection too."""
+        """Do nothing: the protocol is notified of the lost connection too."""
 
     def _end(self) -> None:
         if not self._ended:

@@ -1,4 +1,4 @@
-"""The tags by which a Serf agent tells others where the node beside it serves HTTP, and its version."""
+"""Maintain the tags with which a Serf agent advertises its node's HTTP port, version and cluster name."""
 
 from collections.abc import Callable
 from typing import Final
@@ -12,25 +12,23 @@ from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import AgentConnection
 
 TAG_PATIENCE_S: Final = 10.0
-"""Seconds for an agent to show its new tag, before the tag is set again."""
+"""How long to wait for the agent to list a new tag before setting it again."""
 
 CONTESTED_MAX: Final = 3
-"""After so many changes of the tag by somebody else, each soon after the one before, people are warned."""
+"""A warning is raised after this many foreign changes of the tag in quick succession."""
 
 CONTESTED_PAUSE_S: Final = 60.0
 """Changes that are further apart are not counted together."""
 
 
 class OwnTag:
-    """The agent's tags for this node's HTTP port, version and cluster name. Its other tags are left alone.
+    """The agent's tags for this node. Its other tags are left alone.
 
     Args:
-        http_tag: returns the text of the tag for a node at this address.
-        seconds: of the reactor.
-        log: for people.
+        http_tag: returns the `http` tag for a node at a given address.
 
     Attributes:
-        problem: a sentence that says why others cannot find this node by the tag; None if they can, as far as is known.
+        problem: why peers cannot find this node by its tag; None if they can, as far as is known.
     """
 
     def __init__(self, http_tag: Callable[[str], str], seconds: Callable[[], float], log: Logger) -> None:
@@ -69,20 +67,22 @@ class OwnTag:
         if present not in {None, tag} and self._set == tag and self._set_at > float("-inf"):
             self._note_change(now)
         try:
-            await self._tell(connection, tag, cluster, own)
+            await self._set_tags(connection, tag, cluster, own)
         except AgentError as error:
-            why = f"The Serf agent does not take the tag {HTTP_TAG} ({error}), so others cannot find this node."
+            why = f"The Serf agent rejects the tag {HTTP_TAG} ({error}), so other nodes cannot find this node."
             self._set_problem(why)
         else:
             if tag == UNREACHABLE and tag != self._set:
-                line = "others cannot reach this node over HTTP: the agent is at {host}, where --http does not serve"
+                line = (
+                    "other nodes cannot reach this one by HTTP: --http does not listen on the agent's address, {host}"
+                )
                 self._log.emit(LogLevel.warn, line, host=own.address)
             if self._contested < CONTESTED_MAX:
                 self._set_problem(None)
         self._set, self._set_at = tag, now
 
-    async def _tell(self, connection: AgentConnection, http: str, cluster: str, own: Member) -> None:
-        """Set the tags. Raise AgentError if the agent does not take the tag `http`."""
+    async def _set_tags(self, connection: AgentConnection, http: str, cluster: str, own: Member) -> None:
+        """Set the tags. Raise AgentError if the agent rejects the tag `http`."""
         if self._version:
             named = {CLUSTER_TAG: cluster} if cluster else {}
             stale = (CLUSTER_TAG,) if CLUSTER_TAG in own.tags and not cluster else ()
@@ -95,13 +95,13 @@ class OwnTag:
         await connection.request("tags", rpc.Tags({HTTP_TAG: http}))
 
     def _note_change(self, now: float) -> None:
-        """Count a change by somebody else."""
+        """Count a change that another client made."""
         soon = now < self._contested_at + CONTESTED_PAUSE_S
         self._contested = self._contested + 1 if soon else 1
         self._contested_at = now
         if self._contested >= CONTESTED_MAX:
             self._set_problem(
-                f"Somebody else changes the tag {HTTP_TAG} of the Serf agent: has another node the same agent?"
+                f"Another client keeps changing the Serf agent's tag {HTTP_TAG}. Do two nodes share this agent?"
             )
 
     def _set_problem(self, problem: str | None) -> None:

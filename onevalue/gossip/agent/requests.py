@@ -1,4 +1,4 @@
-"""What this node asks of a Serf agent beyond its members: queries, changes of keys, joins and the like."""
+"""Commands that this node sends to a Serf agent: queries, events, key changes and joins."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, Final
@@ -16,20 +16,16 @@ SLOW_TIME_MAX_S: Final = 60.0
 """Seconds for an agent to join addresses, or to have all members change their keys."""
 
 QUERIES_MAX: Final = 64
-"""Queries under way at once, as with the embedded engine."""
+"""The most concurrent queries, as in the built-in engine."""
 
 _NS: Final = 1_000_000_000
 _KEY_COMMANDS: Final = {"install": "install-key", "use": "use-key", "remove": "remove-key", "list": "list-keys"}
 
 
 class AgentRequests:
-    """Base of the engine: the methods of IMembership that ask the agent to do something.
+    """The base of the engine: the IMembership methods that send a command to the agent.
 
-    What they return fails with LocalProtocolError if the agent refuses, and with AwayError while the agent is away.
-
-    Args:
-        link: to the agent.
-        seconds: of the reactor.
+    Their results fail with LocalProtocolError if the agent rejects it, and with AwayError while it is unavailable.
     """
 
     local_name: str
@@ -52,9 +48,9 @@ class AgentRequests:
     def query(self, request: QueryRequest) -> Deferred[QueryResult]:
         """See IMembership."""
         if len(self._queries) >= QUERIES_MAX:
-            raise LocalProtocolError(f"{QUERIES_MAX} queries are under way already; ask again later")
+            raise LocalProtocolError(f"{QUERIES_MAX} queries are already in progress; retry later")
         if request.expected is not None and request.expected < 1:
-            raise LocalProtocolError(f"a query expects at least 1 answer, not {request.expected}")
+            raise LocalProtocolError(f"a query must expect at least 1 response, not {request.expected}")
         query = _Query(self._seconds, request.expected)
         self._queries.append(query)
 
@@ -95,7 +91,7 @@ class AgentRequests:
 
 
 class _Query:
-    """A query under way, and the answers so far. It ends after as many as are expected, though the agent goes on."""
+    """A pending query and its responses. It ends after the expected number, although the agent continues."""
 
     def __init__(self, seconds: Callable[[], float], expected: int | None) -> None:
         self.done: Deferred[QueryResult] = Deferred()
@@ -106,10 +102,10 @@ class _Query:
         self._times: list[float] = []
 
     def record(self, record: rpc.QueryRecord) -> None:
-        """Take an ack or an answer, or the end of the query.
+        """Handle an ack, a response, or the end of the query.
 
-        An agent that is late to notice the end sends hundreds of acks and answers without a sender before it: it reads
-        from closed channels, and those always yield something (ipc_query_response_stream.go in Serf).
+        An agent that notices the end late first sends hundreds of records without a sender, because it reads from
+        closed channels (ipc_query_response_stream.go in Serf).
         """
         if self.done.called or (record.kind != rpc.DONE and not record.sender):
             return
@@ -129,11 +125,11 @@ class _Query:
 
 def _refused(failure: Failure) -> Any:
     failure.trap(AgentError)
-    raise LocalProtocolError(f"the agent refuses: {failure.getErrorMessage()}")
+    raise LocalProtocolError(f"the agent rejected the request: {failure.getErrorMessage()}")
 
 
 def _reply_despite_error(failure: Failure) -> Any:
-    """Return the reply that came with an error, if some addresses or members have answered."""
+    """Return the reply that accompanied an error, if the command partly succeeded."""
     failure.trap(AgentError)
     reply = getattr(failure.value, "reply", None)
     if isinstance(reply, rpc.Joined) or (isinstance(reply, rpc.KeyReply) and reply.num_nodes):

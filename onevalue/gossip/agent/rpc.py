@@ -42,7 +42,7 @@ DONE: Final = "done"
 
 
 class ErrorText:
-    """Error texts that clients of an agent compare letter by letter."""
+    """Error messages that clients of an agent match exactly."""
 
     UNSUPPORTED_COMMAND: Final = "Unsupported command"
     UNSUPPORTED_VERSION: Final = "Unsupported IPC version"
@@ -58,20 +58,20 @@ class ErrorText:
 
 # Types of fields
 
-_TEXT: Final = schema.Kind(schema.text(RESPONSE_SIZE_MAX).read, str, "")  # packed as text, not as bytes
+_TEXT: Final = schema.Kind(schema.text(RESPONSE_SIZE_MAX).read, str, "")  # packed as a string, not as bytes
 _I32: Final = schema.integer(-(1 << 31), (1 << 31) - 1)
 
 Text = Annotated[str, _TEXT]
 Octets = Annotated[bytes, schema.octets(RESPONSE_SIZE_MAX)]
 I32 = Annotated[int, _I32]
-Texts = Annotated[tuple[str, ...], schema.array(_TEXT)]
+Strings = Annotated[tuple[str, ...], schema.array(_TEXT)]
 TextMap = Annotated[Mapping[str, str], schema.mapping(_TEXT, _TEXT)]
 
 _T = TypeVar("_T")
 
 
 class _Struct(schema.Struct[_T]):
-    """Reads and writes a dataclass as a map whose keys are packed as text."""
+    """Reads and writes a dataclass as a map with string keys."""
 
     def plain(self, value: _T) -> dict[Any, Any]:
         """Return the map."""
@@ -83,7 +83,7 @@ class _Struct(schema.Struct[_T]):
 
 @dataclass(frozen=True, slots=True)
 class RequestHeader:
-    """Stands before each request. A client uses each `seq` once."""
+    """Precedes each request. A client uses each `seq` once."""
 
     command: Text
     seq: UInt64
@@ -91,7 +91,7 @@ class RequestHeader:
 
 @dataclass(frozen=True, slots=True)
 class ResponseHeader:
-    """Stands before each response and each record, with the `seq` of the request. `error` is "" for success."""
+    """Precedes each response and record, with the request's `seq`. `error` is "" on success."""
 
     error: Text
     seq: UInt64
@@ -125,7 +125,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class ForceLeave:
-    """Make a failed member count as left. With `prune` it is forgotten."""
+    """Mark a failed member as left, and with `prune` forget it."""
 
     node: Text
     prune: Flag
@@ -135,7 +135,7 @@ class ForceLeave:
 class Join:
     """Join these addresses. Without `replay`, streams leave out the user events from before."""
 
-    existing: Texts
+    existing: Strings
     replay: Flag
 
 
@@ -153,7 +153,7 @@ class Tags:
     """Delete tags of the agent, then set some."""
 
     tags: TextMap
-    delete_tags: Texts = ()
+    delete_tags: Strings = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,11 +179,11 @@ class Stop:
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """Ask the members. With `timeout_ns` 0 the agent chooses a time that suits the size of the cluster."""
+    """Query the members. With `timeout_ns` 0, the agent chooses a timeout for the cluster's size."""
 
     name: Text
     payload: Octets = b""
-    filter_nodes: Texts = ()
+    filter_nodes: Strings = ()
     filter_tags: TextMap = field(default_factory=dict)
     request_ack: Flag = False
     relay_factor: UInt8 = 0
@@ -192,7 +192,7 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class Respond:
-    """Answer a query that came as a record of a stream on this connection."""
+    """Respond to a query that arrived on a stream of this connection."""
 
     query_id: Annotated[UInt64, "ID"]
     payload: Octets
@@ -262,7 +262,7 @@ MemberList = Annotated[tuple[RpcMember, ...], schema.array(schema.nested(_Struct
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """The number of addresses that answered."""
+    """The number of addresses that responded."""
 
     num: I32 = 0
 
@@ -276,12 +276,12 @@ class Members:
 
 @dataclass(frozen=True, slots=True)
 class KeyReply:
-    """The answers of the members to a command about keys.
+    """The members' responses to a key command.
 
     Attributes:
         messages: by member.
-        num_nodes: members that were asked.
-        num_resp: members that answered.
+        num_nodes: members queried.
+        num_resp: members that responded.
         num_err: members that refused.
         keys: how many members have each key, in base64; None unless keys were listed.
     """
@@ -315,7 +315,7 @@ class CoordinateReply:
 
 @dataclass(frozen=True, slots=True)
 class Stats:
-    """Names and texts, by section. The sections are the keys of the body."""
+    """String maps by section. The sections are the keys of the body."""
 
     sections: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
@@ -356,7 +356,7 @@ class StreamRecord:
 
 @dataclass(frozen=True, slots=True)
 class QueryRecord:
-    """An answer to a query, or its end: `kind` is ACK, RESPONSE or DONE."""
+    """A query's ack, response or end: `kind` is ACK, RESPONSE or DONE."""
 
     sender: Annotated[Text, "From"]
     payload: Octets
@@ -383,7 +383,7 @@ _BODIES: Final[Mapping[type, Any]] = {
     for message in (RequestHeader, ResponseHeader, *REQUESTS.values(), *REPLIES.values(), *RECORDS.values(), RpcMember)
     if message is not None
 }
-"""What reads and writes the messages of each class, with the methods `read` and `plain`."""
+"""Return the codec of a message class, which has `read` and `plain`."""
 
 
 def encode(message: Any) -> bytes:
@@ -409,10 +409,10 @@ def encode_members(members: Sequence[bytes]) -> bytes:
 
 
 def decode(message: type[_T], data: bytes, entries_max: int = REQUEST_ENTRIES_MAX) -> _T:
-    """Return a message of this class.
+    """Decode a message of this class.
 
     Raises:
-        RemoteProtocolError: `data` is none, or has more than `entries_max` entries. A wrong field is named.
+        RemoteProtocolError: `data` is invalid, or has more than `entries_max` entries.
     """
     found: _T = _BODIES[message].read(Reader(data, 0, entries_max))
     return found

@@ -1,4 +1,4 @@
-"""What a Serf agent says, in the terms of this node: its members, those that it has lost, and its figures."""
+"""Convert a Serf agent's responses into this node's types: members, lost members and stats."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -12,7 +12,7 @@ from onevalue.gossip.agent.rpc import MEMBER_EVENTS, RpcMember, StreamRecord
 from onevalue.gossip.swim.members import is_addr, to_address
 
 REJOIN_AFTER_S: Final = 10.0
-"""An agent that has known no other member for so many seconds is asked to join some."""
+"""An agent that has had no peers for this long is asked to join some."""
 
 REJOIN_PAUSE_S: Final = 30.0
 """Seconds until the agent is asked again."""
@@ -25,31 +25,30 @@ KNOWN_MAX: Final = 256
 
 JOIN, LEAVE, FAILED, UPDATE, REAP = MEMBER_EVENTS
 
-_HAPPENINGS: Mapping[str, tuple[str, str]] = {
+_MEMBER_EVENTS: Mapping[str, tuple[str, str]] = {
     JOIN: ("joined", "member joined"),
     LEAVE: ("left", "member left"),
     FAILED: ("failed", "member failed"),
     UPDATE: ("changed", "member changed its tags"),
     REAP: ("forgotten", "member forgotten"),
 }
-"""The kind of happening for each event, and its words."""
+"""The kind and message of the page event for each agent event."""
 
 _NOWHERE = "0.0.0.0"  # noqa: S104  # shown, never bound
-"""Shown as the address of this node until the agent has told it."""
+"""This node's address until the agent has reported it."""
 
 _STATUS = {status.value: status for status in Status}
 
 
 class AgentMembers:
-    """The members that the agent showed last, by name. This node is always among them.
+    """The members that the agent listed last, by name, always including this node.
 
-    An agent that starts again knows nobody, unless it was started with `-join`, `-retry-join` or `-snapshot`. So
-    members are remembered beyond that, for the agent to join them, unless they have left on purpose.
+    A restarted agent knows no peers unless it has `-join`, `-retry-join` or `-snapshot`. So members that did not leave
+    on purpose are remembered, and the agent is asked to rejoin them.
 
     Args:
-        local_name: of this node.
-        remembered: members of the last run, which count until the agent has shown its own.
-        rng: chooses the members to join, so that the nodes of a cluster do not all ask the same ones.
+        remembered: the members of the last run, used until the agent has listed its own.
+        rng: chooses the members to join, so that nodes do not all pick the same ones.
     """
 
     def __init__(self, local_name: str, remembered: Sequence[Member], rng: Rng) -> None:
@@ -99,9 +98,9 @@ class AgentMembers:
         return True
 
     def apply(self, record: StreamRecord) -> Iterator[MemberEvent]:
-        """Take over the members of an event, and yield each change in words."""
+        """Apply an event's members, and yield a description of each change."""
         for each in record.members:
-            kind, words = _HAPPENINGS[record.event]
+            kind, words = _MEMBER_EVENTS[record.event]
             if record.event == REAP and each.name != self._unplaced.name:
                 self._members.pop(each.name, None)
                 self._to_join.pop(each.name, None)
@@ -118,7 +117,7 @@ class AgentMembers:
             RemoteProtocolError: the member has no address.
         """
         if not is_addr(listed.addr):
-            raise RemoteProtocolError(f"the agent tells of {listed.name!r} without an address")
+            raise RemoteProtocolError(f"the agent lists {listed.name!r} without an address")
         host, port = to_address(listed.addr, listed.port)
         member = Member(listed.name, host, port, _STATUS[listed.status], suspect=False, tags=listed.tags)
         old = self._members.get(listed.name)
@@ -164,19 +163,16 @@ _QUEUES = {"intent_queue": "intents", "event_queue": "events", "query_queue": "q
 
 
 class AgentStats:
-    """Figures of an agent. What it does not tell is 0, or None. A text that is no number counts as 0.
-
-    Args:
-        sections: the agent's answer to `stats`.
+    """An agent's response to `stats`. Missing values are 0 or None, and invalid numbers are 0.
 
     Attributes:
-        sections: the argument.
-        name: of the agent.
-        clocks: Lamport times of members, events and queries.
-        counts: all members that it remembers, those that failed, and those that left.
+        sections: the raw response.
+        name: the agent's name.
+        clocks: the member, event and query Lamport times.
+        counts: all remembered members, failed ones, and those that left.
         health_score: 0 is best.
-        encrypted: whether its gossip is.
-        queues: how many messages wait, by queue.
+        encrypted: whether gossip is encrypted.
+        queues: the length of each queue.
     """
 
     def __init__(self, sections: Mapping[str, Mapping[str, str]]) -> None:

@@ -1,1 +1,1 @@
-"""Serf on top of SWIM: tags, intents with Lamport time, user events, leaving on purpose. Pure."""
+"""Serf on top of SWIM: tags, intents ordered by Lamport time, user events, queries and graceful leaves. Pure."""

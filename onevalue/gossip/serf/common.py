@@ -22,15 +22,15 @@ PACKET_MARGIN: Final = 64
 """Bytes of a packet that a Serf message must leave free, for id byte, compound, encryption and label."""
 
 COUNTER_NAMES: Final = (
-    "serf_malformed",  # messages that could not be read, or make no sense
+    "serf_malformed",  # unreadable or invalid messages
     "serf_user_events",  # new user events
-    "serf_user_events_old",  # user events that came again, or are too old to tell
+    "serf_user_events_old",  # user events that were repeated, or too old to deduplicate
     "serf_user_events_refused",  # user events above the bounds of the buffer
     "serf_queries",  # new queries
-    "serf_queries_unread",  # queries with filters that came while too many waited: gossiped on, but not answered
-    "serf_query_responses",  # acks of and answers to queries of this node
-    "serf_query_responses_late",  # acks and answers that came again, too late, or to no query of this node
-    "serf_relayed",  # answers to queries that this node relayed
+    "serf_queries_unread",  # filtered queries that arrived during a backlog: re-gossiped, but not handled
+    "serf_query_responses",  # acks and responses to this node's queries
+    "serf_query_responses_late",  # acks and responses that were repeated, late, or for an unknown query
+    "serf_relayed",  # query responses that this node relayed
     "serf_states_refused",  # push/pull states that came while too many waited
     "serf_flaps",  # members that joined again soon after they had failed
     "serf_reconnects",  # times that a failed or lost member was dialled

@@ -94,7 +94,7 @@ class CoordinateClient:
         return encode_coordinate(self._own)
 
     def acked(self, ack: AckReceived) -> bool:
-        """Update the coordinates from an ack; return False, and change nothing, if its payload makes no sense."""
+        """Update the coordinates from an ack. Return False, and change nothing, if its payload is invalid."""
         if ack.payload is None:
             return True
         try:
@@ -159,7 +159,7 @@ class CoordinateClient:
         return replace(me, adjustment=_total(self._samples_s) / (2 * ADJUSTMENT_SAMPLES))
 
     def _attract(self, me: Coordinate) -> Coordinate:
-        """Move towards the origin, the more the farther off the coordinate is."""
+        """Move towards the origin, with a force that grows with the distance."""
         pull = distance_s(ORIGIN, me) / GRAVITY_RHO
         return self._push(me, -(pull * pull), ORIGIN)
 

@@ -61,16 +61,15 @@ class Serf:
     """One node of a Serf cluster.
 
     The owner passes in packets and stream messages, and calls `handle_timer` at `next_deadline`. After each call it
-    takes out `datagrams_to_send`, `streams_to_open` and `next_event` until they are empty. `now` may stand still or
-    step back: the largest value so far counts.
+    drains `datagrams_to_send`, `streams_to_open` and `next_event`. If `now` steps back, the largest value so far is
+    used.
 
     Attributes:
-        name: of this node.
-        swim: the SWIM member below; read its state, but pass messages to this object.
+        swim: the underlying SWIM member. Read its state, but pass messages to this object.
         coordinates: of this node and of other members.
-        names: conflicts about the names of members.
-        held: returns what the acks of this node say behind its coordinate: which state it holds.
-        heard_held: called with the name of a member, and what its ack said there.
+        names: tracks name conflicts.
+        held: returns the digest of this node's state, which follows the coordinate in its acks.
+        heard_held: called with a member's name and the digest in its ack.
     """
 
     def __init__(  # noqa: PLR0913  # a node has this many settings
@@ -122,11 +121,11 @@ class Serf:
             delegate=self,
             envelope=envelope,
         )
-        stood = clocks or Clocks(LamportTime(0), LamportTime(0), LamportTime(0))
+        saved = clocks or Clocks(LamportTime(0), LamportTime(0), LamportTime(0))
         emit, timers = self._events.append, self._timers
         self._common = common = SerfShared(name, settings, self.swim, self._roster, self._broadcasts, timers, rng, emit)
-        self._queries = Queries(common, envelope, swim_settings.gossip_interval_s, stood.query)
-        self._intake = Intake(common, self._queries, stood, held_events)
+        self._queries = Queries(common, envelope, swim_settings.gossip_interval_s, saved.query)
+        self._intake = Intake(common, self._queries, saved, held_events)
         self._healing = Healing(common)
         self._joins = Joins(self._healing, self._joined, emit)
         self._leaving = Leaving(common, self._intake, self._healing)
@@ -152,7 +151,7 @@ class Serf:
         self._settle(now)
 
     def receive_datagram(self, data: bytes, source: Address, now: float) -> None:
-        """Handle a packet. Never raises: messages that make no sense are counted."""
+        """Handle a packet. Never raises: invalid messages are counted."""
         now = self.swim.advance(now)
         self.swim.receive_datagram(data, source, now)
         self._settle(now)
@@ -165,13 +164,13 @@ class Serf:
         return reply
 
     def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
-        """End a stream request with its answer."""
+        """Complete a stream request with its response."""
         now = self.swim.advance(now)
         self.swim.stream_answered(request_id, message, now)
         self._settle(now)
 
     def stream_failed(self, request_id: int, reason: Reason, now: float, *, refused: bool = False) -> None:
-        """End a stream request without an answer; see `Swim.stream_failed`."""
+        """Fail a stream request; see `Swim.stream_failed`."""
         now = self.swim.advance(now)
         self.swim.stream_failed(request_id, reason, now, refused=refused)
         self._settle(now)
@@ -310,7 +309,7 @@ class Serf:
         return raw
 
     def relay_event(self, raw: bytes, *, direct: Sequence[Address] = (), now: float) -> None:
-        """Gossip the urgent user event of another node on at once, as the same bytes, and send copies to `direct`."""
+        """Re-gossip another node's urgent user event at once and unchanged, and send copies to `direct`."""
         now = self.swim.advance(now)
         self._send_direct(raw, direct, now)
         self._broadcasts.put_urgent(raw)
@@ -325,13 +324,13 @@ class Serf:
         self._settle(now)
 
     def move(self, address: Address, tags: Mapping[str, str], now: float) -> None:
-        """Have another address from now on, and these tags, and tell the members. Do nothing while leaving."""
+        """Switch to a new address and tags, and announce them. Do nothing while leaving."""
         now = self.swim.advance(now)
         self.swim.moving.move(to_bytes(address[0]), address[1], encode_tags(tags), now)
         self._settle(now)
 
     def ask(self, question: OutgoingQuery, now: float) -> int:
-        """Ask a query; return its id. See `Queries.ask`."""
+        """Start a query, and return its id. See `Queries.ask`."""
         now = self.swim.advance(now)
         request_id = self._queries.ask(question, now)
         self._settle(now)
@@ -349,7 +348,7 @@ class Serf:
         self._queries.end(request_id)
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:
-        """Answer a query. Raises LocalProtocolError if the answer is too long."""
+        """Respond to a query. Raise LocalProtocolError if the response is too long."""
         self._queries.respond(received, payload, self.swim.advance(now))
 
     def keyring_kept(self, change_id: int, error: str | None, now: float) -> None:
@@ -373,7 +372,7 @@ class Serf:
             LocalProtocolError: the name is that of this node, which must use `leave`; nothing changed.
         """
         if name == self.name:
-            raise LocalProtocolError(f"{name!r} is this node; it leaves by itself: use leave")
+            raise LocalProtocolError(f"{name!r} is this node: stop it, or use leave")
         now = self.swim.advance(now)
         self._intake.announce_leave(name, now, prune=prune)
         self._settle(now)
@@ -393,7 +392,7 @@ class Serf:
         return bool(self._broadcasts)
 
     def ack_payload(self) -> bytes:
-        """Return the encoded coordinate of this node (gossip-wire.md 5.11), and behind it what the node holds (7.4).
+        """Return this node's encoded coordinate (gossip-wire.md 5.11), followed by the digest of its state (7.4).
 
         DEPARTURE (held): Serf sends the coordinate alone, and ignores what follows it.
         """
@@ -403,10 +402,10 @@ class Serf:
         """Return Serf's part of a push/pull."""
         return self._intake.own_state()
 
-    # Inside
+    # Internals
 
     def _settle(self, now: float) -> None:
-        """Handle the events of `swim`, and go on with a leave whose intent was sent."""
+        """Handle the events of `swim`, and advance a leave whose intent has been sent."""
         if INTENT_SENT in self._broadcasts.take_finished():
             self._leaving.intent_sent(now)
         while (event := self.swim.next_event()) is not None:

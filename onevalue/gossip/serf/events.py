@@ -14,7 +14,7 @@ from onevalue.gossip.wire.serf_messages import Query
 
 @dataclass(frozen=True, slots=True)
 class MemberJoin:
-    """A member is alive that was unknown, failed or left. `failed_s`: seconds since it failed, None if it had not."""
+    """An unknown, failed or departed member is alive. `failed_s` is the time since it failed; None if it had not."""
 
     member: SerfMember
     failed_s: float | None = None
@@ -57,7 +57,7 @@ class UserEvents:
 
 @dataclass(frozen=True, slots=True)
 class JoinDone:
-    """A join has ended; `error` is None if the answer was merged, else a sentence."""
+    """A join has ended. `error` is None if the response was merged."""
 
     request_id: int
     error: str | None
@@ -70,7 +70,7 @@ class LeaveDone:
 
 @dataclass(frozen=True, slots=True)
 class ReceivedQuery:
-    """A query that concerns this node; answers are accepted until `deadline`, in the seconds of `now`."""
+    """A query that matches this node. Responses are accepted until `deadline`."""
 
     query: Query
     deadline: float
@@ -88,7 +88,7 @@ class ReceivedQuery:
 
 @dataclass(frozen=True, slots=True)
 class QueryReceived:
-    """A query arrived whose filters match this node, perhaps one of its own; `Serf.respond` answers it."""
+    """A query that matches this node has arrived, perhaps its own. `Serf.respond` responds to it."""
 
     received: ReceivedQuery
 
@@ -103,7 +103,7 @@ class QueryAcked:
 
 @dataclass(frozen=True, slots=True)
 class QueryAnswered:
-    """A member has answered a query of this node."""
+    """A member has responded to a query of this node."""
 
     request_id: int
     sender: str
@@ -112,7 +112,7 @@ class QueryAnswered:
 
 @dataclass(frozen=True, slots=True)
 class QueryDone:
-    """A query of this node has ended; no more acks or answers follow."""
+    """A query of this node has ended. No more acks or responses follow."""
 
     request_id: int
 
@@ -127,15 +127,15 @@ class KeyringChange:
 
 @dataclass(slots=True)
 class KeyOutcome:
-    """The answers of the members to a request about keys so far; `keys.add_answer` adds one.
+    """The members' responses to a key request so far. `keys.add_answer` adds one.
 
     Attributes:
-        nodes: number of alive members when the request began.
-        answers: number of members that answered.
-        errors: number of members that refused.
-        messages: messages of members, by member name.
-        keys: number of members that have each key, by the key in base64; empty unless keys were listed.
-        primary_keys: number of members that have each key as their primary one.
+        nodes: how many members were alive when the request started.
+        answers: how many responded.
+        errors: how many refused.
+        messages: the members' messages, by name.
+        keys: how many members have each key, by its base64; empty unless keys were listed.
+        primary_keys: how many have each as their primary key.
     """
 
     nodes: int

@@ -38,7 +38,7 @@ def check_expression(text: str) -> None:
     try:
         Expression(text)
     except ValueError as error:
-        raise LocalProtocolError(f"the expression of a filter is not usable: {error}") from None
+        raise LocalProtocolError(f"invalid filter expression: {error}") from None
 
 
 def _fits(data: bytes, name: str, tags: Mapping[str, str]) -> bool:
@@ -52,14 +52,14 @@ def _fits(data: bytes, name: str, tags: Mapping[str, str]) -> bool:
 
 
 class Expression:
-    """An expression of RE2, compiled once.
+    """A compiled RE2 expression.
 
     Args:
         text: the expression.
-        whole: compile `^text$`. As in Serf, `a|b` then matches texts that begin with a or end with b.
+        whole: compile `^text$`. As in Serf, `a|b` then matches strings that start with a or end with b.
 
     Raises:
-        ValueError: the expression is invalid in RE2, or beyond the bounds.
+        ValueError: the expression is invalid or exceeds the bounds.
     """
 
     def __init__(self, text: str, *, whole: bool = False) -> None:
@@ -71,7 +71,7 @@ class Expression:
             raise ValueError(f"it has more than {EXPRESSION_SIZE_MAX} bytes")
         if pattern.lower().count(rb"\p") > UNICODE_CLASSES_MAX:
             raise ValueError(f"it has more than {UNICODE_CLASSES_MAX} Unicode classes")
-        # It takes 2 MiB, and most clusters never filter by tags. google-re2 comes without types.
+        # Imported late: it takes 2 MiB, and most clusters never filter by tags. google-re2 has no type stubs.
         import re2  # type: ignore[import-untyped]  # noqa: PLC0415
 
         options = re2.Options()

@@ -1,10 +1,8 @@
-"""Messages and news that come in: what they change, and what is gossiped on (gossip-wire.md 5.4 to 5.9).
+"""Handle incoming Serf messages, and decide which to re-gossip (gossip-wire.md 5.4 to 5.9).
 
-`Intake` handles Serf's messages: intents, user events, queries, relays and the state of a push/pull. New messages are
-gossiped on as the bytes received; what a push/pull brings is not gossiped on. `EventLog` finds out which user events
-are new.
-
-`apply_swim_event` changes the roster after SWIM's events, such as MemberGone, and returns Serf's events.
+`Intake` handles intents, user events, queries, relays and push/pull states. New messages are re-gossiped byte for byte,
+except those from a push/pull. `EventLog` deduplicates user events. `apply_swim_event` updates the roster from SWIM's
+events, and returns the resulting Serf events.
 """
 
 from collections.abc import Iterator, Sequence
@@ -37,8 +35,8 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 
-EVENTS_TOLD_MAX: Final = 200
-"""User events of one push/pull in one UserEvents event; more make further ones."""
+EVENTS_PER_BATCH_MAX: Final = 200
+"""The most user events of a push/pull in one UserEvents batch."""
 
 _JOIN_COST: Final = 0.25
 _LEAVE_COST: Final = 1.0
@@ -46,10 +44,7 @@ _EVENT_COST: Final = 0.5
 
 
 class EventLog:
-    """The recent user events, those of this node among them: Serf's event buffer (gossip-wire.md 5.8).
-
-    Gossip and push/pulls bring the same event many times. The log finds out whether an event is new.
-    """
+    """Serf's event buffer (gossip-wire.md 5.8), which deduplicates recent user events, including this node's own."""
 
     def __init__(self, settings: SerfSettings, clock: LamportClock, minimum: LamportTime) -> None:
         """Treat events below the time `minimum` as old: they were delivered before a restart."""
@@ -70,7 +65,7 @@ class EventLog:
                 f"user event {name!r} has {len(payload)} bytes of payload and {len(raw)} bytes in all; "
                 f"at most {self._size_max} bytes fit: make the payload shorter"
             )
-        self._ring.offer(message.ltime, (name, payload), _size(message))  # this also moves the clock on
+        self._ring.offer(message.ltime, (name, payload), _size(message))  # this also advances the clock
         return raw
 
     def receive(self, message: UserEventMessage) -> RingVerdict:
@@ -105,14 +100,14 @@ class Intake:
         event_log: the recent user events.
     """
 
-    def __init__(self, common: SerfShared, queries: Queries, stood: Clocks, held_events: Sequence[str]) -> None:
-        """Resume the clocks at `stood`, their times before a restart; older events are not delivered again."""
+    def __init__(self, common: SerfShared, queries: Queries, saved: Clocks, held_events: Sequence[str]) -> None:
+        """Resume the clocks from `saved`, their times before a restart. Older events are not delivered again."""
         self.refutes_leaving = True
         self._common = common
         self._queries = queries
         self._held = tuple(held_events)
-        self._member_clock, self._event_clock = LamportClock(stood.member), LamportClock(stood.event)
-        self.event_log = EventLog(common.settings, self._event_clock, stood.event)
+        self._member_clock, self._event_clock = LamportClock(saved.member), LamportClock(saved.event)
+        self.event_log = EventLog(common.settings, self._event_clock, saved.event)
 
     @property
     def clocks(self) -> Clocks:
@@ -134,16 +129,15 @@ class Intake:
         self._common.broadcasts.add_intent(encode_serf(intent), token)
 
     def notice(self, event: SerfEvent) -> None:
-        """Gossip the leave intent about a member that joins, if the intent was here before the member."""
+        """Gossip a buffered leave intent when the member that it concerns joins."""
         if isinstance(event, events.MemberJoin):
             self._gossip_leaving(event.member)
 
     def _gossip_leaving(self, member: SerfMember | None) -> None:
         """Gossip the leave intent about another member whose status is leaving.
 
-        DEPARTURE (leave-told): Serf does not gossip an intent that waited for its member or came by push/pull. But the
-        member may not know of the intent, if somebody forced it out while it was out of reach. Only when it hears the
-        intent can it refute; else its status here would stay "leaving".
+        DEPARTURE (leave-told): Serf does not gossip an intent that was buffered or came by push/pull. But a member that
+        was force-left while unreachable must receive the intent to refute it, or it stays "leaving" here.
         """
         if member is not None and member.status is Status.LEAVING and member.name != self._common.name:
             self._common.broadcasts.add_intent(encode_serf(LeaveIntent(member.status_ltime, member.name)))
@@ -151,9 +145,9 @@ class Intake:
     # Messages
 
     def message(self, raw: bytes, now: float) -> Relay | None:
-        """Handle a Serf message; return it if it is a relay that the caller should pass on.
+        """Handle a Serf message, and return it if it is a relay that the caller should forward.
 
-        A message that makes no sense is counted and changes nothing.
+        An invalid message is counted and changes nothing.
         """
         try:
             return self._receive(raw, now)
@@ -226,12 +220,12 @@ class Intake:
             self._common.counters["serf_user_events_old"] += 1
 
     def _receive_relay(self, relay: Relay) -> Relay:
-        """Return the relay if its inner message is an answer to a query.
+        """Return the relay if it contains a query response.
 
-        DEPARTURE (relay): Serf relays any message. Here a stranger cannot make this node send other messages.
+        DEPARTURE (relay): Serf relays any message, so anyone could make it send arbitrary ones.
         """
         if relay.dest_port == 0 or not isinstance(decode_serf(relay.inner), QueryResponse):
-            raise RemoteProtocolError("a relay carries something other than an answer to a query")
+            raise RemoteProtocolError("a relay carries something other than a query response")
         self._common.counters["serf_relayed"] += 1
         return relay
 
@@ -249,7 +243,7 @@ class Intake:
         )
 
     def merge(self, state: UserState, now: float) -> Work:
-        """Merge Serf's part of a push/pull. A state that makes no sense is counted and changes nothing."""
+        """Merge Serf's part of a push/pull. An invalid state is counted and changes nothing."""
         if isinstance(state, bytes) or not _has_possible_times(state):
             self._common.counters["serf_malformed"] += 1
             return
@@ -284,7 +278,7 @@ class Intake:
         for event in self.event_log.merge(state.events):
             if event is not None:
                 found.append(event)
-            if len(found) == EVENTS_TOLD_MAX:
+            if len(found) == EVENTS_PER_BATCH_MAX:
                 self._emit_found(found)
                 found = []
             yield _EVENT_COST

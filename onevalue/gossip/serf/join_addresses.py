@@ -2,7 +2,7 @@
 
 A target is one join address as the user wrote it, such as `cluster.example:7946`. The owner of the `Dialler` looks up
 its addresses and dials them. A target is satisfied while one of its addresses is that of an alive member. An
-unsatisfied target is dialled again and again, with pauses that double up to `join_retry_max_s`, or up to ALONE_PAUSE_S
+unsatisfied target is retried with exponential backoff, up to `join_retry_max_s`, or up to ALONE_PAUSE_S
 while no other member is alive.
 
 A satisfied DNS name is refreshed every `join_retry_max_s`: it is resolved again, and a few of its addresses that belong
@@ -37,8 +37,10 @@ ATTEMPTS_MAX: Final = 32
 """Targets dialled at the same time. Those never dialled come first, and join addresses before peers."""
 
 ALONE_PAUSE_S: Final = 3.0
-"""Longest pause of a node that sees no other alive member: it has lost the network, and shall join soon after that is
-back. A lookup that began before may take 5 s more."""
+"""The longest backoff of a node without alive peers, which should rejoin soon after its network returns.
+
+A lookup that is already running may add 5 s.
+"""
 
 ADDRESSES_PER_TARGET_MAX: Final = 32
 """Addresses of one name that one attempt dials, chosen at random; a name server may return any number."""
@@ -68,12 +70,12 @@ class _Target:
 
 @dataclass(frozen=True, slots=True)
 class Tried:
-    """A join address that leads to other hosts, or nowhere, after an attempt.
+    """The outcome of dialling a join address that does not lead only to this node.
 
     Attributes:
-        text: as the user wrote it.
-        addresses: those last found; none if none was ever found.
-        answered: one of them answered the last attempt.
+        text: as configured.
+        addresses: those it last resolved to; empty if it never did.
+        answered: whether one of them responded to the last attempt.
     """
 
     text: str
@@ -97,7 +99,7 @@ class Dialler:
         *,
         rng: Rng,
     ) -> None:
-        """Make one target of each different text.
+        """Create one target for each distinct join address.
 
         Args:
             targets: join addresses.
@@ -142,7 +144,7 @@ class Dialler:
         return self._deadline is not None and now >= self._deadline
 
     def due(self, now: float) -> list[str]:
-        """Begin an attempt at each target that is due, and return their texts; call `over` for each at its end."""
+        """Begin an attempt at each target that is due, and return them; call `over` for each at its end."""
         if not self.is_due(now):
             return []
         self._skip_refreshes(now)
@@ -178,7 +180,7 @@ class Dialler:
         return self._targets[text].is_satisfied
 
     def over(self, text: str, now: float, *, answered: bool = False) -> None:
-        """End the attempt at a target, and begin its pause; `answered`: one of its addresses answered a push/pull."""
+        """End the attempt at a target, and start its backoff. `answered` is whether a push/pull succeeded."""
         target = self._targets[text]
         self._in_flight -= target.in_flight
         target.in_flight = False
@@ -220,12 +222,12 @@ class Dialler:
         self._set_deadline()
 
     def forget(self, address: Address) -> None:
-        """Miss nobody at this address any more, until a member comes back there: somebody has removed the member."""
+        """Stop expecting a member at this address, since it was removed on purpose, until one returns there."""
         for target in self._targets.values():
             target.is_forgotten |= address in target.addresses
 
     def tried(self) -> list[Tried]:
-        """Return the join addresses that were tried and are missed, without peers and those that lead only here."""
+        """Return the join addresses that were tried and are still expected, except peers and this node's own."""
         return [
             Tried(text, target.addresses, target.has_answered)
             for text, target in self._targets.items()

@@ -1,11 +1,8 @@
-"""Changes of the encryption keys of a running cluster (gossip-wire.md 5.10; Serf's keymanager.go).
+"""Key rotation in a running cluster (gossip-wire.md 5.10; Serf's keymanager.go).
 
-`KeyRequests` does what a key query asks of this node: install, use, remove or list keys. The owner saves a changed
-keyring first. Only then does the node use the keyring and answer.
-
-`add_answer` reads the answers of members to a key query of this node.
-
-No text for people contains a key. Only the answer to `_serf_list-keys` does.
+`KeyRequests` serves the queries that install, use, remove or list keys. The owner saves a changed keyring before the
+node uses it and responds. `add_answer` collects the members' responses to this node's own key queries. No message
+contains a key, except the response to `_serf_list-keys`.
 """
 
 from collections import deque
@@ -67,7 +64,7 @@ class _Change:
 
 
 class KeyRequests:
-    """Answers key queries of any member, and changes the keyring of this node, one change after the other."""
+    """Serves key queries from any member, and applies keyring changes one at a time."""
 
     def __init__(self, envelope: Envelope, answering: Answering, emit: Callable[[SerfEvent], object]) -> None:
         self._envelope = envelope
@@ -78,7 +75,7 @@ class KeyRequests:
         self._count = 0
 
     def receive(self, received: ReceivedQuery, action: KeyAction, now: float) -> None:
-        """Answer a key query, at once or after the owner has saved the changed keyring."""
+        """Respond to a key query, at once or after the owner has saved the changed keyring."""
         ring = self._envelope.keyring
         try:
             key = decode_key_request(received.payload).key
@@ -88,19 +85,20 @@ class KeyRequests:
         if ring is None:
             self._refuse(received, "this node has no keyring: it was started without keys", now)
         elif not (self._envelope.requires_encryption and self._envelope.encrypts):
-            # DEPARTURE (keys-verified): Serf answers here, too. But anybody can send the query, or read the answer.
-            self._refuse(received, "this node does not verify all that comes and leaves, so its keys stay", now)
+            # DEPARTURE (keys-verified): Serf responds here too, though anyone could send the query or read the
+            # response.
+            self._refuse(received, "key requests need --verify-incoming and --verify-outgoing on this node", now)
         elif action is KeyAction.LIST:
             self._list(received, ring, now)
         elif len(self._waiting) >= CHANGES_MAX:
-            self._refuse(received, f"{CHANGES_MAX} changes of the keyring wait already", now)
+            self._refuse(received, f"{CHANGES_MAX} keyring changes are already pending", now)
         else:
             self._waiting.append(_Change(received, action, key))
             if len(self._waiting) == 1:
                 self._begin(now)
 
     def kept(self, change_id: int, error: str | None, now: float) -> None:
-        """Use the keyring of this change, which the owner has saved, and answer; refuse if `error` says why not."""
+        """Apply a change that the owner has saved, and respond. With an `error`, reject it instead."""
         if change_id != self._count or self._ring is None:
             return
         ring, self._ring = self._ring, None
@@ -109,11 +107,11 @@ class KeyRequests:
             self._envelope.keyring = ring
             self._accept(received, now)
         else:
-            self._refuse(received, f"the keyring could not be kept: {error}", now)
+            self._refuse(received, f"cannot save the keyring: {error}", now)
         self._begin(now)
 
     def _begin(self, now: float) -> None:
-        """Pass the next change to the owner; answer those before it that change nothing."""
+        """Pass the next change to the owner, after responding to earlier requests that change nothing."""
         while self._waiting:
             change, ring = self._waiting[0], self._envelope.keyring
             assert ring is not None, "a keyring never loses its last key"
@@ -138,10 +136,10 @@ class KeyRequests:
         self._answering.respond(received, encode_key_response(KeyResponse(result=False, message=message)), now)
 
     def _list(self, received: ReceivedQuery, ring: Keyring, now: float) -> None:
-        """Answer with all keys, or with as many as fit and a message that says so."""
+        """Respond with all keys, or with as many as fit and a message that says so."""
         keys = [encode_key(key) for key in ring.keys]
         for count in range(len(keys), -1, -1):
-            message = "" if count == len(keys) else f"only {count} of {len(keys)} keys fit into the answer"
+            message = "" if count == len(keys) else f"only {count} of {len(keys)} keys fit into the response"
             payload = encode_key_response(KeyResponse(True, message, tuple(keys[:count]), keys[0]))
             if self._answering.fits(received, payload):
                 self._answering.respond(received, payload, now)
@@ -149,7 +147,7 @@ class KeyRequests:
 
 
 def add_answer(outcome: KeyOutcome, sender: str, payload: bytes) -> None:
-    """Add the answer of a member to those to a key query. A malformed answer counts as an error."""
+    """Add a member's response to the outcome of a key query. A malformed response counts as an error."""
     outcome.answers += 1
     try:
         response = decode_key_response(payload)

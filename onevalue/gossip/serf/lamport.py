@@ -22,18 +22,18 @@ DEPARTURE (lamport-max): Serf uses all 64 bits and wraps around to 0. The journa
 
 
 class LamportClock:
-    """A clock that never goes back, and is above every time that it witnessed, up to LAMPORT_TIME_MAX.
+    """A monotonic logical clock that exceeds every time it has witnessed, up to LAMPORT_TIME_MAX.
 
     Args:
-        stood: its time before a restart, from which it goes on; 0 for a new clock.
+        saved: its time before a restart; 0 for a new clock.
     """
 
-    def __init__(self, stood: int = 0) -> None:
-        self._time = max(1, min(stood, LAMPORT_TIME_MAX))
+    def __init__(self, saved: int = 0) -> None:
+        self._time = max(1, min(saved, LAMPORT_TIME_MAX))
 
     @property
     def time(self) -> LamportTime:
-        """The present time, 1 or more. A new message gets this time, which the clock then witnesses."""
+        """The current time, at least 1. A new message gets this time, which the clock then witnesses."""
         return LamportTime(self._time)
 
     def witness(self, time: LamportTime) -> None:

@@ -4,7 +4,7 @@ The stages are:
 
 1. Intent: gossip a leave intent, so that the others list this node as left and not as failed.
 2. Departure: gossip memberlist's dead message about this node.
-3. Propagating: go on answering for a while, so that the message spreads.
+3. Propagating: keep responding briefly, so that the message spreads.
 4. Done: emit LeaveDone; the process may stop.
 
 A stage ends when its message was sent often enough, or at its timeout. A timeout never aborts the leave.
@@ -42,7 +42,7 @@ class Leaving:
         healing: stopped by the leave.
 
     Attributes:
-        stage: the present stage.
+        stage: the current stage.
     """
 
     def __init__(self, common: SerfShared, intake: Intake, healing: Healing) -> None:
@@ -57,7 +57,7 @@ class Leaving:
         self._healing = healing
 
     def begin(self, now: float) -> bool:
-        """Begin the leave, once. Return True if no other member is alive: the leave is over, and the caller says so."""
+        """Start the leave, once. Return True if no other member is alive, in which case the caller reports it done."""
         if self.stage is not LeaveStage.STAYING:
             return False
         alone = not self._common.swim.alive_others()
@@ -68,25 +68,25 @@ class Leaving:
             self.stage = LeaveStage.DONE
             self._common.swim.leave(now)
         else:
-            self._go_on(now)
+            self._advance(now)
         return alone
 
     def intent_sent(self, now: float) -> None:
         """End the first stage: the leave intent was gossiped often enough."""
         if self.stage is LeaveStage.INTENT:
-            self._go_on(now)
+            self._advance(now)
 
     def departure_sent(self, now: float) -> None:
         """End the second stage: the dead message about this node was gossiped often enough."""
         if self.stage is LeaveStage.DEPARTURE:
-            self._go_on(now)
+            self._advance(now)
 
-    def _go_on(self, now: float) -> None:
+    def _advance(self, now: float) -> None:
         """Begin the next stage."""
         self.stage = LeaveStage(self.stage + 1)
         if self.stage is LeaveStage.DONE:
             self._common.emit(LeaveDone())
             return
-        self._common.timers.set("leave", now + self._times_max_s[self.stage], self._go_on)
+        self._common.timers.set("leave", now + self._times_max_s[self.stage], self._advance)
         if self.stage is LeaveStage.DEPARTURE:
             self._common.swim.leave(now)

@@ -6,7 +6,7 @@ the failed ones again (reconnect.py).
 
 DEPARTURE (lost): Serf forgets a failed member after a day. After a long partition both sides have forgotten each other,
 and nothing joins them again. Here the name and address of a forgotten failed member are kept as "lost", and
-reconnect.py goes on dialling it.
+reconnect.py keeps dialling it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -78,8 +78,8 @@ class IntentOutcome:
     """What an intent changed.
 
     Attributes:
-        is_news: the intent is newer than what was known; gossip it on.
-        must_refute: the intent says that this node leaves, which is wrong.
+        is_news: the intent is the newest known, so it must be re-gossiped.
+        must_refute: the intent falsely claims that this node is leaving.
         left: the member whose status changed from failed to left.
         reaped: the member that was forgotten.
     """
@@ -153,7 +153,7 @@ class Roster:
         self._members, self._sorted = {**members, **self._members}, None
         self._by_status[Status.ALIVE] = dict.fromkeys(self._members)
 
-    # News of memberlist, by the rules of 5.5
+    # memberlist's events, by the rules of 5.5
 
     def joined(self, record: MemberRecord, now: float) -> SerfMember:
         """Mark a member alive, with the address and tags of the record; apply an earlier intent to a new member."""
@@ -241,7 +241,7 @@ class Roster:
         old = list(takewhile(lambda name: self._recent[name].received <= cutoff, self._recent))
         for name in old:
             del self._recent[name]
-        # The first names of each status are gone longest.
+        # Within each status, the names are ordered by the time since they departed.
         over = [
             name
             for status in GONE

@@ -1,14 +1,12 @@
-"""Two nodes of one name: a node at another address uses the name of a member (gossip-wire.md 5.13).
+"""Name conflicts: a node at another address uses a member's name (gossip-wire.md 5.13).
 
-If the name is that of this node, this node gossips its address again and again, so that the members accept it soon
-after the other node is gone. If it is that of another member, that member may have moved: its old address is probed
-soon, and after it has failed there this node joins it at the new address.
+If it is this node's name, this node keeps gossiping its own address, so that members accept it soon after the other
+node is gone. If it is another member's, that member may have moved: its old address is probed soon, and after a failure
+this node joins it at the new one. To distinguish a move from a duplicate, this node also checks the name at the other
+address, and `namesakes` returns the confirmed duplicates.
 
-A conflict alone does not show whether there are two nodes, or one that has moved. So this node asks the other address
-for its name, and `namesakes` returns those who answered.
-
-DEPARTURE (name-conflict): in Serf the members vote, and the loser shuts down; if no member answers, both nodes do. Here
-both nodes go on, and no node calls a vote. Votes that agents call are answered (queries.py).
+DEPARTURE (name-conflict): in Serf the members vote and the loser shuts down, or both if nobody responds. Here both
+nodes keep running and never call a vote, though they take part in those of agents (queries.py).
 """
 
 from dataclasses import dataclass
@@ -36,20 +34,20 @@ INSIST_LATER_S: Final = 30.0
 QUIET_S: Final = 180.0
 """The dispute is over after this time without a sign of the other node: several push/pulls would have shown it."""
 
-TOLD_AGAIN_S: Final = 300.0
-"""A conflict that goes on is reported again after this time: it shows with every other message."""
+REPORT_AGAIN_S: Final = 300.0
+"""A lasting conflict is reported again after this time, not for every message that shows it."""
 
 CONFLICTS_MAX: Final = 256
 """Conflicts that are remembered."""
 
 ASK_PAUSE_S: Final = 2.0
-"""Pause before this node asks another address for its name, and between two such questions."""
+"""The delay before this node checks the name at another address, and between two checks."""
 
 ASK_AGAIN_S: Final = 60.0
-"""The same address is asked again after this time."""
+"""The interval for rechecking the same address."""
 
 ASKED_PER_S: Final = 50.0
-"""Number of members that ask the same address in a second, after all have noticed it together."""
+"""How many members check the same address per second, after all have noticed the conflict together."""
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
@@ -72,17 +70,17 @@ class Dispute:
 
 @dataclass(slots=True)
 class _Claim:
-    """Another address that claims the name of a member.
+    """Another address that claims a member's name.
 
     Attributes:
-        seen: when it was last noticed, in the seconds of `now`.
-        told: when it was last reported.
-        asked: when the node there was last asked whether it has the name.
-        is_true: it had.
+        seen: when it was last noticed.
+        reported: when it was last reported.
+        asked: when its name was last checked.
+        is_true: whether that check confirmed the name.
     """
 
     seen: float = float("-inf")
-    told: float = float("-inf")
+    reported: float = float("-inf")
     asked: float = float("-inf")
     is_true: bool = False
 
@@ -116,8 +114,8 @@ class Names:
             _remember(self._moved, name, other)
             if conflict.existing.is_gone:
                 self._ask_soon(name, now)
-        if now - claim.told >= TOLD_AGAIN_S:
-            claim.told = now
+        if now - claim.reported >= REPORT_AGAIN_S:
+            claim.reported = now
             self._common.emit(conflict)
 
     def notice(self, event: SerfEvent, now: float) -> None:
@@ -142,7 +140,7 @@ class Names:
         return {name: sorted(addresses) for name, addresses in found.items()}
 
     def _ask_for_names(self, now: float) -> None:
-        """Begin to ask, after a pause in which a member that has moved becomes suspect at its old address."""
+        """Start the checks, after a delay in which a member that has moved becomes suspect at its old address."""
         if not self._is_asking:
             self._is_asking = True
             spread_s = len(self._common.roster) / ASKED_PER_S
@@ -150,7 +148,7 @@ class Names:
             self._common.timers.set("names", now + delay_s, self._ask_next)
 
     def _ask_next(self, now: float) -> None:
-        """Ask the address that was asked longest ago whether it has the name; go on while there are conflicts."""
+        """Check the name at the least recently checked address, and continue while there are conflicts."""
         current = [(key, claim) for key, claim in self._claims.items() if now - claim.seen <= QUIET_S]
         self._is_asking = bool(current)
         if not current:
@@ -172,7 +170,7 @@ class Names:
         self.dispute.other, self.dispute.seen = other, now
 
     def _insist(self, now: float) -> None:
-        """Gossip the address of this node again and again, until the dispute is over."""
+        """Keep gossiping this node's address until the dispute is over."""
         if self.dispute is None or now - self.dispute.seen > QUIET_S:
             self.dispute = None
             return

@@ -1,4 +1,4 @@
-"""Queries of this node: their messages, and the acks and answers that come back (gossip-wire.md 5.9; query.go)."""
+"""This node's queries: their messages, and the acks and responses to them (gossip-wire.md 5.9; query.go)."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -15,10 +15,10 @@ from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, encode_serf
 
 QUERIES_MAX: Final = 64
-"""Queries of clients under way at once."""
+"""The most concurrent queries of clients."""
 
 INTERNAL_QUERIES_MAX: Final = 16
-"""Serf's internal queries, about keys, under way at once; they do not count towards QUERIES_MAX."""
+"""The most concurrent internal key queries. They do not count towards QUERIES_MAX."""
 
 INTERNAL_PREFIX: Final = "_serf_"
 PING: Final = "_serf_ping"
@@ -28,7 +28,7 @@ QUERY_TIME_MAX_S: Final = 600.0
 """Longest time of a query, of this node or of others."""
 
 ANSWERS_MAX: Final = MEMBERS_MAX
-"""Members whose acks, and members whose answers, one query accepts; forged names could make any number."""
+"""The most members from which one query accepts acks, and likewise responses. Names can be forged."""
 
 RELAY_FACTOR_MAX: Final = 255
 
@@ -36,10 +36,10 @@ ACK_WANTED: Final = 1
 """Flag of a query: members that it concerns send an ack."""
 
 NO_REBROADCAST: Final = 2
-"""Flag of a query: members do not gossip it on."""
+"""Flag of a query: members do not re-gossip it."""
 
 IS_ACK: Final = 1
-"""Flag of a response: an ack, not an answer."""
+"""Flag of a response: it is only an ack."""
 
 _IDS: Final = 2**31
 _NS: Final = 1_000_000_000
@@ -47,16 +47,14 @@ _NS: Final = 1_000_000_000
 
 @dataclass(frozen=True, slots=True)
 class OutgoingQuery:
-    """A query to ask.
+    """A query to send.
 
     Attributes:
-        name: of the query.
-        payload: any bytes.
-        filters: only members that match all of them answer.
-        ack: members that match send an ack.
-        relay_factor: number of members that relay a copy of each answer.
-        timeout_s: how long to wait for answers; None: a time that suits the size of the cluster.
-        expected: the query ends after so many answers; None: as many as members match, if they can be counted soon.
+        filters: only members that match all of them respond.
+        ack: whether matching members send an ack.
+        relay_factor: how many members relay a copy of each response.
+        timeout_s: None for a timeout that suits the cluster's size.
+        expected: end after this many responses. None waits for all matching members, if they are cheap to count.
     """
 
     name: str
@@ -77,19 +75,14 @@ def is_internal(name: str) -> bool:
 class _OwnQuery:
     request_id: int
     query: Query
-    expected: int  # after so many answers the query ends; a ping after so many acks
+    expected: int  # the query ends after this many responses, or a ping after this many acks
     end: float
     acked: dict[str, None] = field(default_factory=dict)
     answered: dict[str, None] = field(default_factory=dict)
 
 
 class Asking:
-    """The queries of this node that are under way.
-
-    Args:
-        common: of the node.
-        clock: the Lamport clock of queries.
-    """
+    """This node's pending queries."""
 
     def __init__(self, common: SerfShared, clock: LamportClock) -> None:
         self._common = common
@@ -105,13 +98,13 @@ class Asking:
 
         Args:
             question: the query to ask.
-            expected: number of members that will answer; the query ends when they have.
+            expected: number of members that will respond; the query ends when they have.
             timeout_s: used if the question has no timeout.
             now: seconds.
 
         Raises:
             LocalProtocolError: the query is too long, a number is out of range or an expression is invalid.
-            BusyError: too many queries are under way. This is a LocalProtocolError, too.
+            BusyError: too many queries are in progress. This is a LocalProtocolError, too.
         """
         query = self._query(question, timeout_s if question.timeout_s is None else question.timeout_s)
         raw = encode_serf(query)
@@ -123,7 +116,7 @@ class Asking:
         limit = INTERNAL_QUERIES_MAX if is_internal(question.name) else QUERIES_MAX
         alike = [own for own in self._queries.values() if is_internal(own.query.name) == is_internal(question.name)]
         if len(alike) >= limit:
-            raise BusyError(f"{limit} queries are under way already: wait for their end")
+            raise BusyError(f"{limit} queries are already in progress; retry later")
         end = now + query.timeout_ns / _NS
         self._requests += 1
         request_id = self._requests
@@ -132,7 +125,7 @@ class Asking:
         return request_id, query, raw
 
     def receive(self, response: QueryResponse, now: float) -> bool:
-        """Emit an ack or answer; return False if its query is not under way, or if it came before."""
+        """Emit an ack or response. Return False if it is a duplicate, or its query is not pending."""
         own = self._queries.get((response.ltime, response.query_id))
         if own is None or now >= own.end:
             return False
@@ -158,13 +151,15 @@ class Asking:
 
     def _query(self, question: OutgoingQuery, timeout_s: float) -> Query:
         if not 0 < timeout_s <= QUERY_TIME_MAX_S:
-            raise LocalProtocolError(f"a query lasts more than 0 and at most {QUERY_TIME_MAX_S:g} s, not {timeout_s:g}")
+            raise LocalProtocolError(
+                f"a query timeout must be above 0 and at most {QUERY_TIME_MAX_S:g} s, not {timeout_s:g}"
+            )
         if not 0 <= question.relay_factor <= RELAY_FACTOR_MAX:
-            raise LocalProtocolError(f"a relay factor is 0 to {RELAY_FACTOR_MAX}, not {question.relay_factor}")
+            raise LocalProtocolError(f"a relay factor must be 0 to {RELAY_FACTOR_MAX}, not {question.relay_factor}")
         if question.expected is not None and question.expected < 1:
-            raise LocalProtocolError(f"a query expects at least 1 answer, not {question.expected}")
+            raise LocalProtocolError(f"a query must expect at least 1 response, not {question.expected}")
         if len(question.filters) > FILTERS_MAX:
-            raise LocalProtocolError(f"a query has at most {FILTERS_MAX} filters, not {len(question.filters)}")
+            raise LocalProtocolError(f"a query may have at most {FILTERS_MAX} filters, not {len(question.filters)}")
         for each in question.filters:
             if isinstance(each, TagFilter):
                 check_expression(each.expression)

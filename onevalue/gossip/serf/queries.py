@@ -51,32 +51,31 @@ FILTER_COST: Final = 25.0
 """Cost of matching one filter, for `WorkBacklog`: a hostile filter may take 11 ms (filters.py)."""
 
 DIRECT_MAX: Final = 100
-"""Members that get a query at once. From them it goes on by gossip."""
+"""How many members get a query directly. Gossip carries it to the rest."""
 
 CONCERNED_MAX: Final = 1000
 """With more members a query does not end early: counting the members that match would take too long."""
 
 MATCHES_MAX: Final = 8
-"""Nor does it with more members times tag filters: one match may take 11 ms."""
+"""The same for members times tag filters, since one match may take 11 ms."""
 
 
 class Queries:
-    """Asks, answers and gossips queries.
+    """Sends, serves and gossips queries.
 
     Args:
-        common: of the node.
         envelope: holds the keyring.
         gossip_interval_s: the default timeout of a query is a multiple of this.
-        stood: the Lamport time of queries before a restart; older queries are ignored.
+        saved: the query clock before a restart. Older queries are ignored.
 
     Attributes:
         clock: the Lamport clock of queries.
-        keys: the changes of the keyring.
+        keys: serves key queries.
     """
 
-    def __init__(self, common: SerfShared, envelope: Envelope, gossip_interval_s: float, stood: LamportTime) -> None:
-        self.clock = LamportClock(stood)
-        self._ring: LamportRing[int] = LamportRing(self.clock, stood)
+    def __init__(self, common: SerfShared, envelope: Envelope, gossip_interval_s: float, saved: LamportTime) -> None:
+        self.clock = LamportClock(saved)
+        self._ring: LamportRing[int] = LamportRing(self.clock, saved)
         self._asking = Asking(common, self.clock)
         self._answering = Answering(common)
         self.keys = KeyRequests(envelope, self._answering, common.emit)
@@ -102,7 +101,7 @@ class Queries:
         """
         if is_internal(question.name) or (question.name == PING and question.payload):
             raise LocalProtocolError(
-                f"names that begin with {INTERNAL_PREFIX} are Serf's own; only {PING} may be asked, without a payload"
+                f"names that begin with {INTERNAL_PREFIX} are Serf's own; only {PING} may be sent, without a payload"
             )
         expected = self._concerned(question) if question.expected is None else question.expected
         return self._begin(question, expected, now)
@@ -151,7 +150,7 @@ class Queries:
     def receive(self, query: Query, raw: bytes, now: float) -> bool:
         """Handle a query; return False if it is not new.
 
-        A new query is gossiped on, even if its filters do not match this node. Filters may be slow, so a
+        A new query is re-gossiped, even if its filters do not match this node. Filters may be slow, so a
         query with filters may have to wait for others.
         """
         if self._ring.offer(query.ltime, query.query_id, _QUERY_SIZE) is not RingVerdict.NEW:
@@ -165,14 +164,14 @@ class Queries:
         return True
 
     def receive_response(self, response: QueryResponse, now: float) -> bool:
-        """Handle an ack or answer to a query of this node; return False if no such query is under way."""
+        """Handle an ack or response to one of this node's queries. Return False if that query is not pending."""
         return self._asking.receive(response, now)
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:
-        """Answer a query. Raises LocalProtocolError if the answer is too long."""
+        """Respond to a query. Raise LocalProtocolError if the response is too long."""
         self._answering.respond(received, payload, now)
 
-    # Inside
+    # Internals
 
     def _present(self) -> list[SerfMember]:
         return [member for status in PRESENT for member in self._common.roster.with_status(status)]
@@ -202,7 +201,7 @@ class Queries:
             self._common.emit(events.QueryReceived(received))
 
     def _vote(self, received: ReceivedQuery, now: float) -> None:
-        """Answer which member this node knows by the disputed name; a node of that name does not vote."""
+        """Respond with the member that this node knows by the disputed name. A node of that name does not vote."""
         name = received.payload.decode("utf-8", "surrogateescape")
         if name == self._common.name:
             return

@@ -1,7 +1,4 @@
-"""Answers of this node to queries: the ack, the answer, and copies of both through relays.
-
-Follows gossip-wire.md 5.9 and Serf's query.go.
-"""
+"""This node's acks and responses to queries, and their relayed copies (gossip-wire.md 5.9; Serf's query.go)."""
 
 from typing import Final
 
@@ -14,20 +11,16 @@ from onevalue.gossip.swim.members import is_addr, to_address
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, encode_serf
 
 RELAYS_PER_ANSWER_MAX: Final = 8
-"""Members that relay an answer, even if the query has a larger relay factor.
+"""The most members that relay a response, whatever the query's relay factor.
 
-DEPARTURE (relay-factor): Serf allows 255, which makes one query a flood.
+DEPARTURE (relay-factor): Serf allows 255, which turns one query into a flood.
 """
 
 _NS: Final = 1_000_000_000
 
 
 class Answering:
-    """Sends acks and answers.
-
-    Args:
-        common: of the node.
-    """
+    """Sends acks and responses."""
 
     def __init__(self, common: SerfShared) -> None:
         self._common = common
@@ -44,21 +37,17 @@ class Answering:
         return ReceivedQuery(query, now + timeout_s)
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:
-        """Send an answer, unless its deadline has passed.
-
-        Raises:
-            LocalProtocolError: the answer is too long; nothing was sent.
-        """
+        """Send a response, unless its deadline has passed. Raise LocalProtocolError if it is too long."""
         if not self.fits(received, payload):
             size_max = self._common.settings.query_response_size_max
             raise LocalProtocolError(
-                f"the answer to {received.name!r} has {len(payload)} bytes of payload; at most {size_max} fit in all"
+                f"the response to {received.name!r} has {len(payload)} bytes of payload; at most {size_max} fit in all"
             )
         if now <= received.deadline:
             self._send_back(received.query, encode_serf(self._response(received.query, payload, 0)), now)
 
     def fits(self, received: ReceivedQuery, payload: bytes) -> bool:
-        """Return whether an answer is short enough."""
+        """Return whether a response is short enough."""
         raw = encode_serf(self._response(received.query, payload, 0))
         return len(raw) <= self._common.settings.query_response_size_max
 
@@ -66,7 +55,7 @@ class Answering:
         return QueryResponse(query.ltime, query.query_id, self._common.name, flags, payload)
 
     def _send_back(self, query: Query, raw: bytes, now: float) -> None:
-        """Send a message to the asking node, and copies through relays if there are enough members."""
+        """Send a message to the querying node, and copies through relays if there are enough members."""
         self._common.swim.send_user(to_address(query.addr, query.port), raw, now)
         if not 0 < query.relay_factor < len(self._common.roster):
             return

@@ -1,10 +1,8 @@
-"""Dialling of failed members until they are back, and joins that the owner asks for (gossip-wire.md 5.12).
+"""Reconnect to failed members, and run the joins that the owner requests (gossip-wire.md 5.12).
 
-`Healing` runs two periodic tasks. `_reconnect` dials a random failed or lost member; a push/pull with it brings both
-sides of a partition together. `_reap` forgets members that have been gone for long, and repeats accusations that a
-member may not have heard.
-
-`Joins` keeps the joins that the owner has asked for, and emits a JoinDone for each.
+`Healing` has two periodic tasks. `_reconnect` dials a random failed or lost member, and a push/pull with it heals a
+partition. `_reap` forgets long-departed members, and repeats accusations that a member may have missed. `Joins` tracks
+requested joins, and emits a JoinDone for each.
 """
 
 from collections.abc import Callable
@@ -44,7 +42,9 @@ class Healing:
     def start(self, now: float) -> None:
         """Begin both periodic tasks."""
         self._common.timers.set("reap", now + self._common.settings.reap_interval_s, self._reap)
-        delay_s = self._common.rng.uniform(0, self._common.settings.reconnect_interval_s)  # or all nodes dial at once
+        delay_s = self._common.rng.uniform(
+            0, self._common.settings.reconnect_interval_s
+        )  # jitter, so that nodes do not all dial at once
         self._common.timers.set("reconnect", now + delay_s, self._reconnect)
 
     def notice(self, event: SerfEvent, now: float) -> None:
@@ -70,9 +70,9 @@ class Healing:
         self._accuse_again(now)
 
     def _remind(self, now: float) -> None:
-        """Send each member that was leaving at the last `_reap` already its own leave intent. If it stays, it refutes.
+        """Send each member that was already leaving at the last `_reap` its own leave intent, so that it can refute it.
 
-        DEPARTURE (leave-told): in Serf a member that never heard the intent is listed as leaving until it fails.
+        DEPARTURE (leave-told): in Serf, a member that missed the intent is listed as leaving until it fails.
         """
         before = self._leaving
         members = self._others(self._common.roster.with_status(Status.LEAVING))[:REMINDERS_MAX]
@@ -121,10 +121,10 @@ class Healing:
         return [member for member in members if member.port != port or member.address != host]
 
     def dial(self, address: Address, name: str, begun: Callable[[int | None], object], now: float) -> None:
-        """Begin a push/pull with the node at `address`; `begun` is called with its id.
+        """Start a push/pull with the node at `address`, and call `begun` with its id.
 
-        With a `name`, first ask the node whether that is its name: the address of a member that is gone for long may
-        belong to a stranger now. If it is not, no push/pull begins, and `begun` is called with None.
+        With a `name`, first verify that the node has that name, since a long-departed member's address may have been
+        reused. If it does not, `begun` is called with None.
         """
 
         def answered(is_there: bool, then: float) -> None:
@@ -145,7 +145,7 @@ def _ignore(_request_id: int | None) -> None:
 
 
 class Joins:
-    """The joins under way.
+    """The pending joins.
 
     Args:
         healing: dials the addresses.
@@ -163,7 +163,7 @@ class Joins:
         self._announce = announce
         self._emit = emit
         self._begun = 0
-        self._under_way: dict[int, int] = {}  # ids of joins by the ids of their push/pulls
+        self._pending: dict[int, int] = {}  # ids of joins by the ids of their push/pulls
 
     def begin(self, address: Address, name: str, now: float) -> int:
         """Begin a join and return its id. A JoinDone with that id ends the join, perhaps before this method returns.
@@ -175,16 +175,16 @@ class Joins:
 
         def begun(request_id: int | None) -> None:
             if request_id is None:
-                self._emit(JoinDone(join_id, f"no node there answers to the name {name}"))
+                self._emit(JoinDone(join_id, f"no node named {name} responds there"))
             else:
-                self._under_way[request_id] = join_id
+                self._pending[request_id] = join_id
 
         self._healing.dial(address, name, begun, now)
         return join_id
 
     def ended(self, done: PushPullDone, now: float) -> None:
         """End the join of a push/pull; do nothing if the push/pull belongs to no join."""
-        join_id = self._under_way.pop(done.request_id, None)
+        join_id = self._pending.pop(done.request_id, None)
         if join_id is not None:
             if done.error is None:
                 self._announce(now)

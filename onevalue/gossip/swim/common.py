@@ -21,24 +21,24 @@ from onevalue.gossip.wire.encryption import Envelope
 from onevalue.gossip.wire.memberlist_messages import IndirectPing, MessageId, Ping, UserState
 
 COUNTER_NAMES: Final = (
-    "malformed",  # messages, packets or streams that could not be read, or make no sense
+    "malformed",  # unreadable or invalid messages, packets or streams
     "mislabelled",  # packets or streams without the cluster's label
-    "undecipherable",  # packets or streams that no key opens, or in the clear although keys are demanded
+    "undecipherable",  # packets or streams that no key decrypts, or plaintext although encryption is required
     "members_refused",  # new members above MEMBERS_MAX, and members of another cluster
     "conflicts",  # messages that claim a member's name for another address
     "suspicions",  # members that became suspect, by a probe or by gossip
     "refutations",  # accusations that this node refuted
     "probes",
-    "probes_failed",  # probes without any answer, which made the member suspect
-    "probes_dropped",  # probes without a verdict, because this node stood still meanwhile
-    "stalls",  # times that this node stood still
-    "probes_by_stream",  # probes that only TCP answered: UDP seems to be blocked
+    "probes_failed",  # probes without any response, which made the member suspect
+    "probes_dropped",  # probes abandoned because this node stalled
+    "stalls",  # times that this node stalled
+    "probes_by_stream",  # probes that succeeded only by TCP: UDP seems to be blocked
     "pings_refused",  # pings above PINGS_PER_PACKET_MAX of one packet
     "relays_refused",  # indirect pings above RELAYS_MAX
     "push_pulls",  # push/pulls that were merged
     "push_pulls_refused",  # push/pulls with other protocol versions, of another cluster, or while too many waited
-    "streams_failed",  # own stream requests without an answer
-    "streams_refused",  # streams of other nodes that got no answer
+    "streams_failed",  # outbound streams without a response
+    "streams_refused",  # inbound streams that were rejected
 )
 
 
@@ -153,7 +153,7 @@ class Sequencer:
 
 
 def reply_address(message: Ping | IndirectPing, source: Address) -> Address:
-    """Return the address that the message names for its answer, else the one it came from."""
+    """Return the reply address that the message names, or else its source address."""
     if is_addr(message.source_addr) and message.source_port:
         return to_address(message.source_addr, message.source_port)
     return source

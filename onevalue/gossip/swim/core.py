@@ -6,11 +6,11 @@ The owner passes in packets, stream messages and the time. After each call it ta
 `Swim` passes each message to the part that handles it. For example, this is how a member fails:
 
 1. `Prober` (probe.py) pings a member. If no ack comes, neither directly nor through others, it reports a suspect.
-2. `MemberStates.suspect` (states.py) marks the member suspect, starts its suspicion timer and gossips the news.
+2. `MemberStates.suspect` (states.py) marks the member suspect, starts its suspicion timer and gossips that.
 3. `MemberStates._declare_dead` (states.py) runs when that timer ends, unless the member has refuted. Serf calls a
    dead member "failed": see `status_after_departure` in gossip/serf/members.py.
 
-state_rules.py decides which news about a member is accepted, suspicion.py how long a suspicion lasts.
+state_rules.py decides which updates about a member are accepted, suspicion.py how long a suspicion lasts.
 """
 
 from collections import deque
@@ -61,9 +61,9 @@ DEPARTURE (stream-bounds): memberlist has the bound of the stream.
 """
 
 PINGS_PER_PACKET_MAX: Final = 8
-"""Pings and indirect pings of one packet that are answered; real nodes put one into a packet.
+"""The most pings and indirect pings handled per packet. Real nodes send one.
 
-DEPARTURE (packet-pings): memberlist answers all, each with up to a packet full of news.
+DEPARTURE (packet-pings): memberlist acks all of them, each with up to a full packet of gossip.
 """
 
 _PROTOCOL_WITH_RELAYS: Final = 5
@@ -72,15 +72,15 @@ _PROTOCOL_WITH_RELAYS: Final = 5
 class Swim:
     """One member of a cluster.
 
-    `now` may stand still or step back: the largest value so far counts. Every method that takes `now` may produce
-    packets, stream requests and events.
+    If `now` steps back, the largest value so far is used. Every method that takes `now` may produce packets, stream
+    requests and events.
 
     Attributes:
-        last_heard: when another member was last heard, in the seconds of `now`; None if never.
-        unreadable: whose messages this node cannot read.
+        last_heard: the time of the last contact with another member; None if there was none.
+        unreadable: the addresses whose messages this node cannot read.
         screening: refuses the members of other clusters.
-        moving: gives this node another address.
-        refuted_before: accusations that this node had refuted when somebody last reached its address.
+        moving: changes this node's address.
+        refuted_before: the number of refutations when a peer last reached this node's address.
     """
 
     def __init__(
@@ -144,7 +144,7 @@ class Swim:
         return self._now
 
     def handle_timer(self, now: float) -> None:
-        """Run the timers that are due, after a check whether this process stood still meanwhile."""
+        """Check whether this process has stalled, then run the timers that are due."""
         now = self.advance(now)
         self._stalls.check(now)
         self._common.timers.run(now)
@@ -152,7 +152,7 @@ class Swim:
         self._states.check_leave_sent()
 
     def receive_datagram(self, data: bytes, source: Address, now: float) -> None:
-        """Handle a packet. Never raises: messages that make no sense are counted as malformed."""
+        """Handle a packet. Never raises: invalid messages are counted as malformed."""
         if not self._started:
             return
         now, source = self.advance(now), unmapped(source)
@@ -201,7 +201,7 @@ class Swim:
         return reply
 
     def stream_answered(self, request_id: int, message: StreamMessage, now: float) -> None:
-        """End a stream request with its answer; do nothing if the request has ended already."""
+        """Complete a stream request with its response, unless it has already ended."""
         now = self.advance(now)
         if isinstance(message, PushPull):
             self._heard_in(message, now)
@@ -209,19 +209,16 @@ class Swim:
         self._states.check_leave_sent()
 
     def stream_failed(self, request_id: int, reason: Reason, now: float, *, refused: bool = False) -> None:
-        """End a stream request without an answer; do nothing if the request has ended already.
+        """Fail a stream request, unless it has already ended.
 
-        Args:
-            request_id: of the StreamRequest.
-            reason: a sentence for the log, or the error in an answer that could not be read.
-            now: seconds.
-            refused: the host refused the connection, so no process listens at that port.
+        `reason` is a message for the log, or the error of an unreadable response. `refused` means that the host refused
+        the connection, so no process listens on that port.
         """
         self._streams.end(request_id, StreamFailed(reason, refused), self.advance(now))
         self._states.check_leave_sent()
 
     def stream_refused(self, error: RemoteProtocolError, host: str, now: float) -> None:
-        """Count a stream of another host that could not be read, and remember whose it was."""
+        """Count an unreadable inbound stream, and remember its sender."""
         self._count_refused(error)
         self.unreadable.note(unmapped((host, ANY_PORT)), error, self.advance(now))
 
@@ -300,7 +297,7 @@ class Swim:
         self._gossip.at_once(self.advance(now))
 
     def leave(self, now: float) -> None:
-        """Leave the cluster and gossip that; a LeaveSent event follows. Messages are still answered afterwards."""
+        """Leave the cluster and gossip that. A LeaveSent event follows, and messages are still handled afterwards."""
         self._states.leave(self.advance(now))
         self._states.check_leave_sent()
 
@@ -334,7 +331,7 @@ class Swim:
         return [record for record in self.members() if self._states.is_live_peer(record)]
 
     def choose_relays(self, count: int) -> list[MemberRecord]:
-        """Return up to `count` random other alive members that can relay answers to queries (gossip-wire.md 5.9)."""
+        """Return up to `count` random alive peers that can relay query responses (gossip-wire.md 5.9)."""
 
         def suits(record: MemberRecord) -> bool:
             alive = record.status is NodeStatus.ALIVE and record.name != self._states.local_name
@@ -386,7 +383,7 @@ class Swim:
             "counters": {**traffic, **self.counters},
         }
 
-    # Inside
+    # Internals
 
     def _receive(self, message: PacketMessage, source: Address, now: float) -> None:
         match message:
@@ -408,10 +405,10 @@ class Swim:
                 self._events.append(UserMessage(message.body))
 
     def _accuses(self, message: PacketMessage) -> bool:
-        """Return True if the message calls this node suspect or dead, and this node is not leaving.
+        """Return whether the message declares this node suspect or dead while it is not leaving.
 
-        DEPARTURE (defence): memberlist only gossips its refutation. The accuser hears it by chance, and hardly ever
-        while somebody forges thousands of members.
+        DEPARTURE (defence): memberlist only gossips its refutation, which reaches the accuser by chance, and hardly
+        ever among thousands of forged members.
         """
         if not isinstance(message, Suspect | Dead) or self._states.leaving:
             return False

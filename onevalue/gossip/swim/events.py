@@ -9,7 +9,7 @@ from onevalue.gossip.wire.memberlist_messages import UserState
 
 @dataclass(frozen=True, slots=True)
 class MemberJoined:
-    """A member is alive that was unknown, dead or left (gossip-wire.md 4.5, row 10)."""
+    """An unknown, dead or departed member is alive (gossip-wire.md 4.5)."""
 
     member: MemberRecord
 
@@ -54,7 +54,7 @@ class NameConflict:
 
 @dataclass(frozen=True, slots=True)
 class Refuted:
-    """This node refuted wrong news about itself with a larger incarnation; `by` is the accuser, "" if unknown."""
+    """This node refuted a false claim about itself with a larger incarnation. `by` is the accuser, or ""."""
 
     by: str
 
@@ -83,7 +83,7 @@ class PacketRefused:
 
 @dataclass(frozen=True, slots=True)
 class PushPullDone:
-    """A push/pull of this node ended; `error` is None if the answer was merged, else a sentence."""
+    """A push/pull of this node has ended. `error` is None if the response was merged."""
 
     request_id: int
     error: str | None

@@ -1,15 +1,15 @@
-"""Rounds of gossip, and the check whether this process stood still.
+"""Gossip rounds, and stall detection.
 
-`Gossip` sends the queued messages to a few random members at each `gossip_interval_s`, and at once when a message is
-urgent (gossip-wire.md 4.7; memberlist's state.go). An idle node does not wake for these rounds.
+`Gossip` sends the queued messages to a few random members every `gossip_interval_s`, and at once for an urgent message
+(gossip-wire.md 4.7; memberlist's state.go). An idle node does not wake for these rounds.
 
-`StallDetector` compares the gossip timer with the clock. A process that was stopped, swapped out or busy wakes with
-timers that are overdue and with acks and refutations that it has not read yet.
+`StallDetector` compares the gossip timer with the clock. A process that was paused, swapped out or busy wakes with
+overdue timers, and with unread acks and refutations.
 
-DEPARTURE (self-doubt): memberlist runs the overdue timers at once. It then declares members dead that have refuted long
-ago, and suspects the member that it was just probing. Here the messages are read first: running suspicions are put off,
-the probe under way is dropped, and the health score rises by the number of missed probes, so that this node gives
-others more time until its own probes succeed again.
+DEPARTURE (self-doubt): memberlist runs the overdue timers at once, so it declares members dead that refuted long ago,
+and suspects the one it was probing. Here the messages are read first: suspicions are postponed, the current probe is
+dropped, and the health score rises by the number of missed probes, which gives others more time until this node's
+probes succeed again.
 """
 
 import math
@@ -23,11 +23,11 @@ from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 
 STALL_SHARE: Final = 0.5
-"""The process stood still if the gossip timer is late by this share of `probe_timeout_s`: acks are as late, too."""
+"""The process has stalled if the gossip timer is late by this share of `probe_timeout_s`. Acks are then as late."""
 
 
 class StallDetector:
-    """Detects that this process stood still. The gossip timer shows it, as its interval is short."""
+    """Detects stalls of this process from the lateness of the gossip timer, whose interval is short."""
 
     def __init__(self, states: MemberStates, prober: Prober, common: SwimShared) -> None:
         self._states = states
@@ -37,7 +37,7 @@ class StallDetector:
 
     @property
     def matter(self) -> bool:
-        """Whether this node waits for an ack or a refutation, so that it would accuse somebody after a stall."""
+        """Whether this node awaits an ack or a refutation, so that a stall would make it accuse a member."""
         return self._prober.probe is not None or self._states.suspicions > 0
 
     def expect(self, due: float) -> None:
@@ -45,9 +45,9 @@ class StallDetector:
         self._due = due
 
     def check(self, now: float) -> None:
-        """Put off suspicions and drop the probe if the process stood still. Call this before running timers.
+        """After a stall, postpone suspicions and drop the probe. Call this before running timers.
 
-        Each stall counts once, at its end. The measured time may be too short by up to one gossip interval.
+        Each stall counts once, when it ends. The measured duration may be up to one gossip interval too short.
         """
         settings = self._common.settings
         if self._due is None or now - self._due < STALL_SHARE * settings.probe_timeout_s:
@@ -102,9 +102,9 @@ class Gossip:
         return self._due if self._is_needed else None
 
     def skip_idle_rounds(self, now: float) -> None:
-        """Let the rounds pass for which this node did not have to wake. Call this before anything else happens."""
+        """Skip the idle rounds that this node slept through. Call this before anything else."""
         if self._due <= now and not self._is_needed:
-            # It had to wake for its other timers. If those are overdue, the round behind them shows the stall.
+            # It had to wake for its other timers. If those are overdue, the next round after them shows the stall.
             slept_until = min(now, self._common.timers.next_deadline() or now)
             interval_s = self._common.settings.gossip_interval_s
             if self._due <= slept_until:

@@ -5,7 +5,7 @@
 1. `_begin` sends a ping.
 2. `_ask_others` runs after `probe_timeout_s` without an ack: it asks a few members for indirect pings, and sends a ping
    on a TCP stream.
-3. `_judge` runs at the end of the interval, which is longer for a node with a bad health score. Without any ack it
+3. `_conclude` runs at the end of the interval, which is longer for a node with a bad health score. Without any ack it
    reports the member as suspect to `MemberStates.suspect`.
 
 A nack says that a helper heard this node but not the target. Missing nacks thus count against the health of this node
@@ -31,7 +31,7 @@ _PROTOCOL_WITH_TCP_PINGS: Final = 3
 _PROTOCOL_WITH_NACKS: Final = 4
 
 DROPPED_MAX: Final = 3
-"""Probes in a row that are dropped because this node stood still; the next probe is judged in any case."""
+"""The most consecutive probes dropped because of stalls. The next one counts regardless."""
 
 RELAYS_MAX: Final = 1024
 """Indirect pings that wait for their ack; more are dropped.
@@ -46,10 +46,10 @@ _VERDICT: Final = "probe verdict"
 
 @dataclass(slots=True)
 class Probe:
-    """The probe under way.
+    """The current probe.
 
-    `target` is the record at the beginning of the probe: a failed probe then accuses that incarnation, and does not
-    overrule a refutation that came meanwhile.
+    `target` is the member's record when the probe started, so a failure accuses that incarnation and cannot override a
+    refutation that arrived meanwhile.
     """
 
     target: MemberRecord
@@ -71,7 +71,7 @@ class Probe:
 
 
 class Prober:
-    """Probes one member after the other. While a probe is under way, ticks begin no other."""
+    """Probes one member at a time. A tick during a probe starts no other."""
 
     def __init__(
         self, states: MemberStates, outbox: Outbox, streams: Streams, sequencer: Sequencer, common: SwimShared
@@ -92,7 +92,7 @@ class Prober:
         self._common.timers.set(_TICK, now + delay_s, self._tick)
 
     def ack(self, message: Ack, now: float) -> bool:
-        """End the probe under way as a success; return False if the ack is not for it."""
+        """Complete the current probe successfully. Return False if the ack is not for it."""
         probe = self.probe
         if probe is None or probe.seq_no != message.seq_no:
             return False
@@ -105,7 +105,7 @@ class Prober:
         return True
 
     def nack(self, seq_no: SequenceNumber) -> None:
-        """Count the nack of a helper: it could not reach the target, but has heard this node."""
+        """Count a helper's nack: it could not reach the target, but did receive this node's request."""
         if self.probe is not None and self.probe.seq_no == seq_no:
             self.probe.nacks_received += 1
 
@@ -114,7 +114,7 @@ class Prober:
         self._soon = name
 
     def drop_probe(self) -> None:
-        """Drop the probe under way and probe its target again: this node stood still, and has not read the acks yet."""
+        """Restart the current probe, because this node stalled and has not read its acks yet."""
         probe = self.probe
         if probe is None or self._dropped >= DROPPED_MAX:
             return
@@ -157,11 +157,11 @@ class Prober:
         self.probe = probe
         self._common.counters["probes"] += 1
         self._common.timers.set(_TIMEOUT, now + self._common.settings.probe_timeout_s, self._ask_others)
-        self._common.timers.set(_VERDICT, probe.deadline, self._judge)
+        self._common.timers.set(_VERDICT, probe.deadline, self._conclude)
         ping = encode_message(self._states.ping(probe.seq_no, target.name))
         if target.status is NodeStatus.ALIVE:
             self._outbox.send(ping, target.address)
-        else:  # a suspect is told of the suspicion, so that it can refute at once
+        else:  # include the suspicion, so that the suspect can refute it at once
             suspect = Suspect(target.incarnation, target.name, self._states.local_name)
             self._outbox.send_alone([ping, encode_message(suspect)], target.address)
 
@@ -196,8 +196,8 @@ class Prober:
 
         self._streams.open(probe.target.address, lambda: ping, probe.deadline, now, done)
 
-    def _judge(self, now: float) -> None:
-        """End a probe without an ack: report the member as suspect, unless it has answered by stream."""
+    def _conclude(self, now: float) -> None:
+        """End a probe without an ack: report the member as suspect, unless it responded by stream."""
         probe = self.probe
         if probe is None:
             return

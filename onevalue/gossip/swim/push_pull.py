@@ -1,7 +1,7 @@
 """Push/pull: two members exchange their whole state over a stream (gossip-wire.md 3.2 and 4.8).
 
 The state is the member table and Serf's user state. `PushPulls` begins a push/pull at each interval and when asked to
-join, answers those of others, and merges what it gets. Each entry is merged as the alive, suspect or dead message that
+join, serves those of others, and merges what it gets. Each entry is merged as the alive, suspect or dead message that
 it amounts to. Thousands of entries take long, so they are merged in slices (`WorkBacklog`).
 """
 
@@ -23,17 +23,17 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, Err, NodeState
 from onevalue.gossip.wire.streams import Outgoing
 
 MANY_NODES: Final = 64
-"""With more members than this, all who ask at about the same time get the same answer, as it takes long to encode."""
+"""Above this many members, near-simultaneous requests share one response, since it is slow to encode."""
 
 NEWS_MAX: Final = 64
-"""Members that a new node gossips on after its first push/pull. Of more, all others know them already.
+"""The most members that a new node re-gossips after its first push/pull. A larger cluster knows them already.
 
-DEPARTURE (first-list): memberlist gossips all. With 1000 members that fills each packet for a minute, and the queries
-of the new node wait behind it.
+DEPARTURE (first-list): memberlist gossips all. With 1000 members that fills every packet for a minute, and delays the
+new node's queries.
 """
 
 ANSWER_AGE_MAX_S: Final = 0.2
-"""Seconds for which they get it. Members that joined meanwhile are not in it, but are gossiped for longer than that."""
+"""How long that response is shared. Members that join meanwhile are missing, but are gossiped for longer."""
 
 CHECK_COST: Final = 0.05
 """Cost of checking the versions of one member, relative to merging one."""
@@ -93,7 +93,7 @@ def as_entry(record: MemberRecord) -> NodeState:
 
 
 class PushPulls:
-    """Begins push/pulls, answers those of others, and merges both."""
+    """Starts push/pulls, serves those of others, and merges both."""
 
     def __init__(
         self, states: MemberStates, streams: Streams, moving: Moving, delegate: Delegate, common: SwimShared
@@ -170,7 +170,7 @@ class PushPulls:
         return lambda: PushPull(join, tuple(map(as_entry, records)), user_state)
 
     def _correct(self, address: Address, outcome: StreamOutcome, now: float) -> None:
-        """Tell the member that has answered if it knows this node at a former address only."""
+        """Correct the responding member if it knows this node only at an old address."""
         for entry in outcome.nodes if isinstance(outcome, PushPull) else ():
             if entry.name == self._states.local_name and self._states.was_at(entry.addr, entry.port):
                 self._moving.correct(address, (entry.addr, entry.port), now)
@@ -181,15 +181,15 @@ class PushPulls:
         elif isinstance(outcome, StreamFailed):
             merged(str(outcome.reason))
         elif isinstance(outcome, Err):
-            merged(f"the other side answered: {outcome.error}")
+            merged(f"the peer responded: {outcome.error}")
         else:
-            merged(f"the other side answered with {type(outcome).__name__}, not with its members")
+            merged(f"the peer responded with {type(outcome).__name__} instead of its members")
 
     def _merge(self, message: PushPull, merged: _Merged, now: float) -> None:
         """Merge a push/pull after those that wait; `merged` is called with None at the end, or with an error."""
         joined = self._joined
         if not self._backlog.add(len(message.nodes), lambda begun: self._merging(message, merged, joined, begun), now):
-            self._refuse("too many push/pulls wait to be merged", merged)
+            self._refuse("too many push/pulls are waiting to be merged", merged)
 
     def _merging(self, message: PushPull, merged: _Merged, joined: int, now: float) -> Work:
         """Merge every entry; none if the versions or the cluster differ. `joined`: its value when the message came."""
@@ -200,7 +200,7 @@ class PushPulls:
             return
         is_old = self._is_new and len(message.nodes) > NEWS_MAX
         for entry in message.nodes:
-            # A node that joins here meanwhile was told only of the members before this one.
+            # A node that joined here meanwhile learnt only of the members before this one.
             self._handle(as_message(entry, self._states.local_name), now, is_old=is_old and joined == self._joined)
             if entry.name == self._states.local_name and entry.status in {NodeStatus.SUSPECT, NodeStatus.DEAD}:
                 self._states.check_own_address(entry.addr, entry.port)

@@ -1,10 +1,7 @@
-"""Which news about a member is accepted: the state rules of gossip-wire.md 4.5 (memberlist's state.go).
+"""Which updates about a member are accepted: the state rules of gossip-wire.md 4.5 (memberlist's state.go).
 
-`transition_for_alive`, `transition_for_suspect` and `transition_for_dead` return a verdict, which states.py carries
-out. The larger incarnation wins. At equal incarnations suspect and dead beat alive. Only the member itself raises its
-incarnation, so only the member itself can refute.
-
-The row numbers in comments are those of the table in 4.5.
+The `transition_for_...` functions return a transition, which states.py applies. The larger incarnation wins, and at
+equal incarnations suspect and dead beat alive. Only a member itself raises its incarnation, so only it can refute.
 """
 
 from enum import Enum
@@ -15,65 +12,65 @@ from onevalue.gossip.swim.members import MemberRecord
 from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Suspect
 
 INCARNATION_MAX: Final = Incarnation(2**31)
-"""News with a larger incarnation is ignored as forged: one refutation a second would take 68 years to get here.
+"""Updates with a larger incarnation are ignored as forged: one refutation a second would take 68 years to get here.
 
-DEPARTURE (incarnation-max): memberlist accepts all 32 bits. There a member that is called dead with incarnation 2^32 -
-1 cannot refute: its counter wraps around to 0, and all members ignore that.
+DEPARTURE (incarnation-max): memberlist accepts all 32 bits. There, a member declared dead with incarnation 2^32 - 1
+cannot refute, because its counter wraps to 0, which all members ignore.
 """
 
 
 class Transition(Enum):
-    """What to do with news about a member."""
+    """What to do with an update about a member."""
 
-    IGNORE = "the news is old, impossible, or nothing new"
+    IGNORE = "the update is old, impossible or already known"
     CONFLICT = "a node at another address uses the name of a member"
     CONFIRM = "one more member accuses a suspect"
-    REFUTE = "the news is about this node, and wrong"
-    ACCEPT = "the news is new: apply it and gossip it on"
+    REFUTE = "the update is a false claim about this node"
+    ACCEPT = "the update is new: apply and re-gossip it"
 
 
 def may_reclaim(known: MemberRecord, reclaim_s: float, now: float) -> bool:
-    """Return whether another address may take over the name (row 5): the member left, or was dead for `reclaim_s`."""
+    """Return whether another address may take over the name: the member left, or has been dead for `reclaim_s`."""
     if known.status is NodeStatus.LEFT:
         return True
     return known.status is NodeStatus.DEAD and 0 < reclaim_s < now - known.changed
 
 
 def transition_for_alive(
-    known: MemberRecord | None, news: Alive, *, local: bool, own: bool, leaving: bool, reclaim: bool
+    known: MemberRecord | None, update: Alive, *, local: bool, own: bool, leaving: bool, reclaim: bool
 ) -> Transition:
     """Return the verdict on an alive message.
 
     Args:
-        known: the present record of the name, or None.
-        news: the message; its port is not 0.
+        known: the current record of the name, or None.
+        update: the message; its port is not 0.
         local: the message is about this node.
         own: this node made the message itself, at its start or with new meta.
         leaving: this node is leaving or has left.
         reclaim: another address may take over the name (`may_reclaim`).
     """
-    if (local and leaving) or news.incarnation > INCARNATION_MAX or not _versions_make_sense(known, news.vsn):
-        return Transition.IGNORE  # rows 1 and 2
-    if known is None:  # row 4: an unknown node counts as dead with incarnation 0, which row 7 compares
-        # DEPARTURE (incarnation-0): memberlist remembers the node even if row 7 then drops the message.
-        return Transition.ACCEPT if news.incarnation > 0 else Transition.IGNORE
-    moved = (news.addr, news.port) != (known.addr, known.port)
-    if moved and not reclaim:  # rows 5 and 6
+    if (local and leaving) or update.incarnation > INCARNATION_MAX or not _versions_make_sense(known, update.vsn):
+        return Transition.IGNORE
+    if known is None:  # an unknown node counts as dead with incarnation 0
+        # DEPARTURE (incarnation-0): memberlist remembers the node even if it then drops the message as old.
+        return Transition.ACCEPT if update.incarnation > 0 else Transition.IGNORE
+    moved = (update.addr, update.port) != (known.addr, known.port)
+    if moved and not reclaim:
         return Transition.CONFLICT
     if local:
-        return _judge_alive_local(known, news, own=own)
-    if not moved and news.incarnation <= known.incarnation:  # row 7
+        return _on_alive_local(known, update, own=own)
+    if not moved and update.incarnation <= known.incarnation:
         return Transition.IGNORE
-    return Transition.ACCEPT  # row 9c
+    return Transition.ACCEPT
 
 
-def _judge_alive_local(known: MemberRecord, news: Alive, *, own: bool) -> Transition:
+def _on_alive_local(known: MemberRecord, update: Alive, *, own: bool) -> Transition:
     if own:
         return Transition.ACCEPT
-    if news.incarnation < known.incarnation:  # row 8
+    if update.incarnation < known.incarnation:
         return Transition.IGNORE
-    same = (news.incarnation, news.meta, news.vsn) == (known.incarnation, known.meta, known.vsn)
-    return Transition.IGNORE if same else Transition.REFUTE  # rows 9a and 9b
+    same = (update.incarnation, update.meta, update.vsn) == (known.incarnation, known.meta, known.vsn)
+    return Transition.IGNORE if same else Transition.REFUTE
 
 
 def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
@@ -84,16 +81,16 @@ def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
     return 0 < vsn[0] <= vsn[1]
 
 
-def transition_for_suspect(known: MemberRecord | None, news: Suspect, *, local: bool, suspected: bool) -> Transition:
+def transition_for_suspect(known: MemberRecord | None, update: Suspect, *, local: bool, suspected: bool) -> Transition:
     """Return the verdict on a suspect message.
 
     Args:
-        known: the present record of the name, or None.
-        news: the message.
+        known: the current record of the name, or None.
+        update: the message.
         local: the message is about this node.
         suspected: the suspicion timer of the member runs.
     """
-    if known is None or not known.incarnation <= news.incarnation <= INCARNATION_MAX:
+    if known is None or not known.incarnation <= update.incarnation <= INCARNATION_MAX:
         return Transition.IGNORE
     if suspected:
         return Transition.CONFIRM
@@ -102,9 +99,9 @@ def transition_for_suspect(known: MemberRecord | None, news: Suspect, *, local: 
     return Transition.REFUTE if local else Transition.ACCEPT
 
 
-def transition_for_dead(known: MemberRecord | None, news: Dead, *, local: bool, leaving: bool) -> Transition:
+def transition_for_dead(known: MemberRecord | None, update: Dead, *, local: bool, leaving: bool) -> Transition:
     """Return the verdict on a dead message; `local`: the message is about this node, which may be `leaving`."""
-    if known is None or not known.incarnation <= news.incarnation <= INCARNATION_MAX or known.is_gone:
+    if known is None or not known.incarnation <= update.incarnation <= INCARNATION_MAX or known.is_gone:
         return Transition.IGNORE
     return Transition.REFUTE if local and not leaving else Transition.ACCEPT
 
@@ -112,7 +109,7 @@ def transition_for_dead(known: MemberRecord | None, news: Dead, *, local: bool, 
 def next_incarnation(own: Incarnation, accused: Incarnation) -> Incarnation:
     """Return the incarnation with which to refute: larger than both, or 1 if that would exceed INCARNATION_MAX.
 
-    Only forged news leads to 1. The other members then ignore this node until they have forgotten it as dead, which
+    Only a forged update leads to 1. The other members then ignore this node until they have forgotten it as dead, which
     takes `gossip_to_the_dead_s`; after that they accept it again.
     """
     above = max(own, accused) + 1

@@ -1,10 +1,8 @@
-"""What happens to members: alive, suspect, dead or left, and the refutation of what is wrong about this node.
+"""Apply changes of members' states (alive, suspect, dead, left), and refute false claims about this node.
 
-`MemberStates` has one method for each kind of news: `alive`, `suspect` and `dead`. Each asks state_rules.py for a
-verdict and carries it out: it changes the member table, gossips the news on and emits an event. A suspect that does not
-refute until its suspicion timer ends is declared dead in `_declare_dead`.
-
-Follows gossip-wire.md 4.5 and memberlist's state.go.
+`MemberStates` has a method for each kind of message: `alive`, `suspect` and `dead`. Each gets a transition from
+state_rules.py, updates the member table, re-gossips the message and emits an event. `_declare_dead` runs if a suspect
+does not refute in time. Follows gossip-wire.md 4.5 and memberlist's state.go.
 """
 
 import math
@@ -45,7 +43,7 @@ DEPARTURE (queue-max): memberlist's own queue has no bound.
 """
 
 FORMER_MAX: Final = 8
-"""Former addresses of this node that are remembered. News of an older one counts as that of another node."""
+"""The most old addresses that this node remembers. An update with an older one counts as a name conflict."""
 
 _REFUTATION_SLOT: Final = "refutation"
 _OWN_LEAVE: Final = "own leave"
@@ -83,82 +81,82 @@ class MemberStates:
         """Return whether the record is of another member that is alive or suspect."""
         return record.name != self.local_name and not record.is_gone
 
-    # News about any member
+    # Updates about any member
 
-    def alive(self, news: Alive, now: float, *, own: bool = False, is_old: bool = False) -> None:
+    def alive(self, update: Alive, now: float, *, own: bool = False, is_old: bool = False) -> None:
         """Handle an alive message.
 
         Args:
-            news: the message.
+            update: the message.
             now: seconds.
             own: this node says so itself, at its start or with new meta.
-            is_old: the other members know it already, so it is not gossiped on.
+            is_old: the other members know it already, so it is not re-gossiped.
         """
-        if not news.node or not is_addr(news.addr):
+        if not update.node or not is_addr(update.addr):
             self._common.counters["malformed"] += 1
             return
-        news = replace(news, port=news.port or self.local.port)
-        known = self.table.get(news.node)
-        local = news.node == self.local_name
-        if (known is None and self.table.is_full) or (not local and self._common.screening.refuses(news)):
+        update = replace(update, port=update.port or self.local.port)
+        known = self.table.get(update.node)
+        local = update.node == self.local_name
+        if (known is None and self.table.is_full) or (not local and self._common.screening.refuses(update)):
             self._common.counters["members_refused"] += 1
             return
-        if local and self.was_at(news.addr, news.port) and news.incarnation <= self.local.incarnation:
-            return  # whoever says so has not heard yet that this node has moved
+        if local and self.was_at(update.addr, update.port) and update.incarnation <= self.local.incarnation:
+            return  # the sender does not know yet that this node has moved
         reclaim = known is not None and may_reclaim(known, self._common.settings.dead_node_reclaim_s, now)
-        verdict = transition_for_alive(known, news, local=local, own=own, leaving=self.leaving, reclaim=reclaim)
+        verdict = transition_for_alive(known, update, local=local, own=own, leaving=self.leaving, reclaim=reclaim)
         if verdict is Transition.CONFLICT and known is not None:
-            self._report_conflict(known, news.addr, news.port)
+            self._report_conflict(known, update.addr, update.port)
         elif verdict is Transition.REFUTE:
-            self._refute(news.incarnation, "")
+            self._refute(update.incarnation, "")
         elif verdict is Transition.ACCEPT:
             if not is_old:
-                self._gossip(news)
-            self._accept_alive(known, news, now)
+                self._gossip(update)
+            self._accept_alive(known, update, now)
 
-    def suspect(self, news: Suspect, now: float) -> None:
+    def suspect(self, update: Suspect, now: float) -> None:
         """Handle a suspect message: begin a suspicion, confirm a running one, refute, or ignore the message."""
-        known = self.table.get(news.node)
-        local, suspected = news.node == self.local_name, news.node in self._suspicions
-        verdict = transition_for_suspect(known, news, local=local, suspected=suspected)
+        known = self.table.get(update.node)
+        local, suspected = update.node == self.local_name, update.node in self._suspicions
+        verdict = transition_for_suspect(known, update, local=local, suspected=suspected)
         if verdict is Transition.CONFIRM:
-            self._confirm(news)
+            self._confirm(update)
         elif verdict is Transition.REFUTE:
-            self._refute(news.incarnation, news.accuser)
+            self._refute(update.incarnation, update.accuser)
         elif verdict is Transition.ACCEPT and known is not None:
-            self._gossip(news)
-            record = replace(known, incarnation=news.incarnation, status=NodeStatus.SUSPECT, changed=now)
+            self._gossip(update)
+            record = replace(known, incarnation=update.incarnation, status=NodeStatus.SUSPECT, changed=now)
             self.table.put(record, self._common.rng)
             self._common.counters["suspicions"] += 1
-            self._begin_suspicion(record, news.accuser, now)
-            self._common.emit(MemberSuspected(record, news.accuser))
+            self._begin_suspicion(record, update.accuser, now)
+            self._common.emit(MemberSuspected(record, update.accuser))
 
-    def dead(self, news: Dead, now: float) -> None:
+    def dead(self, update: Dead, now: float) -> None:
         """Handle a dead message: the member is dead, or left if it says so itself; refute, or ignore the message."""
-        known = self.table.get(news.node)
-        local = news.node == self.local_name
-        verdict = transition_for_dead(known, news, local=local, leaving=self.leaving)
+        known = self.table.get(update.node)
+        local = update.node == self.local_name
+        verdict = transition_for_dead(known, update, local=local, leaving=self.leaving)
         if verdict is Transition.REFUTE:
-            self._refute(news.incarnation, news.accuser)
+            self._refute(update.incarnation, update.accuser)
         elif verdict is Transition.ACCEPT and known is not None:
-            self._end_suspicion(news.node)
-            self._gossip(news, token=_OWN_LEAVE if local else None)
-            status = NodeStatus.LEFT if news.node == news.accuser else NodeStatus.DEAD
-            record = replace(known, incarnation=news.incarnation, status=status, changed=now)
+            self._end_suspicion(update.node)
+            self._gossip(update, token=_OWN_LEAVE if local else None)
+            status = NodeStatus.LEFT if update.node == update.accuser else NodeStatus.DEAD
+            record = replace(known, incarnation=update.incarnation, status=status, changed=now)
             self.table.put(record, self._common.rng)
             self._common.emit(MemberGone(record))
             self._forget_at = min(self._forget_at, self._forget_time(record))
 
-    def _accept_alive(self, known: MemberRecord | None, news: Alive, now: float) -> None:
-        self._end_suspicion(news.node)
+    def _accept_alive(self, known: MemberRecord | None, update: Alive, now: float) -> None:
+        self._end_suspicion(update.node)
         was_gone = known is None or known.is_gone
         record = MemberRecord(
-            name=news.node,
-            addr=news.addr,
-            port=news.port,
-            meta=news.meta,
-            vsn=news.vsn if known is None else news.vsn or known.vsn,
-            incarnation=news.incarnation,
+            name=update.node,
+            addr=update.addr,
+            port=update.port,
+            meta=update.meta,
+            vsn=update.vsn if known is None else update.vsn or known.vsn,
+            incarnation=update.incarnation,
             status=NodeStatus.ALIVE,
             changed=known.changed if known is not None and known.status is NodeStatus.ALIVE else now,
         )
@@ -166,13 +164,13 @@ class MemberStates:
         self._common.unreadable.forget(record.address)
         if known is not None and known.status is NodeStatus.SUSPECT:
             self._common.emit(SuspicionEnded(record))
-        if was_gone:  # row 10
+        if was_gone:
             self._common.emit(MemberJoined(record))
         elif known is not None and known.meta != record.meta:
             self._common.emit(MemberUpdated(record))
 
-    def _gossip(self, news: Alive | Suspect | Dead, token: str | None = None) -> None:
-        self.queue.add(encode_message(news), slot=f"member {news.node}", token=token)
+    def _gossip(self, update: Alive | Suspect | Dead, token: str | None = None) -> None:
+        self.queue.add(encode_message(update), slot=f"member {update.node}", token=token)
 
     def _report_conflict(self, existing: MemberRecord, addr: bytes, port: int) -> None:
         self._common.counters["conflicts"] += 1
@@ -193,11 +191,11 @@ class MemberStates:
         self._suspicions[record.name] = suspicion
         self._set_timer(record.name, suspicion.deadline)
 
-    def _confirm(self, news: Suspect) -> None:
-        suspicion = self._suspicions[news.node]
-        if suspicion.confirm(news.accuser):
-            self._gossip(news)
-            self._set_timer(news.node, suspicion.deadline)
+    def _confirm(self, update: Suspect) -> None:
+        suspicion = self._suspicions[update.node]
+        if suspicion.confirm(update.accuser):
+            self._gossip(update)
+            self._set_timer(update.node, suspicion.deadline)
 
     def mark_refused(self, name: str, now: float) -> None:
         """Shorten the suspicion about this member: its host has refused a connection to its port."""
@@ -207,7 +205,7 @@ class MemberStates:
             self._set_timer(name, max(now, suspicion.deadline))
 
     def put_off_suspicions(self, until: float) -> None:
-        """Let no running suspicion end before `until`, except those that were put off PUT_OFFS_MAX times."""
+        """Postpone all suspicions until at least `until`, except those already postponed PUT_OFFS_MAX times."""
         for name, suspicion in self._suspicions.items():
             if suspicion.put_off(until):
                 self._set_timer(name, suspicion.deadline)
@@ -231,8 +229,8 @@ class MemberStates:
     def forget_gone(self, now: float) -> None:
         """Forget other members that have been dead or left for `gossip_to_the_dead_s`.
 
-        DEPARTURE (forget-in-time): memberlist forgets them at the end of a round of probes. That takes hours after
-        somebody has forged thousands of members, and until then a real member that was called dead would stay dead.
+        DEPARTURE (forget-in-time): memberlist forgets them at the end of a probe round. With thousands of forged
+        members that takes hours, during which a real member that was declared dead stays dead.
         """
         if now < self._forget_at:
             return
@@ -267,7 +265,7 @@ class MemberStates:
         return encode_message(Alive(incarnation or own.incarnation, own.name, addr, port, own.meta, own.vsn))
 
     def was_at(self, addr: bytes, port: int) -> bool:
-        """Return whether this node had this address before it moved: such news is old, and no other node."""
+        """Return whether this is an old address of this node, so that an update with it is stale, not a conflict."""
         return (addr, port) in self._former
 
     def move(self, addr: bytes, port: int, meta: bytes) -> Incarnation:

@@ -1,6 +1,6 @@
-"""Requests over TCP that the core wants its shell to make: connect, send, read one message, close.
+"""The TCP requests that the core asks its driver to make: connect, send, read one message, close.
 
-Every request ends exactly once: by an answer, by a failure, or at its deadline.
+Every request ends exactly once: with a response, with a failure, or at its deadline.
 """
 
 from collections.abc import Callable
@@ -14,7 +14,7 @@ from onevalue.gossip.wire.memberlist_messages import Err, StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
 
 STREAM_REQUESTS_MAX: Final = 128
-"""Requests under way at the same time; a further request fails immediately."""
+"""The most concurrent requests. A further one fails immediately."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,11 +32,11 @@ Reason = str | RemoteProtocolError
 
 @dataclass(frozen=True, slots=True)
 class StreamFailed:
-    """No answer came, or none that this node can read.
+    """There was no response, or it was unreadable.
 
     Attributes:
-        reason: a sentence for people, or the error in an answer that could not be read.
-        refused: no process listens at this port.
+        reason: a message for the log, or the error of the unreadable response.
+        refused: no process listens on this port.
     """
 
     reason: Reason
@@ -48,7 +48,7 @@ Done = Callable[[int, StreamOutcome, float], None]
 
 
 class Streams:
-    """The requests under way, at most STREAM_REQUESTS_MAX."""
+    """The pending requests, at most STREAM_REQUESTS_MAX."""
 
     def __init__(self, common: SwimShared) -> None:
         self._common = common
@@ -79,7 +79,7 @@ class Streams:
         Args:
             address: of the other member.
             make: returns the message to send; called later, perhaps in another thread.
-            deadline: when the request fails without an answer.
+            deadline: when the request times out.
             now: seconds.
             done: `done(request_id, outcome, now)` is called once, perhaps before this method returns.
             is_long: the message takes long to encode.
@@ -88,13 +88,13 @@ class Streams:
         request_id = self._count
         if len(self._under_way) >= STREAM_REQUESTS_MAX:
             self._common.counters["streams_failed"] += 1
-            done(request_id, StreamFailed(f"{STREAM_REQUESTS_MAX} stream requests are under way already"), now)
+            done(request_id, StreamFailed(f"{STREAM_REQUESTS_MAX} stream requests are already in progress"), now)
             return request_id
         self._under_way[request_id] = address, done
         seal = self._common.envelope.seal_request
         data = Outgoing(make, seal, self._common.settings.compression, is_long)
         self._requests.append(StreamRequest(request_id, address, data, deadline))
-        timed_out = StreamFailed("no answer in time")
+        timed_out = StreamFailed("timed out")
         self._common.timers.set(_timer(request_id), deadline, lambda late: self.end(request_id, timed_out, late))
         return request_id
 
@@ -115,7 +115,7 @@ class Streams:
 
 
 def _why_unread(outcome: StreamOutcome) -> Reason | None:
-    """Return why one side could not read the other's message; of a wrong label the other tells in plain words."""
+    """Return why one side could not read the other's message. A peer reports a wrong label in plaintext."""
     if isinstance(outcome, Err) and " label" in outcome.error:
         return MislabelledError(outcome.error)
     return outcome.reason if isinstance(outcome, StreamFailed) else None

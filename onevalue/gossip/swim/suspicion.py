@@ -19,7 +19,7 @@ REFUSED_SHARE: Final = 0.5
 """Share of the shortest time that a suspicion lasts after the suspect's host has refused a connection."""
 
 PUT_OFFS_MAX: Final = 3
-"""How often one suspicion is put off because this node stood still; a node that keeps stalling must accuse, too."""
+"""How often stalls may postpone one suspicion. A node that keeps stalling must still detect failures."""
 
 
 def confirmations_wanted(suspicion_mult: int, nodes: int) -> int:

@@ -75,25 +75,20 @@ SLICE_PAUSE_S: Final = 0.001
 """Pause between slices, in which other events are handled."""
 
 BACKLOG_ENTRIES_MAX: Final = 1 << 16
-"""Entries that may wait; more are refused. If nothing waits, one work of any size is accepted.
+"""The most entries that may wait. If the backlog is empty, one job of any size is accepted.
 
-DEPARTURE (backlog): memberlist merges each push/pull at once, and holds up everything else meanwhile.
+DEPARTURE (backlog): memberlist merges each push/pull at once, and blocks everything else meanwhile.
 """
 
 BACKLOG_WORKS_MAX: Final = 8
-"""Works that may wait. This bounds the memory where entries are large: a work is no larger than a stream."""
+"""The most jobs that may wait. No job is larger than a stream, so this bounds the memory."""
 
 Work: TypeAlias = Generator[float, float, None]
-"""A generator that does a little work, yields its cost, and gets the present time when it goes on."""
+"""A job: a generator that does a little work, yields its cost, and is resumed with the current time."""
 
 
 class WorkBacklog:
-    """Works that are done in order; the first is under way.
-
-    Args:
-        timers: for the next slice.
-        key: of the timer.
-    """
+    """Runs jobs in order, one slice at a time. `key` is that of its timer in `timers`."""
 
     def __init__(self, timers: Timers, key: str) -> None:
         self._timers = timers
@@ -105,24 +100,24 @@ class WorkBacklog:
         self._cost = 0.0
 
     def __len__(self) -> int:
-        """Return the number of entries of all unfinished works, counting also those entries that are done."""
+        """Return the number of entries of all unfinished jobs, including entries that are done."""
         return self._entries
 
     def has_room(self, entries: int) -> bool:
-        """Return whether `add` would accept a work of this number of entries."""
+        """Return whether `add` would accept a job with this many entries."""
         if not self._waiting:
             return True
         return len(self._waiting) < BACKLOG_WORKS_MAX and self._entries + entries <= BACKLOG_ENTRIES_MAX
 
     def add(self, entries: int, begin: Callable[[float], Work], now: float) -> bool:
-        """Add a work after those that wait; return False, and drop the work, if there is no room.
+        """Queue a job. Return False, and drop it, if there is no room.
 
-        If nothing waits, the first slice is done before this method returns. Short work is then finished.
+        If the backlog is empty, the first slice runs before this method returns, which completes a short job.
 
         Args:
-            entries: number of entries, for BACKLOG_ENTRIES_MAX.
-            begin: returns the work; called with the time when its turn has come.
-            now: seconds.
+            entries: its size, for BACKLOG_ENTRIES_MAX.
+            begin: called with the time when its turn comes, and returns the job.
+            now: the current time.
         """
         if not self.has_room(entries):
             return False
@@ -133,7 +128,7 @@ class WorkBacklog:
         return True
 
     def then(self, action: Callable[[float], None], now: float) -> None:
-        """Call `action(now)` after all works that wait now, at once if there are none. This is never refused."""
+        """Call `action(now)` after all jobs that are queued now, or at once if there are none. Never refused."""
         if not self._waiting:
             action(now)
         else:
@@ -147,12 +142,12 @@ class WorkBacklog:
         try:
             while self._waiting and self._cost < SLICE_COST:
                 self._cost += self._step(now)
-        finally:  # a bug in one work must not stop the others
+        finally:  # a bug in one job must not stop the others
             if self._waiting:
                 self._timers.set(self._key, self._turn_end, self._slice)
 
     def _step(self, now: float) -> float:
-        """Do the next step of the first work and return its cost; remove the work if it is finished."""
+        """Run the next step of the first job, and return its cost. Remove the job if it is finished."""
         entries, begin = self._waiting[0]
         try:
             if self._work is None:

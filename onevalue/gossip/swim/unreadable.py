@@ -1,7 +1,6 @@
-"""Remembers whose messages this node could not read lately: they have another key, or another label.
+"""Remember the addresses whose recent messages had another key or label.
 
-Anybody can send such messages, and under any address. So nothing is decided by them: they only explain why a host that
-should be a member is none.
+Such messages can be forged, so they decide nothing. They only explain why an expected host is not a member.
 """
 
 from typing import Final
@@ -26,7 +25,7 @@ _BY_MESSAGE: Final = {NO_KEY: "has a key, and this node has none", NOT_ENCRYPTED
 
 
 class Unreadable:
-    """The addresses, each with what is wrong there: a predicate that follows the name of a host."""
+    """The addresses, each with its problem as a predicate to follow the host's name."""
 
     def __init__(self) -> None:
         self._seen: dict[Address, tuple[str, float]] = {}
@@ -46,7 +45,10 @@ class Unreadable:
             del self._seen[next(iter(self._seen))]
 
     def note_packet(self, source: Address, error: RemoteProtocolError, now: float) -> None:
-        """Note a packet that could not be read. Streams tell more: one from a node without a key looks encrypted."""
+        """Record an unreadable packet.
+
+        Streams are more informative: a packet from a node without a key looks encrypted.
+        """
         if self.why(source, now) is None:
             self.note(source, error, now)
 

@@ -1,8 +1,8 @@
 """Labels and encryption around packets and streams (gossip-wire.md 2.1, 2.2 and 3).
 
-A label keeps clusters apart that share a network. Encryption is AES-GCM: the first key of the keyring encrypts, and any
-of its keys decrypts, so that keys can be changed on one node after the other. `Envelope` does both. No text that this
-module makes shows a key.
+A label separates clusters that share a network. Encryption is AES-GCM: the keyring's first key encrypts and any of
+its keys decrypts, so keys can be rotated one node at a time. `Envelope` applies both. No message or repr in this
+module contains a key.
 """
 
 from collections.abc import Callable, Sequence
@@ -52,7 +52,7 @@ ENVELOPE_SIZE_MAX = 2 + LABEL_SIZE_MAX + STREAM_HEAD_SIZE + OVERHEAD + _BLOCK_SI
 
 @dataclass(slots=True)
 class Envelope:
-    """Puts label and encryption around what leaves, and checks and removes them from what comes.
+    """Puts label and encryption around output, and checks and removes them from input.
 
     All senders and receivers of a node share one envelope, in any thread. A change of keys replaces `keyring` as a
     whole, so each method reads it only once. An envelope without label and keys changes nothing.
@@ -74,7 +74,7 @@ class Envelope:
 
     def __post_init__(self) -> None:
         if len(self.label) > LABEL_SIZE_MAX:
-            raise ConfigError(f"a label has at most {LABEL_SIZE_MAX} bytes, not {len(self.label)}")
+            raise ConfigError(f"a label may have at most {LABEL_SIZE_MAX} bytes, not {len(self.label)}")
 
     @property
     def is_empty(self) -> bool:
@@ -83,12 +83,12 @@ class Envelope:
 
     @property
     def requires_encryption(self) -> bool:
-        """True if this node listens only to nodes that have a key."""
+        """Whether this node accepts only encrypted input."""
         return self.keyring is not None and self.verify_incoming
 
     @property
     def encrypts(self) -> bool:
-        """True if only nodes that have a key can read what leaves."""
+        """Whether this node encrypts its output."""
         return self.keyring is not None and self.verify_outgoing
 
     @property
@@ -206,7 +206,7 @@ class Keyring:
         if not keys:
             raise ConfigError("a keyring needs a key")
         if len(keys) > KEYS_MAX:
-            raise ConfigError(f"a keyring has at most {KEYS_MAX} keys, not {len(keys)}")
+            raise ConfigError(f"a keyring may have at most {KEYS_MAX} keys, not {len(keys)}")
         for index, key in enumerate(keys):
             if len(key) not in KEY_SIZES:
                 raise ConfigError(f"key {index + 1} must have 16, 24 or 32 bytes, not {len(key)}")

@@ -1,6 +1,6 @@
-"""Payloads of Serf's internal queries and of their answers, and the filters of queries (gossip-wire.md 5.9 and 5.10).
+"""Payloads of Serf's internal queries and responses, and query filters (gossip-wire.md 5.9 and 5.10).
 
-Serf asks such queries itself: to list and change keys, and to settle which of two nodes owns a name.
+Serf sends such queries itself, to list and change keys and to resolve name conflicts.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,7 +17,7 @@ KEY_SIZE_MAX = 32
 """Bytes of a key. Real keys have 16, 24 or 32; a request to list keys carries none."""
 
 TEXT_SIZE_MAX = 1 << 16
-"""Bytes of a message in an answer, of a key in base64, or of a filter's expression."""
+"""Bytes of a response's message, of a key in base64, or of a filter's expression."""
 
 _NODE_FILTER = 0
 _TAG_FILTER = 1
@@ -37,7 +37,7 @@ class KeyRequest:
 
 @dataclass(frozen=True, slots=True)
 class KeyResponse:
-    """A node's answer to a key query. `keys` and `primary_key`, in base64, are there only if keys were to be listed."""
+    """A node's response to a key query. `keys` and `primary_key`, in base64, are set only for a listing."""
 
     result: Flag
     message: _Text = ""
@@ -91,7 +91,7 @@ def _payload(
 
     def decode(payload: bytes) -> _T:
         if payload[:1] != bytes([message_id]):
-            raise RemoteProtocolError(f"the payload is no {name}")
+            raise RemoteProtocolError(f"the payload is not a {name}")
         try:
             return kind.read(Reader(payload, 1))
         except RemoteProtocolError as error:

@@ -1,7 +1,7 @@
-"""The messages of memberlist: a frozen dataclass for each, which also says what travels (gossip-wire.md 2.6 and 3.2).
+"""memberlist's messages, as frozen dataclasses that declare their wire format (gossip-wire.md 2.6 and 3.2).
 
-Names of nodes are text; bytes that are not UTF-8 become surrogate escapes. Addresses are 4 or 16 raw bytes and stay in
-the form in which they came, because nodes compare them byte by byte.
+Node names are strings, with surrogate escapes for invalid UTF-8. Addresses are 4 or 16 raw bytes and keep the form in
+which they arrived, because nodes compare them byte by byte.
 """
 
 from dataclasses import dataclass
@@ -24,7 +24,7 @@ _SeqNo = Annotated[SequenceNumber, schema.U32]
 _Incarnation = Annotated[Incarnation, schema.U32]
 
 UserState = SerfState | bytes
-"""Serf's state in a push/pull; as raw bytes if it is none of Serf's, b"" if there is none."""
+"""Serf's state in a push/pull; the raw bytes if they are not Serf's, and b"" if there is none."""
 
 
 class MessageId(IntEnum):
@@ -95,7 +95,7 @@ class Ping:
 
 @dataclass(frozen=True, slots=True)
 class IndirectPing:
-    """Asks a member to ping `node` at `target`:`port` for the sender; with `nack`, to answer also if no ack comes."""
+    """Asks a member to ping `node` at `target`:`port` for the sender. With `nack`, it also reports a timeout."""
 
     seq_no: _SeqNo
     target: Addr
@@ -109,7 +109,7 @@ class IndirectPing:
 
 @dataclass(frozen=True, slots=True)
 class Ack:
-    """Answers a ping. The payload is the sender's network coordinate, or None."""
+    """The response to a ping. The payload is the sender's network coordinate, or None."""
 
     seq_no: _SeqNo
     payload: Annotated[bytes | None, schema.optional(schema.octets(PAYLOAD_SIZE_MAX, empty=b""))] = None
@@ -117,14 +117,14 @@ class Ack:
 
 @dataclass(frozen=True, slots=True)
 class Nack:
-    """Answers an indirect ping whose target did not."""
+    """The response to an indirect ping whose target did not ack."""
 
     seq_no: _SeqNo
 
 
 @dataclass(frozen=True, slots=True)
 class Suspect:
-    """Says that `accuser` got no answer from `node`, whose incarnation was this."""
+    """Says that `accuser` got no ack from `node` at this incarnation."""
 
     incarnation: _Incarnation
     node: Name
@@ -161,7 +161,7 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Err:
-    """Says why a stream was refused, as a text for people."""
+    """Says why a stream was rejected, as a message for people."""
 
     error: Annotated[str, schema.text(ERROR_SIZE_MAX)]
 

@@ -170,15 +170,15 @@ def pack(value: Any) -> bytes:
 
 
 def text_bytes(value: str) -> bytes:
-    """Return a text as UTF-8; surrogate escapes become the bytes that they stand for.
+    """Encode a string as UTF-8, turning surrogate escapes back into their bytes.
 
     Raises:
-        LocalProtocolError: the text has other surrogates.
+        LocalProtocolError: the string has other surrogates.
     """
     try:
         return value.encode("utf-8", "surrogateescape")
     except UnicodeEncodeError as error:
-        raise LocalProtocolError(f"{value!r} is no text that can be sent: {error.reason}") from None
+        raise LocalProtocolError(f"{value!r} cannot be encoded: {error.reason}") from None
 
 
 class Scanner:
@@ -210,9 +210,9 @@ class Scanner:
 
 
 class Splitter:
-    """Cuts an endless sequence of objects into the bytes of each, and builds nothing.
+    """Splits a stream of objects into the bytes of each, without decoding them.
 
-    The splitter holds the bytes of an object whose end has not come, at most `size_max`, twice.
+    It buffers an incomplete object of at most `size_max` bytes, twice.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -250,17 +250,15 @@ class Splitter:
 
 
 def pack_modern(value: Any) -> bytes:
-    """Return the bytes of a value in modern msgpack, where texts and bytes have types of their own.
-
-    Surrogate escapes become the bytes that they stand for.
+    """Encode a value as modern msgpack, in which strings and bytes have distinct types.
 
     Raises:
-        LocalProtocolError: a text has other surrogates.
+        LocalProtocolError: a string has surrogates other than surrogate escapes.
     """
     try:
         data: bytes = msgpack.packb(value, use_bin_type=True, unicode_errors="surrogateescape")
     except UnicodeEncodeError as error:
-        raise LocalProtocolError(f"{error.object!r} is no text that can be sent: {error.reason}") from None
+        raise LocalProtocolError(f"{error.object!r} cannot be encoded: {error.reason}") from None
     return data
 
 
@@ -275,4 +273,4 @@ def _skip(unpacker: Any) -> None:
     except msgpack.OutOfData:
         raise TruncatedError from None
     except (ValueError, RecursionError):  # the latter from older packages in pure Python
-        raise RemoteProtocolError("has what is no msgpack, or is nested too deep") from None
+        raise RemoteProtocolError("is not valid msgpack, or is nested too deeply") from None

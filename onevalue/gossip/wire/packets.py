@@ -226,7 +226,7 @@ class _PacketDecoding:
 def _decode_message(data: bytes) -> PacketMessage:
     struct = _PACKET_STRUCTS.get(data[0])
     if struct is None:
-        raise RemoteProtocolError(f"{message_name(data[0])} {_HINTS.get(data[0], 'is no message')}")
+        raise RemoteProtocolError(f"{message_name(data[0])} {_HINTS.get(data[0], 'is not a known message')}")
     try:
         message: PacketMessage = struct.read(Reader(data, 1))
     except RemoteProtocolError as error:

@@ -39,7 +39,7 @@ _U = TypeVar("_U")
 
 @dataclass(frozen=True, slots=True)
 class Kind(Generic[_T]):
-    """A kind of value, such as "text of at most 512 bytes".
+    """A kind of value, such as "string of at most 512 bytes".
 
     Attributes:
         read: reads a value. Raises RemoteProtocolError for one that is not of this kind.
@@ -111,7 +111,7 @@ class Struct(Generic[_T]):
         """Return the bytes of the map.
 
         Raises:
-            LocalProtocolError: the wire cannot carry the value of a field. The text names the field.
+            LocalProtocolError: the wire cannot carry the value of a field. The message names the field.
         """
         return pack(self.plain(value))
 
@@ -136,10 +136,7 @@ def _fields(message: type) -> Iterator[_Field]:
 
 
 def text(size_max: int) -> Kind[str]:
-    """Return the kind of texts of at most `size_max` bytes.
-
-    Bytes that are not UTF-8 become surrogate escapes, and back.
-    """
+    """Return the kind of strings of at most `size_max` bytes. Invalid UTF-8 round-trips as surrogate escapes."""
 
     def read(reader: Reader) -> str:
         return reader.raw(size_max).decode("utf-8", "surrogateescape")

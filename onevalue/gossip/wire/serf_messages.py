@@ -1,4 +1,4 @@
-"""The messages of Serf: a frozen dataclass for each, which also says what travels, and its bytes (gossip-wire.md 5).
+"""The messages of Serf: a frozen dataclass for each, which declares its wire format, and its bytes (gossip-wire.md 5).
 
 Serf's messages are the bodies of memberlist's user messages, and the user state of a push/pull. This module also has
 two small formats that memberlist's messages carry: tags, which are a member's meta, and network coordinates, which are
@@ -45,7 +45,7 @@ _LTime = Annotated[LamportTime, schema.U64, "LTime"]
 
 
 class SerfMessageId(IntEnum):
-    """First byte of each message of Serf. 6 to 8 are payloads of internal queries and of their answers."""
+    """First byte of each message of Serf. 6 to 8 are payloads of internal queries and of their responses."""
 
     LEAVE = 0
     JOIN = 1
@@ -143,7 +143,7 @@ def _filters(filters: tuple[bytes, ...]) -> tuple[bytes, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """A question to the cluster. `flags` is a sum of 1, an ack is wanted, and 2, members do not send the query on."""
+    """A query to the cluster. In `flags`, 1 requests an ack, and 2 tells members not to re-gossip it."""
 
     ltime: _LTime
     query_id: Annotated[UInt32, "ID"]
@@ -160,7 +160,7 @@ class Query:
 
 @dataclass(frozen=True, slots=True)
 class QueryResponse:
-    """An answer to a query or, with `flags` 1, only an ack."""
+    """A response to a query or, with `flags` 1, only an ack."""
 
     ltime: _LTime
     query_id: Annotated[UInt32, "ID"]
@@ -204,7 +204,7 @@ def decode_serf(body: bytes) -> SerfMessage:
     about keys without a payload (gossip-wire.md 8).
 
     Raises:
-        RemoteProtocolError: the bytes are no message, or a field is wrong; the text names the field.
+        RemoteProtocolError: the bytes are no message, or a field is wrong; the message names the field.
     """
     return _decode_known(body) if len(body) <= KNOWN_SIZE_MAX else _decode(body)
 
@@ -289,7 +289,7 @@ def encode_tags(tags: Mapping[str, str]) -> bytes:
     """
     meta = bytes([TAGS_BYTE]) + pack(schema.TAGS.plain(dict(tags)))
     if len(meta) > META_SIZE_MAX:
-        raise ConfigError(f"tags need {len(meta)} bytes, and {META_SIZE_MAX} is the most that travels: shorten them")
+        raise ConfigError(f"tags need {len(meta)} bytes, but the limit is {META_SIZE_MAX}: shorten them")
     return meta
 
 

@@ -47,7 +47,7 @@ class AbsentTests(SynchronousTestCase):
         dialler.over("web-3", 0.0)
         assert self.of(dialler) == {"web-3": NOT_JOINED}
 
-    def test_who_was_removed_is_missed_again_after_coming_back(self) -> None:
+    def test_a_removed_member_is_tracked_again_after_it_returns(self) -> None:
         """Its address still stands in the options."""
         dialler = Dialler(["web-3"], SerfSettings(), [OWN], rng=Random(1))
         dialler.due(0.0)
@@ -93,11 +93,11 @@ class AbsentTests(SynchronousTestCase):
         assert self.absent("all", [OWN, A, B], left, make_member("n3", B[0])) == {}
         assert self.absent("all", [OWN, A, B], left) == {"n2": HAS_LEFT}
 
-    def test_a_name_without_an_address_is_told_as_such(self) -> None:
+    def test_a_name_that_does_not_resolve_is_reported(self) -> None:
         """People look for the mistake in the name then."""
         assert self.absent("wbe-3", []) == {"wbe-3": NOT_FOUND}
 
-    def test_a_name_keeps_its_addresses_while_the_name_server_is_away(self) -> None:
+    def test_a_name_keeps_its_addresses_while_dns_is_down(self) -> None:
         """Compare with the last ones that were found, and dial none meanwhile."""
         dialler = Dialler(["web-1", "web-2"], SerfSettings(), [OWN], rng=Random(1))
         for now, addresses in ((0.0, {"web-1": [OWN], "web-2": [A]}), (1.0, {"web-1": [], "web-2": []})):
@@ -122,7 +122,7 @@ class AbsentTests(SynchronousTestCase):
         here = make_member("n2", "127.0.0.1")
         assert self.absent("127.0.0.1:7947", [("127.0.0.1", 7947)], here) == {"127.0.0.1:7947": NOT_JOINED}
 
-    def test_whoever_cannot_be_read_is_told_with_the_reason(self) -> None:
+    def test_an_unreadable_peer_is_reported_with_the_reason(self) -> None:
         """Name a host that never joined, and a member that failed or left; say nothing of a stranger."""
         self.unreadable = {A: OTHER_KEY, ("10.0.0.7", 7946): OTHER_KEY}
         assert self.absent("web-3", [A]) == {"web-3": OTHER_KEY}
@@ -134,14 +134,14 @@ class AbsentTests(SynchronousTestCase):
         }
         assert self.absent("web-3", [A], make_member("n2", A[0])) == {}, "somebody forges its address"
 
-    def test_a_stream_tells_only_the_host_of_its_sender(self) -> None:
+    def test_a_stream_identifies_only_the_host_of_its_sender(self) -> None:
         """Do not blame a failed member for another node of its host."""
         self.unreadable = {(A[0], ANY_PORT): OTHER_KEY}
         failed = make_member("n2", A[0], status=Status.FAILED)
         assert self.absent("web-3", [A], failed) == {"n2": OTHER_KEY}
         assert self.absent("web-3", [A], failed, make_member("n3", A[0], port=7000)) == {}
 
-    def test_a_label_is_told_rather_than_a_key(self) -> None:
+    def test_a_wrong_label_is_reported_rather_than_a_wrong_key(self) -> None:
         """A node of another label with keys looks from here as if it had another key, until it opens a stream."""
         self.unreadable = {A: OTHER_KEY, (A[0], ANY_PORT): OTHER_LABEL}
         assert self.absent("web-3", [A]) == {"web-3": OTHER_LABEL}

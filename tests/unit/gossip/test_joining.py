@@ -49,15 +49,15 @@ class JoinerLinesTests(SynchronousTestCase):
         joiner.dial()
         joiner.ended(len(self.begun), error)
 
-    def test_silence_is_told_once_with_its_reason(self) -> None:
+    def test_a_silent_address_is_logged_once_with_the_reason(self) -> None:
         """Write one line, however often the address is dialled."""
         joiner = self.make("10.0.0.2")
         for _ in range(3):
             self.attempt(joiner, "connection refused")
         assert self.begun == [("10.0.0.2", 7946)] * 3
-        assert self.lines == ["nobody to join at 10.0.0.2 yet, dialling it again and again: connection refused"]
+        assert self.lines == ["nobody to join at 10.0.0.2 yet, will keep trying: connection refused"]
 
-    def test_an_answer_is_told_once_and_so_is_later_silence(self) -> None:
+    def test_a_response_is_logged_once_and_so_is_later_silence(self) -> None:
         """Write a line only when the result differs from the last one."""
         joiner = self.make("10.0.0.2")
         for error in ["refused", None, None, "refused", "refused", None]:
@@ -74,7 +74,7 @@ class JoinerLinesTests(SynchronousTestCase):
             self.attempt(self.make(text), None)
             assert (self.names[-1], self.begun[-1]) == (name, address)
 
-    def test_whoever_answers_is_told(self) -> None:
+    def test_an_address_that_responds_is_logged(self) -> None:
         """And nobody else."""
         joiner, joined = self.make("10.0.0.2"), list[Address]()
         joiner.has_joined = joined.append
@@ -83,7 +83,7 @@ class JoinerLinesTests(SynchronousTestCase):
         self.attempt(joiner, None)
         assert joined == [("10.0.0.2", 7946)]
 
-    def test_own_addresses_are_not_told(self) -> None:
+    def test_own_addresses_are_not_logged(self) -> None:
         """Write no line about an address of this node, which is never dialled."""
         self.make(OWN[0]).dial()
         assert (self.begun, self.lines) == ([], [])

@@ -83,7 +83,7 @@ class QueryTests(InquiriesTestCase):
         assert result == QueryResult(("n1",), (("n1", b"ME"),))
         assert len(result.times) == 1
 
-    def test_a_query_that_nobody_answers_fires_at_its_time(self) -> None:
+    def test_a_query_without_responses_fires_at_its_deadline(self) -> None:
         """Fire with what came until then. Names and tags reach the core."""
         request = QueryRequest("which", nodes=["n1"], tags={"role": "^$"}, ack=True, timeout_s=2.0)
         asked = self.inquiries.query(request)
@@ -133,7 +133,7 @@ class KeyTests(InquiriesTestCase):
         assert fingerprint(NEW) in line
         assert encode_key(NEW) not in line
 
-    def test_keys_are_told_by_fingerprint(self) -> None:
+    def test_keys_are_identified_by_fingerprint(self) -> None:
         """Return how many members have each key, and how many use it as primary."""
         result = self.result(self.inquiries.change_keys("list", b"", 0))
         assert (dict(result.keys), dict(result.primary_keys)) == ({fingerprint(OLD): 1}, {fingerprint(OLD): 1})
@@ -152,14 +152,14 @@ class KeyTests(InquiriesTestCase):
         assert self.keys() == (OLD,)
         assert "No space left" in self.lines[0]
 
-    def test_a_disk_that_hangs_holds_nobody_up(self) -> None:
+    def test_a_disk_that_hangs_blocks_nothing(self) -> None:
         """Refuse the change after KEEPING_TIME_MAX_S, and write the old keys again when the disk is back."""
         asked = self.inquiries.change_keys("install", NEW, 0)
         self.reactor.advance(KEEPING_TIME_MAX_S)
         self.wait(0.0)
         assert self.result(asked).answers == 0  # it came too late to be heard
         assert self.keys() == (OLD,)
-        assert "did not take it within 10 s" in self.lines[0]
+        assert "did not finish within 10 s" in self.lines[0]
         self.reactor.pool.run()  # the disk is back, and has taken what does not count any more
         self.reactor.advance(0)
         self.reactor.pool.run()

@@ -45,11 +45,11 @@ class EventLinesTests(SynchronousTestCase):
             member = serf_member(Status.FAILED, address)
             assert self.lines(events.MemberFailed(member)) == [f"member failed: n2 at {at}"]
 
-    def test_a_conflict_tells_where_both_are(self) -> None:
+    def test_a_name_conflict_includes_both_addresses(self) -> None:
         """Show both addresses, so that the reader finds the nodes."""
         [line] = self.lines(NameConflict(RECORD, bytes([10, 0, 0, 9]), 7946))
         assert line == (
-            "another node, at 10.0.0.9:7946, calls itself n2 too, as the one at 10.0.0.2:7946."
+            "the node at 10.0.0.9:7946, calls itself n2 too, as the one at 10.0.0.2:7946."
             " Unless it has just moved, give it another --name"
         )
 
@@ -59,7 +59,7 @@ class EventLinesTests(SynchronousTestCase):
         for failed_s, more in [(None, ""), (12.34, ", 12.3 s after it failed")]:
             assert self.lines(events.MemberJoin(member, failed_s)) == [f"member joined: n2 at 10.0.0.2:7946{more}"]
 
-    def test_refused_packets_tell_where_they_came_from(self) -> None:
+    def test_rejected_packets_are_logged_with_their_source(self) -> None:
         """Show the reason too: a reader finds a wrong key by this line."""
         [line] = self.lines(PacketRefused(("10.0.0.9", 7946), "no key of the ring decrypts it"))
         assert line == "a packet from 10.0.0.9:7946 was refused: no key of the ring decrypts it"
@@ -75,7 +75,7 @@ class EventLinesTests(SynchronousTestCase):
         """Write no lines for value events: they come by the dozen."""
         assert self.lines(event(EVENT_NAME, b"{}")) == []
 
-    def test_nobody_accuses_itself(self) -> None:
+    def test_no_node_accuses_itself(self) -> None:
         """Name nobody if the accuser is unknown. A claim that this node reads in a push/pull counts as its own."""
         for by, shown in [("n2", "n2"), ("n1", "a member"), ("", "a member")]:
             assert self.lines(Refuted(by)) == [
@@ -97,12 +97,12 @@ class HappeningTests(SynchronousTestCase):
         expected: list[tuple[events.SerfEvent, str, str, str]] = [
             (events.MemberFailed(member), "failed", "n2", "member failed: n2 at 10.0.0.2:7946"),
             (MemberSuspected(RECORD, "n3"), "suspected", "n2", "n2 is suspected by n3"),
-            (SuspicionEnded(RECORD), "recovered", "n2", "n2 is alive after all"),
+            (SuspicionEnded(RECORD), "recovered", "n2", "n2 is no longer suspected"),
             (
                 Refuted("n3"),
                 "refuted",
                 "n1",
-                "n3 said that this node had failed or changed, and this node contradicted",
+                "refuted a claim by n3 that this node had failed or changed",
             ),
             (event("deploy", b"7"), "event", "", "user event deploy at 5: 7"),
         ]
@@ -116,7 +116,7 @@ class HappeningTests(SynchronousTestCase):
         assert (conflict.kind, conflict.name) == ("conflict", "n2")
         assert "10.0.0.9:7946" in conflict.text
 
-    def test_what_anybody_can_cause_at_will_is_not(self) -> None:
+    def test_reports_that_any_sender_can_trigger_are_not(self) -> None:
         """Leave out refused packets, which would push out all else, and value events, which have lines of their own."""
         assert happened(PacketRefused(("10.0.0.9", 7946), "no key")) == []
         assert happened(event(EVENT_NAME, b"{}")) == []

@@ -74,7 +74,7 @@ class ResolverTests(SynchronousTestCase):
         assert self.found(looking) == []
         assert not self.reactor.getDelayedCalls()
 
-    def test_what_no_resolver_can_ask_for_leads_nowhere(self) -> None:
+    def test_an_invalid_host_name_resolves_to_nothing(self) -> None:
         """Return none if a part is too long or empty: Twisted's resolver would log a traceback, and never answer."""
         for host in ["x" * 64 + ".example", "a..b", "\udcff"]:
             assert self.found(self.resolver.resolve(host)) == []

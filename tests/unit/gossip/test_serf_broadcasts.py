@@ -57,7 +57,7 @@ class BroadcastsTests(SynchronousTestCase):
         taken = [self.broadcasts.take_urgent(OVERHEAD, SPACE, NODES) for _ in range(LIMIT + 1)]
         assert taken == [[b"new"]] * LIMIT + [[]]
 
-    def test_what_no_packet_can_carry_is_not_queued(self) -> None:
+    def test_a_message_too_large_for_a_packet_is_not_queued(self) -> None:
         """Drop a message that is too long for any packet."""
         longest = LAN.packet_size_max - PACKET_MARGIN
         self.broadcasts.add_event(b"e" * (longest + 1))

@@ -55,7 +55,7 @@ class MembershipTests(SynchronousTestCase):
         for name in ("n1", "n2", "n3", "n5"):
             assert [event.member.name for event in net.told(name, MemberFailed)] == ["n4"]
 
-    def test_only_joins_that_were_asked_for_are_told(self) -> None:
+    def test_only_requested_joins_are_reported(self) -> None:
         """Emit no JoinDone for periodic push/pulls."""
         net = SerfNet(2, swim_settings=replace(LAN, push_pull_interval_s=1.0))
         net.join_all()
@@ -160,7 +160,7 @@ class ReconnectTests(SynchronousTestCase):
             assert all(now < 60.0 for _ in serf.streams_to_open())  # exchanges with n1 until it has failed
         assert [each.status for each in serf.members()] == [FAILED, ALIVE]
 
-    def test_a_node_that_is_leaving_dials_nobody(self) -> None:
+    def test_a_leaving_node_does_not_dial(self) -> None:
         """Dial no member: a push/pull would bring this node back."""
         serf = make_serf(1, swim_settings=replace(LAN, tcp_pings=False))
         serf.start(0.0)

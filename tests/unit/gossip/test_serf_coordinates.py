@@ -79,7 +79,7 @@ class DistanceTests(SynchronousTestCase):
             assert isclose(distance_s(a, b), expected, abs_tol=1.5e-9), b
             assert distance_s(a, b) == distance_s(b, a)
 
-    def test_a_distance_is_cut_to_whole_nanoseconds(self) -> None:
+    def test_a_distance_is_truncated_to_whole_nanoseconds(self) -> None:
         """Truncate, and do not round."""
         assert distance_s(at(), at(1.9e-9, height=0.0)) == 10001 / NS_PER_S
 
@@ -167,7 +167,7 @@ class HostileTests(SynchronousTestCase):
             estimate_s = me.rtt_s("me", peer)
             assert estimate_s is None or isfinite(estimate_s)
 
-    def test_what_leads_to_infinity_starts_afresh_and_is_counted(self) -> None:
+    def test_a_non_finite_coordinate_is_reset_and_counted(self) -> None:
         """Reset the samples, too: the next update equals that of a new client."""
         me = client()
         assert me.update("evil", at(HUGE), 0.01)

@@ -123,7 +123,7 @@ class StartTests(SynchronousTestCase):
         sent = [message for data, _ in serf.datagrams_to_send() for message in decode_packet(data).messages]
         assert any(isinstance(message, Alive) and message.incarnation == 2 for message in sent)
 
-    def test_clocks_go_on_from_where_they_stood(self) -> None:
+    def test_clocks_resume_from_their_saved_times(self) -> None:
         """Ignore events from before the restart as too old."""
         serf = _started(clocks=Clocks(time_of(10), time_of(20), time_of(30)))
         assert serf.clocks == Clocks(time_of(10), time_of(20), time_of(30))
@@ -144,7 +144,7 @@ class StartTests(SynchronousTestCase):
 class IntentTests(SynchronousTestCase):
     """Join and leave intents that come as gossip."""
 
-    def test_news_is_applied_and_sent_on_as_the_same_bytes_once(self) -> None:
+    def test_a_new_intent_is_applied_and_forwarded_unchanged_once(self) -> None:
         """Keep unknown fields."""
         table: list[tuple[LeaveIntent | JoinIntent, Status]] = [
             (LeaveIntent(time_of(5), "n2"), Status.LEAVING),
@@ -161,7 +161,7 @@ class IntentTests(SynchronousTestCase):
             assert serf.clocks.member == intent.ltime + 1
             assert _gossiped(serf) == [raw]
 
-    def test_an_intent_about_a_stranger_is_kept_and_sent_on(self) -> None:
+    def test_an_intent_about_an_unknown_member_is_kept_and_forwarded(self) -> None:
         """Keep the intent, because the member may join a moment later."""
         serf = _started()
         raw = hear(serf, LeaveIntent(time_of(5), "n3"))
@@ -171,7 +171,7 @@ class IntentTests(SynchronousTestCase):
         assert known is not None
         assert known.status is Status.LEAVING
 
-    def test_a_leave_intent_about_this_node_is_contradicted_and_not_sent_on(self) -> None:
+    def test_a_leave_intent_about_this_node_is_refuted_and_not_forwarded(self) -> None:
         """Refute with a join intent whose time is later."""
         serf = _started()
         hear(serf, LeaveIntent(time_of(5), "n1"))
@@ -191,7 +191,7 @@ class IntentTests(SynchronousTestCase):
 class EventTests(SynchronousTestCase):
     """User events."""
 
-    def test_a_new_event_is_told_and_sent_on_as_the_same_bytes_once(self) -> None:
+    def test_a_new_event_is_delivered_and_forwarded_unchanged_once(self) -> None:
         """Do neither for a repetition."""
         serf = _started()
         raw = encode_serf(_event(5)) + b"and more"
@@ -201,14 +201,14 @@ class EventTests(SynchronousTestCase):
         assert _gossiped(serf) == [raw]
         assert serf.counters["serf_user_events"] == serf.counters["serf_user_events_old"] == 1
 
-    def test_an_event_whose_name_is_held_is_told_and_not_sent_on(self) -> None:
+    def test_an_event_whose_name_is_held_is_delivered_and_not_forwarded(self) -> None:
         """Leave the decision to the owner."""
         serf = _started(held_events=["onevalue"])
         raw = hear(serf, _event(5, "onevalue"))
         assert told(serf) == [UserEvents((UserEvent("onevalue", b"p", raw, relay_wanted=True, ltime=5),))]
         assert _gossiped(serf) == []
 
-    def test_an_own_event_is_gossiped_and_not_told(self) -> None:
+    def test_a_local_event_is_gossiped_and_not_delivered(self) -> None:
         """Emit no event, not even when the message comes back."""
         serf = _started()
         raw = serf.user_event("deploy", b"p", coalesce=True, now=1.0)
@@ -266,14 +266,14 @@ class EventTests(SynchronousTestCase):
 class QueryTests(SynchronousTestCase):
     """Queries that this node only gossips on."""
 
-    def test_a_new_query_is_sent_on_as_the_same_bytes_once_whatever_its_filters(self) -> None:
+    def test_a_new_query_is_forwarded_unchanged_once_whatever_its_filters(self) -> None:
         """Treat another id at the same time as another query."""
         serf = _started()
         raws = [hear(serf, _query()), hear(serf, _query()), hear(serf, _query(query_id=8))]
         assert sorted(_gossiped(serf)) == sorted(raws[1:])
         assert serf.clocks.query == 6
 
-    def test_a_query_that_wants_not_to_be_sent_on_is_not(self) -> None:
+    def test_a_no_broadcast_query_is_not_forwarded(self) -> None:
         """Obey flag 2, alone or with others."""
         for flags, sent in [(0, 1), (1, 1), (2, 0), (3, 0)]:
             serf = _started()
@@ -312,7 +312,7 @@ class QueryTests(SynchronousTestCase):
 class PushPullTests(SynchronousTestCase):
     """Serf's state in a push/pull."""
 
-    def test_the_own_state_tells_clocks_members_and_events(self) -> None:
+    def test_the_local_state_has_clocks_members_and_events(self) -> None:
         """Return the state from before the push/pull."""
         serf = _started()
         hear(serf, JoinIntent(time_of(5), "n2"))
@@ -342,14 +342,14 @@ class PushPullTests(SynchronousTestCase):
         (raw,) = _gossiped(serf)
         assert decode_serf(raw) == LeaveIntent(time_of(6), "n2")
 
-    def test_a_node_that_a_peer_thinks_has_left_contradicts(self) -> None:
+    def test_a_node_refutes_a_peer_that_thinks_it_has_left(self) -> None:
         """Refute, because the node has come back."""
         serf = _started()
         _exchange(serf, _state(ltime=time_of(9), status_ltimes={"n1": time_of(8)}, left_members=("n1",)))
         (raw,) = _gossiped(serf)
         assert decode_serf(raw) == JoinIntent(time_of(10), "n1")
 
-    def test_the_new_events_of_one_push_pull_are_told_together_oldest_first(self) -> None:
+    def test_the_new_events_of_a_push_pull_are_one_batch_oldest_first(self) -> None:
         """Leave out known events, and gossip none of them on."""
         serf = _started(held_events=["onevalue"])
         hear(serf, _event(3, "known"))
@@ -389,7 +389,7 @@ class PushPullTests(SynchronousTestCase):
 class JoinTests(SynchronousTestCase):
     """Joins of an address."""
 
-    def test_a_join_that_nobody_answers_ends_with_a_reason_and_no_intent(self) -> None:
+    def test_a_join_without_a_response_ends_with_a_reason_and_no_intent(self) -> None:
         """Emit JoinDone with the reason that the shell gives."""
         serf = make_serf(1)
         serf.start(0.0)

@@ -151,7 +151,7 @@ class DiallerTests(SynchronousTestCase):
                 dialler.observe(members, now)
         assert 1 <= refreshes <= 3 * REFRESH_NODES_MAX
 
-    def test_an_alive_member_elsewhere_satisfies_nobody(self) -> None:
+    def test_an_alive_member_at_another_address_does_not_count(self) -> None:
         """Go on dialling if the target leads to another address."""
         dialler = _dialler("a")
         self._attempt(dialler, "a", [A], 0.0)
@@ -223,7 +223,7 @@ class DiallerTests(SynchronousTestCase):
         dialler.observe([], 1.0)
         assert dialler.next_deadline() is None
 
-    def test_each_peer_is_dialled_once_where_somebody_is_alive(self) -> None:
+    def test_each_peer_with_an_alive_member_is_dialled_once(self) -> None:
         """Try each peer once: it may be in another part of a cluster that restarts."""
         dialler = Dialler([], SerfSettings(), [OWN], {"n2/x": A}, rng=Random(1))
         dialler.observe([B], 0.0)
@@ -250,7 +250,7 @@ class DiallerTests(SynchronousTestCase):
         assert (dialler.due(0.0), dialler.first_round_done, dialler.leads_nowhere_else) == ([], True, True)
 
     @given(st.lists(st.tuples(st.sampled_from(["due", "over", "seen", "lost"]), st.floats(0, 100)), max_size=40))
-    def test_a_target_that_leads_to_nobody_is_always_due_some_time(self, steps: list[tuple[str, float]]) -> None:
+    def test_a_target_without_a_member_is_always_retried(self, steps: list[tuple[str, float]]) -> None:
         """Keep a deadline, whatever happened before and however time jumped."""
         dialler, running = _dialler("a"), False
         for step, now in steps:

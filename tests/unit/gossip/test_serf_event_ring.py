@@ -44,7 +44,7 @@ class RingTests(SynchronousTestCase):
         ]
         assert self.clock.time == 7
 
-    def test_what_is_more_than_the_ring_behind_the_clock_is_too_old(self) -> None:
+    def test_a_time_more_than_the_ring_behind_the_clock_is_too_old(self) -> None:
         """Accept the last slot, and refuse a time before it."""
         self._offer(1000, "now")
         assert self.clock.time == 1001
@@ -59,7 +59,7 @@ class RingTests(SynchronousTestCase):
         assert self._offer(3, "a") is TOO_OLD
         assert self.ring.size == 10
 
-    def test_what_is_below_the_minimum_is_too_old(self) -> None:
+    def test_a_time_below_the_minimum_is_too_old(self) -> None:
         """Refuse entries from before a restart."""
         self.ring = LamportRing(self.clock, time_of(5))
         assert [self._offer(4, "a"), self._offer(5, "a")] == [TOO_OLD, NEW]
@@ -145,7 +145,7 @@ class EventLogTests(SynchronousTestCase):
         assert found == [(9, "a"), (9, "b"), (520, "c")]
         assert list(other.merge(slots)) == [None] * len(found)
 
-    def test_an_event_of_a_push_pull_can_be_sent_on(self) -> None:
+    def test_an_event_of_a_push_pull_can_be_forwarded(self) -> None:
         """Encode the message again, without `relay_wanted`."""
         (event,) = self.log.merge([None, EventSlot(time_of(4), (("n", b"p"),))])
         assert event is not None

@@ -72,13 +72,13 @@ class FilterTests(SynchronousTestCase):
         assert not matches([n1, web], "n2", {"role": "web"})
         assert not matches([web, n1], "n1", {"role": "db"})
 
-    def test_an_unknown_type_or_nonsense_matches_nobody(self) -> None:
+    def test_an_unknown_or_malformed_filter_matches_no_node(self) -> None:
         """Match no node with an empty or truncated filter, either."""
         for data in [b"", b"\x02\x90", b"\xff", b"\x00", b"\x01", b"\x00\xc1", tag("web")[:-1]]:
             assert not matches([data], "n1", {"role": "web"}), data
             assert not matches([names("n1"), data], "n1", {"role": "web"}), data
 
-    def test_as_many_filters_as_the_bound_match_and_one_more_nobody(self) -> None:
+    def test_filters_match_up_to_the_bound_and_not_beyond(self) -> None:
         """Bound the time that one query can take."""
         assert matches([tag("web")] * FILTERS_MAX, "n1", {"role": "web"})
         assert not matches([tag("web")] * (FILTERS_MAX + 1), "n1", {"role": "web"})
@@ -114,7 +114,7 @@ class ExpressionTests(SynchronousTestCase):
         assert found("^a\ufffd{3}z$", value)
         assert found("^.$", "\ud800")
 
-    def test_look_around_and_back_references_match_nobody(self) -> None:
+    def test_lookaround_and_backreferences_match_no_node(self) -> None:
         """Match no node with anything that RE2 does not know."""
         for expression in BAD[:-1]:  # the last cannot travel
             assert not found(expression, "aa"), expression
@@ -125,7 +125,7 @@ class ExpressionTests(SynchronousTestCase):
         assert found(EVIL, value)
         assert not found(EVIL, value + "!")
 
-    def test_an_expression_beyond_the_bounds_matches_nobody(self) -> None:
+    def test_an_expression_beyond_the_bounds_matches_no_node(self) -> None:
         """Bound the size, the Unicode classes and the compiled size."""
         for expression in COSTLY:
             assert not found(expression, "abc" * 100), expression
@@ -145,10 +145,10 @@ class ExpressionTests(SynchronousTestCase):
 class CheckTests(SynchronousTestCase):
     """Expressions that clients of this node send."""
 
-    def test_what_matches_nobody_is_refused_with_a_reason(self) -> None:
+    def test_an_invalid_expression_is_rejected_with_a_reason(self) -> None:
         """Refuse invalid expressions, and those beyond the bounds."""
         for expression in (*BAD, *COSTLY):
-            with pytest.raises(LocalProtocolError, match=r"the expression of a filter is not usable: \w+"):
+            with pytest.raises(LocalProtocolError, match=r"invalid filter expression: \w+"):
                 check_expression(expression)
 
     def test_the_reason_is_that_of_re2(self) -> None:
@@ -162,7 +162,7 @@ class CheckTests(SynchronousTestCase):
             with pytest.raises(LocalProtocolError, match=reason):
                 check_expression(expression)
 
-    def test_what_re2_takes_is_accepted(self) -> None:
+    def test_valid_re2_expressions_are_accepted(self) -> None:
         """Accept the empty expression, too, which matches every node."""
         for expression in ("", "web", EVIL, "^(web|db)-[0-9]+$", r"(?i)\pL"):
             check_expression(expression)

@@ -54,7 +54,7 @@ class ForceLeaveTests(SynchronousTestCase):
                 assert len(net.told(at, MemberLeave)) == 1
                 assert len(net.told(at, MemberReap)) == int(prune)
 
-    def test_an_alive_member_contradicts(self) -> None:
+    def test_an_alive_member_refutes(self) -> None:
         """Keep the member alive, even if it hears the intent late and others list it as leaving meanwhile."""
         for prune in (False, True):
             for deaf_s in (0.0, 4.8):  # not long enough to fail
@@ -96,7 +96,7 @@ class ForceLeaveTests(SynchronousTestCase):
             net.run(HEARD_WITHIN_S)
             assert net.all_see(ALIVE, net.names), prune
 
-    def test_a_member_that_joins_and_was_made_to_leave_before_is_told_so(self) -> None:
+    def test_a_joining_member_learns_that_it_was_force_left(self) -> None:
         """Send the intent to a member that joins, because it may not know of it; send none to other members."""
         for made_to_leave in (True, False):
             serf = make_serf(1)

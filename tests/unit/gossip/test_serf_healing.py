@@ -64,7 +64,7 @@ def serf_joins(serf: Serf, address: Address, name: str, _: object, now: float) -
 class LeavingTests(SynchronousTestCase):
     """Members whose status is leaving for long."""
 
-    def test_a_member_that_is_leaving_for_long_is_told_so_and_contradicts(self) -> None:
+    def test_a_member_stuck_in_leaving_is_notified_and_refutes(self) -> None:
         """Send the leave intent to a member that never heard it, because the intent was old and no longer gossiped."""
         net = cluster(3)
         net.serfs["n1"]._intake.message(encode_serf(LeaveIntent(time_of(90), "n3")), net.now)
@@ -72,7 +72,7 @@ class LeavingTests(SynchronousTestCase):
         assert net.status("n1", "n3") is Status.LEAVING
         assert net.run_until(lambda: net.status("n1", "n3") is ALIVE, 2 * SerfSettings().reap_interval_s + 2.0)
 
-    def test_who_has_just_said_so_is_not_told(self) -> None:
+    def test_a_member_that_just_announced_its_leave_is_not_notified(self) -> None:
         """Send nothing during a usual leave, and to at most REMINDERS_MAX members at once."""
         healing = make_serf(1)._healing
         for index in range(2 * REMINDERS_MAX):
@@ -197,7 +197,7 @@ class PartitionTests(SynchronousTestCase):
             net.run(30.0)
             assert [net.serfs[name].lost() for name in ("n1", "n2", "n3")] == [[], [], []]
 
-    def test_a_stranger_at_the_address_of_a_lost_member_is_not_joined(self) -> None:
+    def test_an_unknown_node_at_the_address_of_a_lost_member_is_not_joined(self) -> None:
         """Ask for the name first: the address may belong to another node now."""
         net = cluster(3, SHORT)
         net.crash("n3")
@@ -210,7 +210,7 @@ class PartitionTests(SynchronousTestCase):
         assert [each.name for each in stranger.members()] == ["stranger"]
         assert net.serfs["n1"].counters["serf_reconnects"] > 5
 
-    def test_a_stranger_at_the_address_of_a_peer_is_not_joined(self) -> None:
+    def test_an_unknown_node_at_the_address_of_a_peer_is_not_joined(self) -> None:
         """Ask for the name after a restart, too, and emit the reason; join a peer that has its name."""
         for name, error in [("n9", "no node there answers to the name n9"), ("n2", None)]:
             net = SerfNet(2, settings=SHORT)
@@ -257,7 +257,7 @@ class PaceTests(SynchronousTestCase):
         gaps = [b - a for a, b in pairwise(times)]
         assert gaps == pytest.approx([30.0] * len(gaps))
 
-    def test_who_failed_does_not_wait_for_all_who_are_lost(self) -> None:
+    def test_a_failed_member_does_not_wait_behind_all_lost_members(self) -> None:
         """Dial failed and lost members in turn."""
         kinds = [is_exchange for _, is_exchange in self.dialled(1, LOST_MAX, 3600.0)]
         assert len(kinds) > 100
@@ -268,7 +268,7 @@ class PaceTests(SynchronousTestCase):
 class FlapTests(SynchronousTestCase):
     """Members that join again soon after a failure."""
 
-    def test_a_member_that_is_back_soon_is_counted_and_told_so(self) -> None:
+    def test_a_flapping_member_is_counted_and_reported(self) -> None:
         """Emit the time since the failure; count it only if it was short."""
         net = cluster(3)
         for pause_s, flaps in ((30.0, 1), (200.0, 1)):
@@ -344,7 +344,7 @@ class LostTests(SynchronousTestCase):
         assert (len(names), names[0], names[-1]) == (LOST_MAX, "m3", f"m{LOST_MAX + 2}")
         assert len(roster) == 0
 
-    def test_who_is_back_is_not_lost(self) -> None:
+    def test_a_member_that_returned_is_not_lost(self) -> None:
         """Remove members that join again, were pruned or left."""
         roster = Roster(SerfSettings())
         self.lose(roster, 2)

@@ -169,7 +169,7 @@ class RotationTests(SynchronousTestCase):
         assert outcome.primary_keys == {encode_key(OLD): 4}
         assert encode_key(OLD) not in repr(outcome)
 
-    def test_what_a_ring_does_not_admit_is_told_by_all(self) -> None:
+    def test_ring_rejections_are_counted_for_every_message_type(self) -> None:
         """Leave the keyrings as they are; accept a key that is already there."""
         for action, key, words in [
             (KeyAction.USE, NEW, "install it first"),
@@ -209,7 +209,7 @@ class PollTests(SynchronousTestCase):
             add_answer(outcome, f"m{number}", payload)
         return outcome
 
-    def test_what_members_said_is_counted(self) -> None:
+    def test_intents_are_counted(self) -> None:
         """Count errors with and without a message, malformed answers, and listed keys."""
         payloads = [
             encode_key_response(KeyResponse(True, "", ("k1", "k2"), "k1")),
@@ -224,7 +224,7 @@ class PollTests(SynchronousTestCase):
         assert list(told_of.messages) == ["m1", "m2", "m4"]
         assert (told_of.messages["m1"], told_of.messages["m2"]) == ("only some", "no")
 
-    def test_what_is_remembered_is_bounded(self) -> None:
+    def test_remembered_state_is_bounded(self) -> None:
         """Keep a bounded number of messages and keys, but count all answers."""
         violations = [encode_key_response(KeyResponse(result=False, message="no"))] * (MESSAGES_MAX + 5)
         listed = [encode_key_response(KeyResponse(True, "", (f"k{n}",), f"k{n}")) for n in range(KEYS_LISTED_MAX + 5)]

@@ -30,7 +30,7 @@ class LamportClockTests(SynchronousTestCase):
             clock.witness(time_of(seen))
             assert clock.time == after, (start, seen)
 
-    def test_the_largest_time_is_where_a_clock_stands_still(self) -> None:
+    def test_a_clock_saturates_at_the_largest_time(self) -> None:
         """Stop there, and do not wrap around."""
         clock = LamportClock()
         clock.witness(LAMPORT_TIME_MAX)
@@ -44,7 +44,7 @@ class LamportClockTests(SynchronousTestCase):
             clock.witness(time_of(LAMPORT_TIME_MAX + 1))
         assert clock.time == 1
 
-    def test_a_clock_goes_on_where_it_stood(self) -> None:
+    def test_a_clock_resumes_from_its_saved_time(self) -> None:
         """Resume after a restart, but never below the first time."""
         assert LamportClock(time_of(0)).time == 1
         assert LamportClock(time_of(9)).time == 9

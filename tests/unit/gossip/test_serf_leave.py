@@ -78,7 +78,7 @@ class TimelineTests(SynchronousTestCase):
         self._sent(serf, 8.0)
         assert serf.status()["leave"] == "done"
 
-    def test_nobody_makes_a_node_that_leaves_forget_itself_or_join_again(self) -> None:
+    def test_a_leaving_node_cannot_be_made_to_forget_itself_or_rejoin(self) -> None:
         """Ignore a leave intent with prune, and a late answer to an earlier join."""
         serf = make_serf(1)
         serf.start(0.0)
@@ -93,7 +93,7 @@ class TimelineTests(SynchronousTestCase):
         assert own is not None
         assert own.status is Status.LEFT
 
-    def test_a_member_that_leaves_for_good_is_forgotten_and_told_when_it_is_gone(self) -> None:
+    def test_a_member_that_leaves_permanently_is_pruned_and_reported(self) -> None:
         """Handle a leave intent with prune about an alive member that does not refute."""
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))
         serf.start(0.0)
@@ -126,7 +126,7 @@ def _is_leave_intent(message: PacketMessage) -> bool:
 class ClusterTests(SynchronousTestCase):
     """A leave as other members see it."""
 
-    def test_a_node_that_leaves_is_left_for_all_and_failed_for_nobody(self) -> None:
+    def test_a_leaving_node_is_left_everywhere_and_never_failed(self) -> None:
         """Mark it left in time, even if the node stops right after its leave; repeat for several seeds."""
         for seed in range(8):
             self._check_leave(seed)
@@ -156,7 +156,7 @@ class ClusterTests(SynchronousTestCase):
         assert [net.status(name, "n4") for name in ("n1", "n2", "n3")] == [expected] * 3
         assert [len(net.told(name, MemberReap)) for name in ("n1", "n2", "n3")] == [int(prune)] * 3
 
-    def test_a_node_that_is_alive_contradicts_who_would_make_it_leave(self) -> None:
+    def test_an_alive_node_refutes_a_force_leave(self) -> None:
         """Refute, and be alive for all with a later status time."""
         net = _joined(4)
         net.call("n1", lambda _, now: net.serfs["n1"].force_leave("n4", prune=True, now=now))

@@ -181,7 +181,7 @@ class RosterTests(SynchronousTestCase):
             self.roster.joined(_record("new"), 7.0)
             assert [member.name for member in self.roster.members()] == sorted(["new", second])
 
-    def test_news_of_who_is_gone_does_not_put_its_end_off(self) -> None:
+    def test_gossip_about_a_departed_member_does_not_delay_reaping(self) -> None:
         """Forget the member, and others that are gone as long, at the usual time."""
         day_s = self.settings.reconnect_timeout_s
         for index, name in enumerate(["a", "b", "c"]):
@@ -191,7 +191,7 @@ class RosterTests(SynchronousTestCase):
         self.roster.updated(_record("a", role="db"))
         assert [member.name for member in self.roster.reap(day_s + 15.0, keep_failed=False)] == ["a", "b"]
 
-    def test_who_is_gone_for_a_day_is_reaped(self) -> None:
+    def test_a_member_gone_for_a_day_is_reaped(self) -> None:
         """Forget left and failed members after their own times, and never alive ones."""
         day_s = self.settings.tombstone_timeout_s
         for status in (ALIVE, LEFT, FAILED):
@@ -232,7 +232,7 @@ class RosterTests(SynchronousTestCase):
             self.roster.departed("m", 4.0)
             assert self.roster.prune("m") is None
 
-    def test_a_member_that_contradicts_in_time_is_not_pruned(self) -> None:
+    def test_a_member_that_refutes_in_time_is_not_pruned(self) -> None:
         """Keep a member after a newer join intent."""
         self._known(ALIVE)
         self.roster.leave_intent("m", NEW, 0.0, prune=True)
@@ -241,7 +241,7 @@ class RosterTests(SynchronousTestCase):
         assert self.roster.prune("m") is None
         assert self.roster.get("m") is not None
 
-    def test_a_stale_contradiction_does_not_keep_a_member(self) -> None:
+    def test_a_stale_refutation_does_not_keep_a_member(self) -> None:
         """Ignore a join intent from before the leave intent."""
         self._known(ALIVE)
         self.roster.leave_intent("m", NEW, 0.0, prune=True)
@@ -265,7 +265,7 @@ class RosterTests(SynchronousTestCase):
         self.roster.departed("m", 2.0)
         assert self.roster.prune("m") is None
 
-    def test_a_push_pull_does_not_tell_the_time_of_a_leave_that_is_under_way(self) -> None:
+    def test_a_push_pull_omits_the_time_of_a_leave_in_progress(self) -> None:
         """Leave it out: the receiver would read a join intent, and list the member as failed."""
         self._known(LEAVING)
         self.roster.joined(_record("other"), 0.0)

@@ -64,7 +64,7 @@ class MovingTests(SynchronousTestCase):
             net.run(0.15)
         assert net.run_until(lambda: net.all_list("n2", former), 10.0)
 
-    def test_a_host_that_was_away_for_long_comes_back_with_another_address(self) -> None:
+    def test_a_host_returns_with_another_address_after_a_long_absence(self) -> None:
         """All others take it for dead at the old one, and it takes them for dead."""
         net = joined()
         others = ["n1", "n3", "n4"]
@@ -75,7 +75,7 @@ class MovingTests(SynchronousTestCase):
         net.move("n2", NEW)
         assert net.run_until(lambda: net.all_list("n2", NEW), 5.0)
 
-    def test_a_member_that_heard_nothing_of_it_is_told_when_they_speak(self) -> None:
+    def test_a_member_that_missed_the_move_learns_of_it_on_contact(self) -> None:
         """It would hold on to the old address until it forgets the node there."""
         net = joined()
         net.cut(["n1", "n2", "n4"], ["n3"])
@@ -102,7 +102,7 @@ class MovingTests(SynchronousTestCase):
         assert unreached(net) is None
         net.tell_address(n2, NEW)
         assert net.run_until(lambda: unreached(net) is not None, 180.0)
-        said = "others do not reach n2 at 10.0.0.77:7946; it speaks to them from 10.0.0.2"
+        said = "other nodes cannot reach n2 at 10.0.0.77:7946; it speaks to them from 10.0.0.2"
         assert unreached(net) == said
         net.tell_address(n2, ("10.0.0.2", 7946))
         assert net.run_until(lambda: unreached(net) is None, 10.0)
@@ -112,5 +112,5 @@ class MovingTests(SynchronousTestCase):
         net = joined()
         net.move("n1", ("2001:db8::1", 7946))
         assert net.run_until(lambda: unreached(net) is not None, 1.0)
-        assert unreached(net) == "n2 speaks IPv4 only, and does not reach the IPv6 address of n1"
+        assert unreached(net) == "n2 has only IPv4, and cannot reach the IPv6 address of n1"
         assert reports.unreached(net.serfs["n2"], own=[("::1", 7946)]) is None

@@ -9,7 +9,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf import events
 from onevalue.gossip.serf.core import Serf
-from onevalue.gossip.serf.names import ASK_AGAIN_S, CONFLICTS_MAX, INSIST_SOON_S, QUIET_S, TOLD_AGAIN_S
+from onevalue.gossip.serf.names import ASK_AGAIN_S, CONFLICTS_MAX, INSIST_SOON_S, QUIET_S, REPORT_AGAIN_S
 from onevalue.gossip.serf.queries import _STATUS_NUMBERS, CONFLICT
 from onevalue.gossip.swim.events import NameConflict
 from onevalue.gossip.wire.internal_queries import decode_conflict_answer
@@ -88,7 +88,7 @@ class DisputeTests(SynchronousTestCase):
             assert len(net.told(name, NameConflict)) == 1
             assert net.told(name, events.LeaveDone) == []
 
-    def test_a_conflict_that_goes_on_is_told_once_in_a_while(self) -> None:
+    def test_a_lasting_conflict_is_reported_periodically(self) -> None:
         """Distinguish conflicts by name and address, and remember a bounded number."""
         serf = make_serf(1)
         serf.start(0.0)
@@ -99,11 +99,11 @@ class DisputeTests(SynchronousTestCase):
             return sum(isinstance(event, NameConflict) for event in told(serf))
 
         assert conflicts("n1", 99, 0.0) == 1
-        assert conflicts("n1", 99, TOLD_AGAIN_S - 1) == 0
-        assert conflicts("n2", 99, TOLD_AGAIN_S - 1) == 1
-        assert conflicts("n1", 99, TOLD_AGAIN_S) == 1
+        assert conflicts("n1", 99, REPORT_AGAIN_S - 1) == 0
+        assert conflicts("n2", 99, REPORT_AGAIN_S - 1) == 1
+        assert conflicts("n1", 99, REPORT_AGAIN_S) == 1
         for port in range(1, CONFLICTS_MAX + 5):
-            serf.names.conflict(NameConflict(serf.swim.local, bytes([10, 0, 0, 3]), port), TOLD_AGAIN_S)
+            serf.names.conflict(NameConflict(serf.swim.local, bytes([10, 0, 0, 3]), port), REPORT_AGAIN_S)
         assert len(serf.names._claims) == CONFLICTS_MAX
 
     def test_a_node_says_often_where_it_is_and_later_less_so(self) -> None:
@@ -171,7 +171,7 @@ class NamesakeTests(SynchronousTestCase):
         self.run_on(net, 60.0)
         assert self.said(net, "1", "2", "3", "4") == [{}] * 4
 
-    def test_a_machine_that_is_gone_is_no_namesake(self) -> None:
+    def test_a_departed_host_is_not_a_name_conflict(self) -> None:
         """Forget it when it was not noticed for QUIET_S."""
         net = self.begin("raspberrypi", "raspberrypi", "web-3")
         self.run_on(net, 12.0)
@@ -179,7 +179,7 @@ class NamesakeTests(SynchronousTestCase):
         self.run_on(net, QUIET_S + ASK_AGAIN_S)
         assert self.said(net, "1", "3") == [{}, {}]
 
-    def test_a_node_that_has_moved_is_no_namesake_of_itself(self) -> None:
+    def test_a_node_that_has_moved_does_not_conflict_with_itself(self) -> None:
         """Say nothing at any time while the others find out that it is gone at its old address."""
         for size in (2, 4):
             net = cluster(size)
@@ -194,7 +194,7 @@ class NamesakeTests(SynchronousTestCase):
 class AnswerTests(SynchronousTestCase):
     """The answer of a node to a vote that an agent calls."""
 
-    def test_the_status_is_told_by_serfs_numbers(self) -> None:
+    def test_the_status_is_encoded_with_serfs_numbers(self) -> None:
         """Say 1 for alive, 2 for leaving, 3 for left and 4 for failed."""
         assert [_STATUS_NUMBERS[status] for status in Status] == [1, 2, 3, 4]
 
@@ -255,7 +255,7 @@ class MovedTests(SynchronousTestCase):
 
             assert net.run_until(moved, 15.0), pause_s
 
-    def test_a_new_address_that_was_told_once_is_asked_when_the_old_one_has_failed(self) -> None:
+    def test_a_new_address_announced_once_is_tried_when_the_old_one_fails(self) -> None:
         """Remember the new address from one message, shortly before or after the failure."""
         for is_before in (True, False):
             net = cluster(3)

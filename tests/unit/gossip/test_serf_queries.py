@@ -62,7 +62,7 @@ def sent(serf: Serf) -> list[tuple[SerfMessage, Address]]:
 class AnswerTests(SynchronousTestCase):
     """Queries of other nodes."""
 
-    def test_a_query_that_wants_it_is_acked_and_told_once(self) -> None:
+    def test_a_query_with_the_ack_flag_is_acked_and_delivered_once(self) -> None:
         """Send the ack to the address in the query, and ignore a repetition."""
         serf = started()
         hear(serf, query(), 1.0)
@@ -81,7 +81,7 @@ class AnswerTests(SynchronousTestCase):
         assert sent(serf) == []
         assert len(told(serf)) == 1
 
-    def test_an_answer_in_time_goes_back_and_a_late_one_does_not(self) -> None:
+    def test_a_timely_response_is_sent_and_a_late_one_is_not(self) -> None:
         """Count the deadline from the arrival."""
         for now, answers in [(1.9, 1), (2.1, 0)]:
             serf = started()
@@ -147,7 +147,7 @@ class AnswerTests(SynchronousTestCase):
             serf.respond(event.received, bytes(size), 0.0)
             assert len(sent(serf)) == 1 + copies
 
-    def test_who_cannot_be_answered_is_not(self) -> None:
+    def test_an_unreachable_sender_gets_no_response(self) -> None:
         """Ignore a query without a port, an address or time."""
         serf = started()
         hear(serf, query(port=0))
@@ -161,7 +161,7 @@ class AnswerTests(SynchronousTestCase):
         assert isinstance(event, events.QueryReceived)
         assert event.received.deadline == 1.0 + QUERY_TIME_MAX_S
 
-    def test_internal_names_are_never_told(self) -> None:
+    def test_internal_queries_are_never_delivered(self) -> None:
         """Answer `_serf_ping` by its ack alone, and unknown internal queries not at all."""
         for name in ("_serf_ping", "_serf_unknown"):
             serf = started()
@@ -224,7 +224,7 @@ class AskTests(SynchronousTestCase):
         assert net.told("n1", events.QueryDone) == [events.QueryDone(request)]
         assert net.now - begun <= 1.0
 
-    def test_a_query_that_nobody_answers_ends_at_its_time(self) -> None:
+    def test_a_query_without_responses_ends_at_its_deadline(self) -> None:
         """Wait for 16 gossip intervals for each digit of the number of members."""
         net = self.joined(3)
         self.ask(net, OutgoingQuery("nobody-knows"))
@@ -257,7 +257,7 @@ class AskTests(SynchronousTestCase):
         assert net.run_until(lambda: bool(net.told("n1", events.QueryDone)), 2.0)
         assert len(net.told("n1", events.QueryAcked)) == 4
 
-    def test_relays_bring_answers_past_a_cut(self) -> None:
+    def test_relays_carry_responses_around_a_broken_link(self) -> None:
         """Count an answer once, whether it comes directly or through a relay."""
         net = self.joined(6)
         net.cut(["n1"], ["n6"])
@@ -266,7 +266,7 @@ class AskTests(SynchronousTestCase):
         assert sorted(event.sender for event in net.told("n1", events.QueryAnswered)) == net.names
         assert sorted(event.sender for event in net.told("n1", events.QueryAcked)) == net.names
 
-    def test_answers_of_strangers_and_late_ones_are_counted_only(self) -> None:
+    def test_late_responses_and_those_of_unknown_nodes_are_only_counted(self) -> None:
         """Ignore another id, another time, a second answer of one member, and an answer after the end."""
         serf = started(2, 3)
         request = serf.ask(OutgoingQuery("which", timeout_s=1.0), 0.0)
@@ -287,7 +287,7 @@ class AskTests(SynchronousTestCase):
         assert told(serf) == [events.QueryDone(request)]
         assert serf.counters["serf_query_responses_late"] == 5
 
-    def test_what_cannot_be_asked_is_refused(self) -> None:
+    def test_an_invalid_query_is_rejected(self) -> None:
         """Refuse internal names, long payloads, wrong numbers and expressions, and too many queries; send nothing."""
         serf = started()
         for question in (

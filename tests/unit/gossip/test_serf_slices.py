@@ -6,7 +6,7 @@ from onevalue.common.members import Status
 from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import JoinDone, MemberJoin, SerfEvent, UserEvents
-from onevalue.gossip.serf.incoming import EVENTS_TOLD_MAX
+from onevalue.gossip.serf.incoming import EVENTS_PER_BATCH_MAX
 from onevalue.gossip.serf.own_queries import ACK_WANTED
 from onevalue.gossip.swim.timers import BACKLOG_WORKS_MAX
 from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
@@ -108,12 +108,12 @@ class StateTests(SynchronousTestCase):
         assert told(self.serf) == []
         assert self.node.wait(1.0) == [JoinDone(request_id, None)]
 
-    def test_many_events_are_told_in_groups_oldest_first(self) -> None:
+    def test_many_events_are_delivered_in_batches_oldest_first(self) -> None:
         """Emit each event once."""
         slots = tuple(EventSlot(time_of(ltime), (("deploy", b"x"),)) for ltime in range(1, 1001))
         self.serf.receive_stream(PushPull(True, (), state(events=tuple(reversed(slots)))), self.node.now)
         groups = [event for event in told(self.serf) + self.node.wait(1.0) if isinstance(event, UserEvents)]
-        assert {len(group.events) for group in groups} == {EVENTS_TOLD_MAX}
+        assert {len(group.events) for group in groups} == {EVENTS_PER_BATCH_MAX}
         assert [event.ltime for group in groups for event in group.events] == list(range(1, 1001))
         assert self.serf.counters["serf_user_events"] == 1000
 

@@ -193,7 +193,7 @@ class RefusedTests(GossipTestCase):
         self.gossip._driver.stream_ended(2, Failure(ConnectionAborted()))
         assert self.serf.refusals == [True, False]
 
-    def test_whoever_looks_on_is_told_what_the_core_tells(self) -> None:
+    def test_observers_receive_the_cores_events(self) -> None:
         """Pass each event of the core on to engine observers."""
         seen: list[object] = []
         self.gossip.observe_engine(seen.append)
@@ -201,7 +201,7 @@ class RefusedTests(GossipTestCase):
         self.hear_of("n2")
         assert [event.member.name for event in seen if isinstance(event, MemberJoin)] == ["n1", "n2"]
 
-    def test_people_are_told_in_words(self) -> None:
+    def test_events_are_logged(self) -> None:
         """Pass events on as happenings, with the words of the log."""
         seen: list[MemberEvent] = []
         self.gossip.observe_member_events(seen.append)
@@ -248,7 +248,7 @@ class FaultTests(GossipTestCase):
         self.reactor.advance(1.0)
         assert self.serf.handled == before + 1
 
-    def test_an_observer_that_raises_keeps_nobody_from_hearing(self) -> None:
+    def test_an_observer_that_raises_does_not_block_others(self) -> None:
         """Call the other observers all the same, and the same observer again next time."""
         told: list[int] = []
 
@@ -278,7 +278,7 @@ class FaultTests(GossipTestCase):
         self.reactor.advance(1.0)
         assert any(b"deploy" in data for data, _ in self.reactor.udp_ports[0].written)
 
-    def test_what_is_asked_of_a_node_that_does_not_run_fails(self) -> None:
+    def test_requests_to_a_stopped_node_fail(self) -> None:
         """Fail queries before the start and after the stop: no timer would ever end them."""
         self.refuses_questions()
         self.gossip.startService()
@@ -346,7 +346,7 @@ class StopTests(GossipTestCase):
         self.check_stopped(first)
         self.check_stopped(self.gossip.stopService())
 
-    def test_what_never_started_stops(self) -> None:
+    def test_a_service_that_never_started_can_stop(self) -> None:
         """Fire at once."""
         self.check_stopped(self.gossip.stopService())
 
@@ -359,7 +359,7 @@ class StopTests(GossipTestCase):
         assert len(self.flushLoggedErrors()) == 1
         self.check_stopped(stopped)
 
-    def test_streams_under_way_are_cut(self) -> None:
+    def test_open_streams_are_aborted(self) -> None:
         """Cut a join that is being dialled, and one that hangs in the middle of an exchange."""
         self.gossip = self.make(["10.0.0.2", "10.0.0.3"])
         self.gossip.startService()
@@ -374,7 +374,7 @@ class StopTests(GossipTestCase):
         self.check_stopped(self.stop_within(SETTLING_TIME_MAX_S + 0.1))
         assert self.reactor.connectors[1].stoppedConnecting
 
-    def test_who_has_just_let_this_node_in_hears_that_it_leaves(self) -> None:
+    def test_a_peer_that_just_admitted_this_node_learns_of_its_leave(self) -> None:
         """Wait for the answer to a join, or the other host would see this node as failed."""
         self.gossip = self.make([OTHER[0]])
         asked = []

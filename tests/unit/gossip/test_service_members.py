@@ -52,7 +52,7 @@ class TellingOfMembersTest(SynchronousTestCase):
         alive = Alive(Incarnation(1), f"m{index}", bytes([10, 1, 0, index]), 7946, b"", VSN)
         self.gossip._driver.datagram_received(encode_message(alive), ("10.0.9.9", 7946))
 
-    def test_a_burst_of_changes_is_told_once(self) -> None:
+    def test_a_burst_of_changes_is_reported_once(self) -> None:
         """Call observers in the next turn of the reactor, with all new members."""
         for index in range(STRANGERS):
             self.hear_of(index)
@@ -61,7 +61,7 @@ class TellingOfMembersTest(SynchronousTestCase):
         self.clock.advance(0)
         assert self.told == [STRANGERS + 1]
 
-    def test_a_later_change_is_told_again(self) -> None:
+    def test_a_later_change_is_reported_again(self) -> None:
         """Call observers once for each burst."""
         self.hear_of(1)
         self.clock.advance(0)
@@ -69,7 +69,7 @@ class TellingOfMembersTest(SynchronousTestCase):
         self.clock.advance(0)
         assert self.told == [2, 3]
 
-    def test_nothing_is_told_once_the_service_has_closed(self) -> None:
+    def test_nothing_is_reported_after_the_service_has_closed(self) -> None:
         """Leave no delayed call."""
         self.hear_of(1)
         self.successResultOf(self.gossip._close())

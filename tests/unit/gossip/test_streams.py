@@ -114,7 +114,7 @@ class InboundTests(StreamsTestCase):
             self.check_nothing_left()
         assert not self.malformed
 
-    def test_only_the_first_byte_tells_a_call(self) -> None:
+    def test_only_the_first_byte_identifies_a_call(self) -> None:
         """A message may have the same byte within."""
         stream = InboundStream(self.around, TIME_MAX_S, self.open_streams, self.answer, self.refused, lambda _: None)
         transport = self.connect(stream)
@@ -123,7 +123,7 @@ class InboundTests(StreamsTestCase):
         assert not transport.disconnected
         self.lose(stream)
 
-    def test_nonsense_is_told_why(self) -> None:
+    def test_a_malformed_stream_gets_an_error_with_the_reason(self) -> None:
         """Send the reason back as an err message, and report the error once."""
         stream, transport = self.make()
         stream.dataReceived(b"\xff nonsense")
@@ -133,7 +133,7 @@ class InboundTests(StreamsTestCase):
         assert len(self.malformed) == 1
         self.check_nothing_left()
 
-    def test_silence_is_cut_off(self) -> None:
+    def test_a_silent_connection_is_closed(self) -> None:
         """Cut a connection at its deadline, even if a byte comes now and then."""
         stream, transport = self.make()
         for byte in PING[:4]:
@@ -144,7 +144,7 @@ class InboundTests(StreamsTestCase):
         assert len(self.malformed) == 1
         self.check_nothing_left()
 
-    def test_an_answer_that_nobody_reads_is_cut_off(self) -> None:
+    def test_a_connection_that_does_not_read_its_response_is_closed(self) -> None:
         """Keep the deadline until the connection is gone."""
         stream, transport = self.make()
         stream.dataReceived(PING)
@@ -154,7 +154,7 @@ class InboundTests(StreamsTestCase):
         self.lose(stream)
         self.check_nothing_left()
 
-    def test_who_says_nothing_is_not_malformed(self) -> None:
+    def test_an_empty_stream_is_not_malformed(self) -> None:
         """Report a peer that leaves in the middle of a message, but not one that sends nothing, like a port scanner."""
         for data, count in [(b"", 0), (PING[:3], 1)]:
             stream, _ = self.make()
@@ -185,7 +185,7 @@ class InboundTests(StreamsTestCase):
             assert (len(self.received), len(self.malformed)) == (received, malformed)
         self.check_nothing_left()
 
-    def test_nonsense_found_in_a_thread_is_told_too(self) -> None:
+    def test_a_stream_found_malformed_in_a_thread_is_reported_too(self) -> None:
         """Send the reason back, as for short messages."""
         stream, transport = self.make()
         stream.dataReceived(b"\xff" + bytes(2000))
@@ -220,7 +220,7 @@ class InboundTests(StreamsTestCase):
             pass
         assert len(self.received) == 1
 
-    def test_no_room_is_no_protocol(self) -> None:
+    def test_connections_beyond_the_limit_get_no_protocol(self) -> None:
         """Return no protocol, so that Twisted closes the connection."""
         assert StreamFactory(lambda: None).buildProtocol(None) is None
 

@@ -56,7 +56,7 @@ class BacklogTests(SynchronousTestCase):
         assert self.done == [("a", 1.0)] * 3
         assert (len(self.backlog), self.timers.next_deadline()) == (0, None)
 
-    def test_one_turn_does_no_more_than_its_slice_however_the_work_is_cut(self) -> None:
+    def test_one_turn_does_at_most_one_slice_however_the_work_is_split(self) -> None:
         """Leave the rest to later slices, and pass each its own time."""
         quarter = SLICE_COST // 4
         for name in "abc":
@@ -79,7 +79,7 @@ class BacklogTests(SynchronousTestCase):
             self.go_on()
         assert [name for name, _ in self.done] == ["long"] * LONG + ["short"]
 
-    def test_what_comes_then_comes_after_all_that_waits(self) -> None:
+    def test_later_work_runs_after_all_pending_work(self) -> None:
         """Run the action of `then` after all waiting works, or at once if there are none."""
         self.backlog.then(lambda now: self.done.append(("first", now)), 1.0)
         assert self.done == [("first", 1.0)]
@@ -90,7 +90,7 @@ class BacklogTests(SynchronousTestCase):
         assert [name for name, _ in self.done[1:]] == ["long"] * LONG + ["last"]
         assert self.done[-1] == ("last", last)
 
-    def test_what_waits_is_bounded_by_entries_and_by_works(self) -> None:
+    def test_the_backlog_is_bounded_by_entries_and_by_jobs(self) -> None:
         """Refuse work above either bound, but accept a work of any size if nothing waits."""
         assert self.backlog.add(2 * BACKLOG_ENTRIES_MAX, self.work("long", LONG), 1.0)
         assert not self.backlog.add(1, self.work("refused", 1), 1.0)
@@ -199,7 +199,7 @@ class LongMergeTests(SynchronousTestCase):
         assert record is not None
         assert (record.incarnation, len(bench.swim.members())) == (9, LONG + 1)
 
-    def test_what_is_above_the_bound_is_refused_and_told(self) -> None:
+    def test_work_beyond_the_bound_is_rejected_and_reported(self) -> None:
         """Answer the other side all the same, and end the own request with the reason."""
         bench = Bench()
         for _ in range(BACKLOG_WORKS_MAX):
@@ -215,7 +215,7 @@ class LongMergeTests(SynchronousTestCase):
         assert bench.swim.counters["push_pulls"] == BACKLOG_WORKS_MAX
         assert bench.swim.member("x") is None
 
-    def test_who_leaves_during_a_merge_has_left(self) -> None:
+    def test_a_member_that_leaves_during_a_merge_stays_left(self) -> None:
         """Merge the rest, but do not refute what it says about this node."""
         bench = Bench("b")
         about_self = NodeState("a", bench.swim.local.addr, PORT, b"", Incarnation(5), NodeStatus.ALIVE, VSN)

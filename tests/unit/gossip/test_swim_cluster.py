@@ -75,7 +75,7 @@ class FailureTests(SynchronousTestCase):
             assert net.all_see(ALIVE, net.names)
             assert net.swims["n3"].local.incarnation > 1
 
-    def test_a_broken_link_between_two_members_harms_nobody(self) -> None:
+    def test_a_broken_link_between_two_members_fails_neither(self) -> None:
         """Reach the member through others, by indirect pings."""
         net = _joined(5)
         net.cut(["n1"], ["n2"])
@@ -103,7 +103,7 @@ class FailureTests(SynchronousTestCase):
         net.join("n3", "n1")
         assert net.run_until(net.all_alive, 5.0)
 
-    def test_with_much_loss_nobody_healthy_stays_dead(self) -> None:
+    def test_no_healthy_member_stays_dead_under_heavy_loss(self) -> None:
         """Lose a fifth of all packets for two minutes, then none: all members are alive for all."""
         for seed in range(2):
             net = _joined(6, seed, loss=0.2)
@@ -126,7 +126,7 @@ class LeaveTests(SynchronousTestCase):
         assert net.told(MemberSuspected) == []
         assert net.all_see(LEFT, ["n3"])
 
-    def test_who_left_may_come_back_from_another_address(self) -> None:
+    def test_a_member_that_left_may_return_from_another_address(self) -> None:
         """Accept it at once at its new address, with incarnation 1."""
         net = _joined(4)
         net.call("n3", lambda _, now: net.swims["n3"].leave(now))

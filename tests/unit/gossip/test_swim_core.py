@@ -90,7 +90,7 @@ class PingTests(SynchronousTestCase):
         assert decode_stream(answer) == Ack(SequenceNumber(4), None)
         assert bench.swim.receive_stream(Ping(SequenceNumber(4), "b"), 0.0) is None
 
-    def test_streams_that_nobody_should_open_are_closed_silently(self) -> None:
+    def test_unexpected_streams_are_closed_silently(self) -> None:
         """Send no reply to an ack or an error; emit a user message without a source."""
         bench = Bench()
         assert bench.swim.receive_stream(Ack(SequenceNumber(1)), 0.0) is None
@@ -102,7 +102,7 @@ class PingTests(SynchronousTestCase):
 class DefenceTests(SynchronousTestCase):
     """Answers to a member that calls this node suspect or dead."""
 
-    def test_whoever_accuses_this_node_hears_at_once_that_it_is_alive(self) -> None:
+    def test_an_accuser_receives_the_refutation_at_once(self) -> None:
         """Answer once a packet, even to an old accusation; do not answer accusations of others."""
         bench = Bench("bc")
         accused = Incarnation(1)
@@ -117,7 +117,7 @@ class DefenceTests(SynchronousTestCase):
             bench.hear(*messages, source=address_of("b"))
             assert bench.sent() == [(answer, address_of("b")) for answer in answers], messages
 
-    def test_a_node_that_leaves_does_not_contradict(self) -> None:
+    def test_a_leaving_node_does_not_refute(self) -> None:
         """Send no answer to an accuser while leaving."""
         bench = Bench("b")
         bench.swim.leave(bench.now)
@@ -129,7 +129,7 @@ class DefenceTests(SynchronousTestCase):
 class PacketTests(SynchronousTestCase):
     """What packets contain, and how large they are."""
 
-    def test_the_order_is_message_urgent_bodies_news_other_bodies(self) -> None:
+    def test_the_order_is_message_urgent_bodies_updates_other_bodies(self) -> None:
         """Put urgent messages of the delegate before memberlist's own (gossip-wire.md 4.7)."""
         bench = Bench()
         bench.delegate.urgent, bench.delegate.other = [b"urgent"], [b"other 1", b"other 2"]
@@ -208,7 +208,7 @@ class PacketTests(SynchronousTestCase):
 class HeardTests(SynchronousTestCase):
     """`Swim.last_heard`."""
 
-    def test_packets_of_members_count_and_those_of_strangers_do_not(self) -> None:
+    def test_packets_of_members_count_and_those_of_unknown_senders_do_not(self) -> None:
         """Recognise a member by the source, by the sender in a ping, or by its answer to a probe."""
         bench = Bench("bc")
         assert bench.swim.last_heard is None
@@ -236,7 +236,7 @@ class HeardTests(SynchronousTestCase):
 class TimeTests(SynchronousTestCase):
     """Clocks that stand still, step back or leap."""
 
-    def test_a_clock_that_stands_still_or_steps_back_fires_nothing_twice(self) -> None:
+    def test_a_clock_that_stops_or_steps_back_fires_nothing_twice(self) -> None:
         """Do nothing until the time is above the largest one so far."""
         bench = Bench("b")
         bench.swim.handle_timer(10.0)

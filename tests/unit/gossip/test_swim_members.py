@@ -42,7 +42,7 @@ class TableTests(SynchronousTestCase):
         assert (sorted(first), sorted(second)) == (list("abcdefghij"), list("abcdefghij"))
         assert first != second
 
-    def test_a_member_that_comes_or_goes_during_a_round_disturbs_nobody_elses_turn(self) -> None:
+    def test_membership_changes_during_a_round_do_not_disturb_the_order(self) -> None:
         """Keep the turns of all others; give a new member at most one, and a forgotten one no more."""
         for seed in range(30):
             rng = random.Random(seed)
@@ -56,7 +56,7 @@ class TableTests(SynchronousTestCase):
             assert counts[gone] == 0
             assert counts["new"] <= 1
 
-    def test_choice_misses_nobody_in_a_small_table(self) -> None:
+    def test_random_choice_covers_every_member_of_a_small_table(self) -> None:
         """Choose all members that suit if there are no more than wanted."""
         for seed in range(50):
             rng = random.Random(seed)

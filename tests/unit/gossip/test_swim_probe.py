@@ -54,7 +54,7 @@ class DirectTests(SynchronousTestCase):
         assert message == Ping(SequenceNumber(1), "b", addr_of("a"), PORT, "a")
         assert address == address_of("b")
 
-    def test_a_timely_ack_tells_the_round_trip_and_its_payload(self) -> None:
+    def test_a_timely_ack_reports_the_round_trip_and_its_payload(self) -> None:
         """End the probe, send nothing more for it, and improve the health score by one."""
         bench = Bench("bcde")
         bench.swim._states.awareness.adjust(3)
@@ -105,7 +105,7 @@ class DirectTests(SynchronousTestCase):
         bench.hear(Ack(ping.seq_no), Ack(ping.seq_no))
         assert len(bench.events_of(AckReceived)) == 1
 
-    def test_a_suspect_member_is_told_so_with_its_ping(self) -> None:
+    def test_a_ping_to_a_suspect_carries_the_suspicion(self) -> None:
         """Send a compound of the ping and the suspect message, without gossip."""
         bench = Bench("b", SwimSettings(gossip_nodes=0))
         bench.hear(Suspect(Incarnation(1), "b", "x"))
@@ -174,7 +174,7 @@ class IndirectTests(SynchronousTestCase):
             counted = [bench.swim.counters[name] for name in ("probes_by_stream", "probes_failed")]
             assert counted == [how == "stream", suspect], how
 
-    def test_where_the_host_says_that_nobody_listens_the_member_is_soon_dead(self) -> None:
+    def test_a_refused_connection_speeds_up_failure_detection(self) -> None:
         """Declare it dead after half of the shortest suspicion; after any other failure wait the usual time."""
         for refused, dead in [(True, True), (False, False)]:
             bench = Bench("bcde")
@@ -199,7 +199,7 @@ class IndirectTests(SynchronousTestCase):
         bench.wait(1.6)
         assert _status(bench, "b") is not NodeStatus.DEAD
 
-    def test_only_a_direct_and_timely_ack_tells_a_round_trip(self) -> None:
+    def test_only_a_direct_and_timely_ack_reports_a_round_trip(self) -> None:
         """Measure nothing after the probe timeout: the ack may be relayed."""
         bench = Bench("bcde")
         ping = _begin(bench)

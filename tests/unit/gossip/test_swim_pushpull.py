@@ -96,7 +96,7 @@ class VersionTests(SynchronousTestCase):
         for remote, local in faults:
             assert _fault(remote, local) is not None, (remote, local)
 
-    def test_a_refused_exchange_changes_nothing_and_tells_its_starter(self) -> None:
+    def test_a_refused_exchange_changes_nothing_and_notifies_its_initiator(self) -> None:
         """Merge neither members nor user state, though the reply was sent before the check."""
         bench = Bench("b")
         bad = PushPull(True, (_entry("c"), _entry("d", vsn=bytes([1, 9, 9, 2, 5, 5]))), b"user state")
@@ -228,17 +228,17 @@ class NewsTests(SynchronousTestCase):
         bench.wait(0.1)
         return bench.swim.queue_length - before
 
-    def test_a_new_node_does_not_tell_a_large_cluster_of_itself(self) -> None:
+    def test_a_new_node_does_not_gossip_a_large_cluster_back_to_it(self) -> None:
         """Gossip nothing of the first list, and all that is new in later ones."""
         bench = Bench(settings=SLOW)
         assert self.gossiped(bench, _list("m", NEWS_MAX + 1)) == 0
         assert self.gossiped(bench, _list("n", NEWS_MAX + 1)) == NEWS_MAX + 1
 
-    def test_a_few_members_may_be_news(self) -> None:
+    def test_a_few_new_members_are_gossiped(self) -> None:
         """Gossip a short first list: the others may be new as well."""
         assert self.gossiped(Bench(settings=SLOW), _list("m", NEWS_MAX)) == NEWS_MAX
 
-    def test_who_joins_meanwhile_is_told_the_rest(self) -> None:
+    def test_a_node_that_joins_meanwhile_receives_the_rest(self) -> None:
         """Gossip the entries that were merged after the answer to another new node."""
         bench = Bench(settings=SLOW)
         bench.swim.receive_stream(_list("m", 500), bench.now)

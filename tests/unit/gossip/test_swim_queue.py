@@ -30,7 +30,7 @@ class OrderTests(SynchronousTestCase):
         queue.add(b"new")
         assert queue.take(2, 100, 1) == [b"new", b"long message"]
 
-    def test_what_does_not_fit_is_passed_over_within_its_tier_and_then_in_the_next(self) -> None:
+    def test_a_message_that_does_not_fit_is_skipped_tier_by_tier(self) -> None:
         """Fill the space with the longest message that still fits."""
         queue = _queue(b"1" * 5)
         queue.take(2, 100, 1)
@@ -91,7 +91,7 @@ class LimitTests(SynchronousTestCase):
         st.lists(st.tuples(st.binary(min_size=1, max_size=40), st.sampled_from([None, "a", "b", "c"]))),
         st.lists(st.integers(0, 120), max_size=40),
     )
-    def test_packets_never_overflow_and_every_token_is_told_once(
+    def test_packets_never_overflow_and_every_token_is_reported_once(
         self, messages: list[tuple[bytes, str | None]], spaces: list[int]
     ) -> None:
         """Fit the space, and return each token at most once, for any sequence of calls."""

@@ -117,7 +117,7 @@ class AliveTests(SynchronousTestCase):
 class ForgeryTests(SynchronousTestCase):
     """News with an incarnation that no honest member reaches."""
 
-    def test_news_above_the_largest_incarnation_is_ignored_and_at_it_is_not(self) -> None:
+    def test_an_update_is_ignored_only_above_the_largest_incarnation(self) -> None:
         """Treat alive, suspect and dead messages alike, about this node and about others."""
         for incarnation, is_ignored in [(INCARNATION_MAX, False), (INCARNATION_MAX + 1, True), (2**32 - 1, True)]:
             news = Suspect(Incarnation(incarnation), "n", "x"), Dead(Incarnation(incarnation), "n", "x")

@@ -67,7 +67,7 @@ class SuspicionTests(SynchronousTestCase):
         stand_still(bench, 5.0)
         assert suspicion_s(bench, "b") == before
 
-    def test_what_lasts_longer_uses_up_nothing(self) -> None:
+    def test_a_longer_stall_uses_up_nothing(self) -> None:
         """Count only calls of `put_off` that move the deadline."""
         suspicion = Suspicion("x", wanted=0, min_s=10.0, max_s=60.0, now=0.0)
         assert not any(suspicion.put_off(float(until)) for until in range(11))
@@ -83,7 +83,7 @@ class SuspicionTests(SynchronousTestCase):
         bench.wait(0.1)
         assert status(bench, "b") is NodeStatus.SUSPECT
 
-    def test_a_member_that_stands_still_again_and_again_accuses_in_the_end(self) -> None:
+    def test_a_member_that_stalls_repeatedly_eventually_accuses(self) -> None:
         """Put off a suspicion PUT_OFFS_MAX times, and no more."""
         bench = self.suspected()
         stand_still(bench, 30_000.0)
@@ -103,7 +103,7 @@ class ProbeTests(SynchronousTestCase):
         assert isinstance(ping, Ping)
         return bench, ping
 
-    def test_the_probe_under_way_is_no_evidence(self) -> None:
+    def test_the_probe_in_progress_is_not_evidence(self) -> None:
         """Suspect no member, and probe the same one again with the full time."""
         bench, first = self.begun()
         stand_still(bench, 30.0)
@@ -159,7 +159,7 @@ class HealthTests(SynchronousTestCase):
             assert bench.swim.health_score == score, still_s
             assert bench.swim.counters["stalls"] == 1
 
-    def test_a_small_delay_is_no_stall(self) -> None:
+    def test_a_small_delay_is_not_a_stall(self) -> None:
         """Ignore a delay below half a probe timeout: timers are never exact."""
         bench = Bench("b", QUIET)
         for _ in range(20):
@@ -168,7 +168,7 @@ class HealthTests(SynchronousTestCase):
             stand_still(bench, due - bench.now + STALL_SHARE * LAN.probe_timeout_s - 0.001)
         assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (0, 0)
 
-    def test_a_deadline_that_lies_in_the_past_is_no_stall(self) -> None:
+    def test_an_expired_deadline_is_not_a_stall(self) -> None:
         """Ignore the past deadline of a suspicion that confirmations have shortened."""
         bench = Bench("bcde", QUIET)
         bench.hear(Suspect(Incarnation(1), "b", "x"))
@@ -212,7 +212,7 @@ class IdleTests(SynchronousTestCase):
         assert bench.swim.next_deadline() == pytest.approx(bench.now + LAN.probe_interval_s)
         assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (0, 0)
 
-    def test_news_leave_with_the_next_round(self) -> None:
+    def test_updates_are_sent_in_the_next_round(self) -> None:
         """The rounds keep their beat, and those that were left out are no stall."""
         bench = self.idle()
         bench.wait(0.7)

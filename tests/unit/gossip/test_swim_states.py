@@ -66,7 +66,7 @@ class NewsTests(SynchronousTestCase):
         bench.hear(_dead("b", 5, "b"))
         assert _known(bench, "b").status is NodeStatus.LEFT
 
-    def test_what_is_taken_is_gossiped_on_and_what_is_not_is_not(self) -> None:
+    def test_only_accepted_updates_are_gossiped(self) -> None:
         """Replace older news about a member in the queue."""
         bench = Bench("bc")
         bench.wait(5.0)
@@ -82,7 +82,7 @@ class NewsTests(SynchronousTestCase):
         bench.hear(Alive(Incarnation(2), "b", addr_of("b"), 0, b"", VSN))
         assert (_known(bench, "b").port, _known(bench, "b").incarnation) == (PORT, 2)
 
-    def test_a_port_that_is_told_is_that_of_the_member(self) -> None:
+    def test_an_announced_port_becomes_the_members_port(self) -> None:
         """Allow a port of its own for each member."""
         bench = Bench()
         bench.hear(Alive(Incarnation(1), "b", addr_of("b"), 7999, b"", VSN))
@@ -101,7 +101,7 @@ class NewsTests(SynchronousTestCase):
         assert bench.swim.counters["malformed"] == len(odd)
         assert bench.events() == []
 
-    def test_a_known_member_that_tells_no_versions_keeps_its_own(self) -> None:
+    def test_a_known_member_keeps_its_versions_if_an_update_has_none(self) -> None:
         """Keep the old versions if the message has none, else take the new ones."""
         bench = Bench("b")
         bench.hear(alive("b", 2, vsn=b""))
@@ -157,7 +157,7 @@ class NewsTests(SynchronousTestCase):
         bench.wait(2.0)
         assert bench.swim.member("b") is None
 
-    def test_the_gone_are_forgotten_after_their_time_and_nobody_else(self) -> None:
+    def test_only_departed_members_are_forgotten_after_their_timeout(self) -> None:
         """Forget members 30 s after they died or left; keep alive ones and this node."""
         bench = Bench("bcd")
         bench.hear(_dead("b"), _dead("c", 1, "c"))
@@ -201,7 +201,7 @@ class SuspicionTests(SynchronousTestCase):
             bench.hear(_suspect("b", 1, accuser))
             assert bench.swim._states.queue._added - before == expected, accuser
 
-    def test_a_refutation_ends_it_for_good(self) -> None:
+    def test_a_refutation_ends_it_permanently(self) -> None:
         """Cancel the timer of the suspicion."""
         bench = Bench("bc")
         bench.hear(_suspect("b"))
@@ -242,7 +242,7 @@ class LocalTests(SynchronousTestCase):
             bench.wait(0.3)
             assert alive("a", incarnation) in [message for message, _ in bench.sent()]
 
-    def test_a_refutation_does_not_replace_other_news_about_this_node(self) -> None:
+    def test_a_refutation_does_not_replace_other_updates_about_this_node(self) -> None:
         """Send both the new meta and the refutation."""
         bench = Bench("b")
         bench.swim.update_meta(b"tags", bench.now)
@@ -279,7 +279,7 @@ class LocalTests(SynchronousTestCase):
         assert alive("a", 2, meta=b"tags") in [message for message, _ in bench.sent()]
         assert bench.swim.local.meta == b"tags"
 
-    def test_leaving_is_said_often_enough_and_then_told(self) -> None:
+    def test_a_leave_is_retransmitted_and_then_reported(self) -> None:
         """Gossip the dead message of this node, then emit LeaveSent once, and refute nothing afterwards."""
         bench = Bench("b")
         bench.swim.leave(bench.now)
@@ -302,7 +302,7 @@ class LocalTests(SynchronousTestCase):
         assert bench.swim.member("c") is None
         assert bench.swim.local.status is NodeStatus.LEFT
 
-    def test_leaving_with_nobody_there_is_told_at_once(self) -> None:
+    def test_a_leave_without_peers_is_reported_at_once(self) -> None:
         """Emit LeaveSent at once if there is no other member, or all are gone."""
         for peers in ("", "b"):
             bench = Bench(peers)

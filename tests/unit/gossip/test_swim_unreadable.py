@@ -53,7 +53,7 @@ class UnreadableTests(SynchronousTestCase):
         told = [port for port in range(UNREADABLE_MAX + 3) if seen.why(("10.0.0.2", port), 0.0)]
         assert told == list(range(3, UNREADABLE_MAX + 3))
 
-    def test_a_packet_does_not_replace_what_a_stream_told(self) -> None:
+    def test_a_packet_does_not_replace_what_a_stream_reported(self) -> None:
         """A packet without encryption looks like one of another key."""
         seen = Unreadable()
         seen.note(B, UndecipherableError(NOT_ENCRYPTED), 0.0)

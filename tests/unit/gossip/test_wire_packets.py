@@ -272,7 +272,7 @@ class BoundTests(SynchronousTestCase):
         """Skip a nested value under an unknown key, unless it is too deep."""
         for head in (b"\x91", b"\x81\xa0"):
             assert only(b"\x0b\x81\xa1x" + head * 100 + b"\xc0") == Nack(SequenceNumber(0))
-            assert "nested too deep" in error_of(b"\x0b\x81\xa1x" + head * 5000 + b"\xc0")
+            assert "nested too deeply" in error_of(b"\x0b\x81\xa1x" + head * 5000 + b"\xc0")
 
 
 class ExtensionTests(SynchronousTestCase):

@@ -97,7 +97,7 @@ class SerfMessageTests(SynchronousTestCase):
             with pytest.raises(RemoteProtocolError, match="relay"):
                 decode_serf(data)
 
-    def test_bytes_that_are_no_message_are_refused(self) -> None:
+    def test_bytes_that_are_not_a_message_are_rejected(self) -> None:
         """Refuse no bytes, an unknown id, a payload's id, bytes cut short, and a wrong field."""
         for data, words in [
             (b"", "no bytes"),

@@ -85,7 +85,7 @@ class StreamTests(SynchronousTestCase):
         plain, short = (encode_stream(PushPull(join=False, nodes=nodes), compress=each) for each in (False, True))
         assert len(short) < len(plain) / 8
 
-    def test_what_goes_to_several_nodes_is_encoded_once_and_sealed_for_each(self) -> None:
+    def test_a_message_for_several_nodes_is_encoded_once_and_sealed_for_each(self) -> None:
         """Make the message once; give each node its own envelope."""
         made, sealed = [], iter([b"1", b"2"])
 

@@ -99,7 +99,7 @@ class OwnAddressTests(SynchronousTestCase):
         self.add_member(engine, "10.0.0.2")
         self.tick()
         assert engine.serf_side.address == (FIRST, PORT)
-        self.patch(engine, "unreached", lambda: "others do not reach n1")
+        self.patch(engine, "unreached", lambda: "other nodes cannot reach n1")
         self.tick()
         assert engine.serf_side.address == (NEXT, PORT)
 
@@ -184,10 +184,10 @@ class OwnAddressTests(SynchronousTestCase):
         """With what the engine says."""
         engine = self.start(self.config)
         with capturedLogs() as written:
-            for why in (None, "others do not reach n1", "others do not reach n1", None):
+            for why in (None, "other nodes cannot reach n1", "others do not reach n1", None):
                 self.patch(engine, "unreached", lambda why=why: why)
                 self.tick()
-        assert [event["why"] for event in written] == ["others do not reach n1"]
+        assert [event["why"] for event in written] == ["other nodes cannot reach n1"]
 
     def test_a_missing_bind_address_is_reported_until_it_appears(self) -> None:
         """Whoever has called it failed meanwhile hears from it."""
@@ -197,7 +197,7 @@ class OwnAddressTests(SynchronousTestCase):
         dialled: list[Address] = []
         self.patch(engine.serf_side._joiner, "moved", dialled.append)
         self.tick()
-        assert engine.unreached() == f"others do not reach n1: this host does not have {FIRST}, the address of --bind"
+        assert engine.unreached() == f"other nodes cannot reach n1: this host does not have {FIRST}, the address of --bind"
         assert dialled == []
         there = True
         self.tick()

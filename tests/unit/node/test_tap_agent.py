@@ -64,14 +64,14 @@ class NodeBesideAgentTests(TestCase):
 
     @inlineCallbacks
     def test_it_starts_and_takes_writes_without_its_agent(self) -> Any:
-        """After the join timeout; it says that the agent is away."""
+        """After the join timeout; it says that the agent is unavailable."""
         node = self.start()
         writer = self.part(node, Broadcaster)._writer
         while writer.not_ready is not None:
             yield deferLater(reactor, 0.02, lambda: None)
         state = yield writer.write(7)
         assert state.value == 7
-        assert "is away" in self.part(node, AgentEngine).problem()
+        assert "is unavailable" in self.part(node, AgentEngine).problem()
 
     def test_its_keys_are_those_of_the_file_and_read_again_at_sighup(self) -> None:
         """Whatever it kept when it was a member itself; a broken file changes nothing."""

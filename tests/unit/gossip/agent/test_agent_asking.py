@@ -35,7 +35,7 @@ class AskingTests(EngineTestCase):
         self.turn()
         assert self.agent.bodies("event") == [rpc.Event("onevalue", b"{}", coalesce=False)]
 
-    def test_a_value_event_while_the_agent_is_away_is_left_to_anti_entropy(self) -> None:
+    def test_a_value_event_without_an_agent_is_left_to_anti_entropy(self) -> None:
         """Raise nothing."""
         self.agent.up = False
         self.agent.wire.end()
@@ -50,7 +50,7 @@ class AskingTests(EngineTestCase):
         self.agent.errors["event"] = "user event exceeds configured limit"
         self.engine.send_value_event(b"{}", [])
         self.turn()
-        assert lines == ["the agent did not take an event or an answer: {why}"]
+        assert lines == ["the agent rejected an event or a query response: {why}"]
         self.agent.silent = ["event"]
         for _ in range(REQUESTS_MAX + 10):
             self.engine.send_value_event(b"{}", [])
@@ -65,9 +65,9 @@ class AskingTests(EngineTestCase):
         assert self.agent.bodies("event") == [rpc.Event("deploy", b"v1", coalesce=True)]
         self.agent.errors["event"] = "user event exceeds configured limit"
         why = self.failure_of(self.engine.send_event("deploy", b"x" * 600, coalesce=False), LocalProtocolError)
-        assert "the agent refuses: user event exceeds" in why
+        assert "the agent rejected the request: user event exceeds" in why
 
-    def test_while_the_agent_is_away_all_fails(self) -> None:
+    def test_every_request_fails_while_the_agent_is_unavailable(self) -> None:
         """Fail at once, with an error that says to try again later."""
         self.agent.up = False
         self.agent.wire.end()
@@ -79,7 +79,7 @@ class AskingTests(EngineTestCase):
             self.engine.change_keys("list", b"", 0),
             self.engine.join(["10.0.0.9"]),
         ):
-            assert "the agent is away" in self.failure_of(asked, AwayError)
+            assert "the agent is unavailable" in self.failure_of(asked, AwayError)
 
     def test_a_query_collects_what_comes_until_it_is_done(self) -> None:
         """Return acks and answers in their order."""
@@ -106,7 +106,7 @@ class AskingTests(EngineTestCase):
         with pytest.raises(LocalProtocolError, match="at least 1"):
             self.engine.query(QueryRequest("uptime", expected=0))
 
-    def test_what_nobody_said_does_not_count(self) -> None:
+    def test_a_missing_response_does_not_count(self) -> None:
         """Ignore acks and answers without a sender, which an agent may send before the end of a query."""
         asked = self.engine.query(QueryRequest("uptime", ack=True))
         self.turn()
@@ -185,7 +185,7 @@ class AskingTests(EngineTestCase):
         asked = self.engine.change_keys("list", b"", 0)
         assert "encryption not enabled" in self.failure_of(asked, LocalProtocolError)
 
-    def test_joining_tells_how_many_answered(self) -> None:
+    def test_join_returns_the_number_of_nodes_that_responded(self) -> None:
         """Count the addresses that answered, even if others did not."""
         asked = self.engine.join(["10.0.0.9", "10.0.0.10"])
         self.turn()
@@ -200,7 +200,7 @@ class AskingTests(EngineTestCase):
         assert self.agent.bodies("force-leave") == [rpc.ForceLeave("n3", prune=True)]
         self.failureResultOf(self.engine.force_leave("n1", prune=False), LocalProtocolError)
 
-    def test_what_waits_fails_when_the_node_stops(self) -> None:
+    def test_pending_requests_fail_when_the_node_stops(self) -> None:
         """Fail all that waits for an answer."""
         asked: Sequence[Deferred[Any]] = [
             self.engine.query(QueryRequest("uptime")),

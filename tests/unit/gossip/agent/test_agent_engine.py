@@ -63,7 +63,7 @@ class MeetingTests(EngineTestCase):
         self.wait(30)
         assert self.agent.bodies("tags") == []
 
-    def test_a_tag_that_somebody_takes_away_comes_back(self) -> None:
+    def test_a_tag_that_another_client_removes_is_restored(self) -> None:
         """Set the tag again, or nobody could reach this node."""
         self.start()
         self.agent.members[0] = agent_member("n1", 1, role="web")
@@ -76,7 +76,7 @@ class MeetingTests(EngineTestCase):
         self.agent.errors["tags"] = "Encoded length of tags exceeds limit of 512 bytes"
         self.engine.startService()
         self.turn()
-        assert "does not take the tag http (Encoded length" in str(self.engine.problem())
+        assert "rejects the tag http (Encoded length" in str(self.engine.problem())
         assert self.engine.figures().agent_connected
         assert len(self.engine.members()) == 3
         assert len(self.lines("agent-away")) == 1
@@ -86,7 +86,7 @@ class MeetingTests(EngineTestCase):
         assert self.engine.problem() is None
         assert self.engine.members()[0].tags["http"] == "http:8080"
 
-    def test_another_node_with_the_same_agent_is_told(self) -> None:
+    def test_another_node_on_the_same_agent_is_reported(self) -> None:
         """Report that another node changes the tag, after CONTESTED_MAX changes."""
         self.start()
         for _ in range(CONTESTED_MAX):
@@ -94,11 +94,11 @@ class MeetingTests(EngineTestCase):
             self.agent.members[0] = agent_member("n1", 1, http="http:9999")
             self.agent.wire.record("stream", rpc.StreamRecord("member-update", (self.agent.members[0],)))
             self.wait(TAG_PATIENCE_S + 2 * POLL_S)
-        assert "has another node the same agent?" in str(self.engine.problem())
+        assert "Do two nodes share this agent?" in str(self.engine.problem())
         self.wait(90)
         assert self.engine.problem() is None
 
-    def test_what_the_agent_leaves_open_is_told(self) -> None:
+    def test_an_insecure_agent_is_reported(self) -> None:
         """Report gossip without encryption, but nothing before that is known."""
         assert self.engine.exposure() == []
         self.agent.stats["encrypted"] = "false"
@@ -126,7 +126,7 @@ class MeetingTests(EngineTestCase):
         path.chmod(0o600)
         return auth_file("agent-auth-file", path)
 
-    def test_a_wrong_key_is_told_until_the_file_has_the_right_one(self) -> None:
+    def test_a_wrong_key_is_reported_until_the_file_is_corrected(self) -> None:
         """Read the file for each attempt, and report what is wrong with it or its key."""
         self.agent.auth_key = "secret"
         self.engine = self.make(auth_file=self.file("wrong"))
@@ -140,7 +140,7 @@ class MeetingTests(EngineTestCase):
         self.wait(PAUSE_MAX_S)
         assert self.engine.problem() is None
 
-    def test_a_key_that_is_missing_is_told(self) -> None:
+    def test_a_missing_key_is_reported(self) -> None:
         """Report the agent's own words, and the option to use."""
         self.agent.auth_key = "secret"
         self.engine.startService()
@@ -216,14 +216,14 @@ class ChangeTests(EngineTestCase):
         assert [old is new for old, new in zip(before, after, strict=True)] == [True, False, True]
         assert self.engine.members() is after
 
-    def test_user_events_are_told(self) -> None:
+    def test_user_events_reach_observers(self) -> None:
         """Pass on name and payload; the agent relays the event."""
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.USER, ltime=9, name="deploy", payload=b"\0v1"))
         self.turn()
         assert self.events == [UserEvent("deploy", b"\0v1", b"", relay_wanted=False)]
         assert "user event deploy at 9" in self.lines("event")[0]
 
-    def test_value_events_are_no_news_for_people(self) -> None:
+    def test_value_events_are_not_logged(self) -> None:
         """Pass value events to the node, but not to the list of what happened."""
         self.agent.wire.record("stream", rpc.StreamRecord(rpc.USER, name="onevalue", payload=b"{}"))
         self.turn()
@@ -246,7 +246,7 @@ class ChangeTests(EngineTestCase):
         self.turn()
         assert self.engine.problem() is None
 
-    def test_what_an_event_missed_is_found_out(self) -> None:
+    def test_polling_finds_changes_that_events_missed(self) -> None:
         """List the members again when the agent's counts differ."""
         self.agent.members.append(agent_member("n4", 4))
         self.wait(2 * POLL_S)
@@ -265,7 +265,7 @@ class ChangeTests(EngineTestCase):
         self.wait(2 * POLL_S)
         assert self.engine.clocks() == (7, 5, 3)
 
-    def test_another_was_heard_while_the_agent_hears_any(self) -> None:
+    def test_the_node_is_in_contact_while_the_agent_is(self) -> None:
         """Count the time since the last contact once all others have failed, unless one answers over HTTP."""
         self.wait(4 * POLL_S)
         contact_s = self.engine.last_contact_s()
@@ -285,7 +285,7 @@ class ChangeTests(EngineTestCase):
         assert (figures.health_score, figures.agent_connected) == (1, True)
         assert (status["engine"], status["agent"], status["connected"]) == ("agent", "127.0.0.1:7373", True)
 
-    def test_an_observer_that_raises_harms_nobody(self) -> None:
+    def test_an_observer_that_raises_does_not_affect_others(self) -> None:
         """Log the error, and call the other observers."""
 
         def fault(_: Sequence[UserEvent]) -> None:

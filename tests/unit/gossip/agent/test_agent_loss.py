@@ -31,8 +31,8 @@ class LossTests(EngineTestCase):
         self.agent.wire.end()
         self.wait(5)
         assert self.statuses() == {"n1": Status.ALIVE, "n2": Status.ALIVE, "n3": Status.FAILED}
-        assert "is away" in str(self.engine.problem())
-        assert "is away" in self.lines("agent-away")[-1]
+        assert "is unavailable" in str(self.engine.problem())
+        assert "is unavailable" in self.lines("agent-away")[-1]
         assert self.engine.status()["connected"] is False
         assert self.engine.figures().agent_connected is False
 
@@ -56,7 +56,7 @@ class LossTests(EngineTestCase):
         self.turn()
         assert "n6" in self.statuses()
 
-    def test_an_agent_that_hangs_counts_as_away(self) -> None:
+    def test_an_agent_that_hangs_counts_as_unavailable(self) -> None:
         """Close the connection after REQUEST_TIME_MAX_S without an answer."""
         self.start()
         self.agent.silent = ["stats"]
@@ -133,7 +133,7 @@ class LossTests(EngineTestCase):
         assert str(self.engine.problem()) == before
         self.failureResultOf(asked, AwayError)
 
-    def test_of_hundreds_of_members_at_once_not_all_are_told_in_words(self) -> None:
+    def test_logging_is_bounded_when_hundreds_of_members_join_at_once(self) -> None:
         """Know all members, but describe only MEMBER_EVENTS_PER_TURN."""
         self.start()
         many = tuple(agent_member(f"m{n:04}", 9) for n in range(300))
@@ -240,7 +240,7 @@ class LossTests(EngineTestCase):
         self.wait(REJOIN_AFTER_S + 3 * REJOIN_PAUSE_S + 2 * POLL_S)
         assert len({address for body in self.agent.bodies("join") for address in body.existing}) > 2 * REJOIN_MAX
 
-    def test_it_stops_while_the_agent_is_away(self) -> None:
+    def test_it_stops_while_the_agent_is_unavailable(self) -> None:
         """Stop at once."""
         self.agent.up = False
         self.engine.startService()
@@ -248,7 +248,7 @@ class LossTests(EngineTestCase):
         self.successResultOf(self.engine.stopService())
         assert self.reactor.getDelayedCalls() == []
 
-    def test_it_takes_its_tag_away_when_it_stops(self) -> None:
+    def test_it_removes_its_tag_when_it_stops(self) -> None:
         """Remove the tag, so that nobody asks a node that is gone."""
         self.start()
         stopped = self.engine.stopService()
@@ -258,7 +258,7 @@ class LossTests(EngineTestCase):
         assert not any(wire.open for wire in self.agent.wires)
         assert self.reactor.getDelayedCalls() == []
 
-    def test_it_takes_its_tag_away_also_while_it_meets_the_agent(self) -> None:
+    def test_it_removes_its_tag_also_during_the_handshake(self) -> None:
         """Leave no tag behind, however far the beginning of the connection has come."""
         for turns in range(12):
             self.agent.members[0] = agent_member("n1", 1, role="web")

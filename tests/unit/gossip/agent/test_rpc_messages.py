@@ -50,7 +50,7 @@ def requests(items: list[bytes]) -> Iterator[tuple[bytes, bytes | None]]:
 class VectorTests(SynchronousTestCase):
     """Every captured connection."""
 
-    def test_connections_are_cut_into_their_objects_whatever_the_pieces(self) -> None:
+    def test_a_stream_is_split_into_objects_whatever_the_chunks(self) -> None:
         """Find as many objects as the vector says, also byte by byte."""
         assert len(vectors()) == 28
         for vector in vectors():
@@ -153,7 +153,7 @@ class SplitterTests(SynchronousTestCase):
         with contextlib.suppress(RemoteProtocolError):
             assert b"".join(Splitter(1000).feed(data)) == data[: sum(map(len, Splitter(1000).feed(data)))]
 
-    def test_text_that_is_no_utf_8_survives(self) -> None:
+    def test_a_string_with_invalid_utf_8_survives(self) -> None:
         """Return the bytes that came, and refuse a lone surrogate."""
         body = rpc.ForceLeave(b"\xff\xfe".decode("utf-8", "surrogateescape"), prune=False)
         data = rpc.encode_request("force-leave", 1, body)
