@@ -95,7 +95,7 @@ class MemberNotifier(FanOut[Callable[[], object]]):
 
     def notify_soon(self) -> None:
         """Call all observers in a later turn."""
-        self.news()
+        self.notify()
 
     def notify_now(self) -> None:
         """Call all observers now."""

@@ -74,7 +74,7 @@ class FanOut(Generic[T]):
         self._per_turn, self._pause_s = 0, 0.0
         self._next: IDelayedCall | None = None  # continues the round, or ends the pause
 
-    def news(self) -> None:
+    def notify(self) -> None:
         """Start a round in the next turn, or after the current round and its pause."""
         self._is_triggered = True
         if self._next is None:

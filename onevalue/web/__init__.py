@@ -1,1 +1,1 @@
-"""The HTTP interface of a node. Begin with `service`, which lists all routes and the checks in front of them."""
+"""The node's HTTP API. Start with `service`, which lists all routes and the checks that run before them."""

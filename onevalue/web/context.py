@@ -1,4 +1,4 @@
-"""The parts of the node that the HTTP routes use. `node/assembly.py` makes them."""
+"""The components of the node that the HTTP routes use. `tap.py` builds them."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -25,34 +25,34 @@ from onevalue.web.security import Access
 
 @dataclass(frozen=True, kw_only=True)
 class Context:
-    """The node as its HTTP service sees it.
+    """The dependencies of the HTTP routes.
 
     Attributes:
-        store: the value.
-        writer: writes a new value: to the journal first, then to the store.
-        replicator: decides about states from other nodes, and knows whether this node is still learning the value.
-        membership: the members of the cluster.
-        fleet: knows the hosts.
-        inquiry: asks the hosts what they hold.
-        health: says how the node and its fleet are.
-        journal: the value and its history on disk.
+        store: holds the current state.
+        writer: validates a write and commits it to the journal, then to the store.
+        replicator: exchanges states with other nodes, and knows whether this node is still catching up.
+        membership: the cluster's members.
+        fleet: tracks the condition of each host.
+        inquiry: polls the hosts for their state.
+        health: reports the health of the node and the fleet.
+        journal: the state and its history on disk.
         countdown: knows when each TTL is due.
-        undo: knows what takes back a write.
-        applied: takes what programs on this host say about the value.
-        signer: signs statements between nodes, and checks signatures.
-        clock: the reactor, for time in the program.
-        wall_clock: seconds since 1970, for times that people read.
-        name: name of this node.
-        version: version of this package.
+        undo: computes the inverse of a write.
+        applied: collects the reports of local programs on whether they could apply the value.
+        signer: signs and verifies messages between nodes.
+        clock: the reactor, for timeouts.
+        wall_clock: seconds since the epoch, for times that people read.
+        name: this node's name.
+        version: this package's version.
         started_s: `clock.seconds()` when the node started.
-        lag: returns how late the reactor is.
-        value_size_max: largest value that may be written here, in bytes of JSON.
-        cluster_name: what the live page calls the cluster (`--cluster-name`); "" if not given.
-        exposure: returns a sentence for each thing that is open or unencrypted now.
+        lag: returns the reactor's lag.
+        value_size_max: the largest value that this node accepts, in bytes of JSON.
+        cluster_name: `--cluster-name`, or "".
+        exposure: returns a warning for each interface that is currently unauthenticated or unencrypted.
         access: checks tokens.
-        host_names: names of this host that browsers may use.
-        expects_others: True if this node was started to join others. Then "no other member" means that it is cut off.
-        cors_origins: web sites whose pages may read here (`--cors-origin`).
+        host_names: the names of this host that browsers may use.
+        expects_others: the node was started to join others, so having no peer means that it is partitioned.
+        cors_origins: the sites whose pages may read from this node (`--cors-origin`).
     """
 
     store: Store
@@ -83,10 +83,10 @@ class Context:
 
     @property
     def now(self) -> float:
-        """Seconds of the reactor."""
+        """The reactor's time in seconds."""
         return self.clock.seconds()
 
     @property
     def cluster_size(self) -> int | None:
-        """How many hosts there should be, for `ack=majority`; None if nobody has said so (`--cluster-size`)."""
+        """The expected number of hosts, for `ack=majority`; None without `--cluster-size`."""
         return self.fleet.cluster_size

@@ -1,4 +1,4 @@
-"""What the HTTP server counts, and which write has changed the value last: for /v1/status and /metrics."""
+"""Counters of the HTTP server, and the last write that changed the value, for /v1/status and /metrics."""
 
 from collections import Counter
 from dataclasses import dataclass
@@ -10,20 +10,20 @@ from onevalue.store.store import Change, Store
 
 @dataclass(slots=True)
 class Traffic:
-    """Numbers of connections and requests since the start, and of what is open now.
+    """Counters of connections and requests since startup, and gauges of those now open.
 
     Attributes:
-        connections: open now.
-        connections_refused: closed at once, because too many were open.
-        requests_refused: answered with an error before any route, because of their form, size or slowness.
+        connections: currently open.
+        connections_refused: closed immediately, because too many were open.
+        requests_refused: rejected before routing as malformed, too large or too slow.
         requests_expired: those of `requests_refused` that were not complete in time.
-        requests_denied: answered 401, 403 or 421 before any route.
-        requests_remembered: answered from the cache (`response_cache`), without any route.
+        requests_denied: rejected before routing with 401, 403 or 421.
+        requests_remembered: served from the response cache.
         errors: unexpected errors.
-        watchers: streams, and reads that wait, open now.
-        watchers_refused: streams and waiting reads that were refused, because there were too many.
-        connections_max: bound of `connections`.
-        watchers_max: bound of `watchers`.
+        watchers: streams and long polls currently open.
+        watchers_refused: streams and long polls rejected because there were too many.
+        connections_max: the limit on `connections`.
+        watchers_max: the limit on `watchers`.
     """
 
     connections: int = 0
@@ -40,35 +40,35 @@ class Traffic:
 
 
 UNROUTED: Final = "none"
-"""The route of requests that were answered before any route."""
+"""The route label of requests that were answered before routing."""
 
 _METHODS: Final = frozenset([b"GET", b"HEAD", b"POST", b"PUT", b"DELETE", b"PATCH", b"OPTIONS"])
 
 
 class Served:
-    """Counts answers by method, route and status."""
+    """Counts responses by method, route and status."""
 
     def __init__(self) -> None:
-        self._answers: Counter[tuple[bytes, str, int]] = Counter()
+        self._counts: Counter[tuple[bytes, str, int]] = Counter()
 
     def count(self, method: bytes, route: str, code: int) -> None:
-        """Count an answer. All unknown methods count as "other": a client could invent any number of them."""
-        self._answers[method if method in _METHODS else b"other", route, code] += 1
+        """Count a response. Unknown methods count as "other", because a client could invent any number of them."""
+        self._counts[method if method in _METHODS else b"other", route, code] += 1
 
     def rows(self) -> list[tuple[str, str, int, int]]:
-        """Return method, route, status and number of answers, sorted."""
-        return sorted((method.decode(), route, code, count) for (method, route, code), count in self._answers.items())
+        """Return method, route, status and count, sorted."""
+        return sorted((method.decode(), route, code, count) for (method, route, code), count in self._counts.items())
 
 
 class LastChangingWrite:
-    """Knows which write has changed the value last. Some programs write the same value again and again.
+    """Tracks the last write that changed the value, ignoring later writes of the same value.
 
     Args:
-        store: the value.
-        kept: that write as the journal knows it from before the start; None if it does not.
+        store: the store to observe.
+        kept: that write according to the journal at startup, if known.
 
     Attributes:
-        state: the state that the write led to. The time and the author of the present one may be later ones.
+        state: the state that the write produced. The current state may have a later time and another author.
     """
 
     def __init__(self, store: Store, kept: State | None) -> None:

@@ -1,7 +1,7 @@
-"""Answers that are streams of server-sent events (WHATWG HTML, 9.2).
+"""Server-sent event streams (WHATWG HTML, 9.2).
 
-A slow client costs little memory: at most one event waits in this process, and 32 KiB in the system's buffer. While a
-client does not read, nothing more is written. Then the client gets only the latest event.
+A slow client costs little memory: at most one event is buffered in this process, and 32 KiB in the kernel. Nothing more
+is written until the client catches up, and it then receives only the latest event.
 """
 
 import math
@@ -16,24 +16,24 @@ from zope.interface import implementer
 from onevalue.web.server.request import LimitedRequest
 
 RETRY_MS = 2000
-"""Milliseconds after which a client that has lost its stream connects again."""
+"""The delay before a client reconnects."""
 
 UNSENT_SIZE_MAX = 512
-"""Unsent bytes above which the transport pauses a stream, until all of them are sent. Twisted's default is 64 KiB.
+"""Unsent bytes above which the transport pauses a stream until they are sent. Twisted's default is 64 KiB.
 
 TLS connections keep that default.
 """
 
 SEND_BUFFER_SIZE = 32768
-"""Approximate bytes of a stream in the system's buffer. The default would let megabytes of old states pile up."""
+"""A stream's approximate kernel send buffer. The default would let megabytes of outdated states pile up."""
 
 BEHIND_TIME_MAX_S = 30.0
-"""Seconds after which a client that does not read is disconnected."""
+"""The time after which a client that does not read is disconnected."""
 
 UNACKNOWLEDGED_TIME_MAX_S = 60.0
-"""Seconds without an acknowledgement from the client's host, after which the system ends the connection.
+"""The time without a TCP acknowledgement after which the kernel closes the connection.
 
-Heartbeats make sure that there is something to acknowledge.
+Heartbeats ensure that there is data to acknowledge.
 """
 
 HEARTBEAT = b":\n\n"
@@ -50,11 +50,11 @@ def named_event(kind: str, data: bytes) -> bytes:
 
 
 class Topic(Protocol):
-    """What streams tell of."""
+    """A source of events, of which only the newest matters."""
 
     @property
     def version(self) -> object:
-        """Another one for each event."""
+        """A value that changes with each event."""
 
     @property
     def event(self) -> bytes:
@@ -63,16 +63,16 @@ class Topic(Protocol):
 
 @implementer(IPushProducer)
 class EventStream:
-    """A stream to one client, who gets the newest event of each topic.
+    """A stream that sends one client the newest event of each topic.
 
     Args:
-        request: the request to answer.
-        preamble: a comment line that tells people what the events are.
-        topics: what the stream tells of, in this order.
-        known: for each topic, the version that the client has.
+        request: the request to respond to.
+        preamble: a comment line that describes the events to a human reader.
+        topics: the topics, in the order in which their events are sent.
+        known: for each topic, the version that the client already has.
 
     Attributes:
-        ended: fires after `end`; Klein then finishes the answer. Klein cancels it when the client is gone.
+        ended: fires after `end`, and Klein then finishes the response. Klein cancels it if the client disconnects.
     """
 
     __slots__ = ("_full", "_known", "_request", "_topics", "ended")
@@ -83,25 +83,25 @@ class EventStream:
         self._request = request
         self._topics = topics
         self._known = list(known)
-        self._full = False  # the client is behind: nothing is written until all is sent
+        self._full = False  # the client is behind: nothing is written until the buffer drains
         self.ended: Deferred[bytes] = Deferred()
         set_headers(request)
-        _narrow(request.transport)
-        request.channel.answer_within(math.inf)
+        _shrink_buffers(request.transport)
+        request.channel.respond_within(math.inf)
         request.registerProducer(self, True)
         self._send(preamble + b"retry: %d\n\n" % RETRY_MS)
 
-    def tell(self) -> None:
-        """Send the newest event of each topic that the client lacks, while the client reads."""
+    def notify(self) -> None:
+        """Send the newest event of each topic that the client lacks, unless it is behind."""
         if self._full or self.ended.called:
             return
-        news = []
+        events = []
         for index, topic in enumerate(self._topics):
             if self._known[index] != (version := topic.version):
                 self._known[index] = version
-                news.append(topic.event)
-        if news:
-            self._send(b"".join(news))
+                events.append(topic.event)
+        if events:
+            self._send(b"".join(events))
 
     def beat(self) -> None:
         """Send a comment, so that proxies and the client see that the stream is alive."""
@@ -122,27 +122,27 @@ class EventStream:
     def pauseProducing(self) -> None:
         """Stop writing. Give the client BEHIND_TIME_MAX_S to catch up."""
         self._full = True
-        self._request.channel.answer_within(BEHIND_TIME_MAX_S)
+        self._request.channel.respond_within(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Go on writing: the client has caught up."""
+        """Resume writing: the client has caught up."""
         self._full = False
-        self._request.channel.answer_within(math.inf)
-        self.tell()
+        self._request.channel.respond_within(math.inf)
+        self.notify()
 
     def stopProducing(self) -> None:
         """Do nothing: Klein cancels `ended` when the connection is gone."""
 
 
 def set_headers(request: LimitedRequest) -> None:
-    """Set the headers of a stream, which proxies must not hold back."""
+    """Set the headers of a stream, which proxies must not buffer."""
     headers = request.responseHeaders
     headers.setRawHeaders(b"Content-Type", [b"text/event-stream"])
     headers.setRawHeaders(b"X-Accel-Buffering", [b"no"])
 
 
-def _narrow(transport: Any) -> None:
-    """Shrink the buffers of a connection, and have the system notice when the client's host is gone."""
+def _shrink_buffers(transport: Any) -> None:
+    """Shrink a connection's buffers, and make the kernel detect a dead peer."""
     transport.bufferSize = UNSENT_SIZE_MAX  # also bounds a single read, but this client sends nothing more
     handle = getattr(transport, "socket", None)  # not getHandle(), which may be a TLS object
     if isinstance(handle, socket.socket):

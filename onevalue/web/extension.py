@@ -16,7 +16,7 @@ from onevalue.web.views.stale_switches import StaleSwitches
 from onevalue.web.watch import Watchers
 from onevalue.web.writes import Writes
 
-AnswerCall = Callable[[bytes], Coroutine[Any, Any, bytes]]
+CallHandler = Callable[[bytes], Coroutine[Any, Any, bytes]]
 """Handles a call from another node and returns the response. May raise JournalError or NotReadyError."""
 
 
@@ -59,7 +59,7 @@ class Extension:
     routes: Callable[[Context, HttpParts], Sequence[RouteGroup]] = lambda *_: ()
     description: Callable[[], Description] = Description
     warnings: Callable[[Value], Sequence[str]] | None = None
-    calls: Mapping[str, AnswerCall] = field(default_factory=dict)
+    calls: Mapping[str, CallHandler] = field(default_factory=dict)
     newest: Callable[[], Awaitable[object]] | None = None
     status: Callable[[], Mapping[str, object]] = dict
     gauges: Callable[[], Mapping[str, tuple[str, float]]] = dict
@@ -67,6 +67,6 @@ class Extension:
     written: Callable[[], Deferred[Any]] = lambda: succeed(None)
 
 
-def calls_of(extensions: Iterable[Extension]) -> Mapping[str, AnswerCall]:
+def calls_of(extensions: Iterable[Extension]) -> Mapping[str, CallHandler]:
     """Return the handlers of signed calls from other nodes, by path."""
     return {path: handler for extension in extensions for path, handler in extension.calls.items()}

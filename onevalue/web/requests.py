@@ -1,6 +1,6 @@
-"""Read what clients ask for: parameters in the URL, entity tags in headers, integers in paths, the type of a body.
+"""Parse requests: query parameters, entity tags, integers in paths, and JSON bodies.
 
-The functions raise an error if what they read is malformed. `responses` turns the error into an answer.
+Malformed input raises an error, which `responses` turns into a response.
 """
 
 import base64
@@ -15,10 +15,10 @@ from onevalue.common.errors import ConflictError, RemoteProtocolError
 from onevalue.document.values import VALUE_SIZE_MAX, parse_value
 from onevalue.web.responses import ProblemError
 
-# Parameters in the query of the URL ---------------------------------------------------------------------------------
+# Query parameters ---------------------------------------------------------------------------------------------------
 
 Parameters = Mapping[bytes, Sequence[bytes]]
-"""The query of a URL, as Twisted reads it."""
+"""A query string as Twisted parses it."""
 
 _SECONDS = re.compile(r"[0-9]{1,40}(?:\.[0-9]{1,40})?(?:[eE][+-]?[0-9]{1,3})?")  # a JSON number; float() takes 1_0 too
 _INTEGER = re.compile(r"[0-9]{1,19}")  # 2**63 has 19 digits
@@ -26,10 +26,10 @@ _UNPRINTABLE = ("Cc", "Zl", "Zp")  # not "Cf" nor "Zs": emoji and Japanese have 
 
 
 def text(args: Parameters, name: str) -> str | None:
-    """Return a parameter, or None if the client does not give it. Raise ProblemError (400) if it is given twice."""
+    """Return a parameter, or None if it is absent. Raise ProblemError (400) if it is repeated."""
     given = args.get(name.encode(), ())
     if len(given) > 1:
-        raise ProblemError(400, f"{name} may be given once")
+        raise ProblemError(400, f"{name} must not be repeated")
     return given[0].decode("utf-8", "replace") if given else None
 
 
@@ -54,11 +54,11 @@ def integer(args: Parameters, name: str, low: int, high: int) -> int | None:
 
 
 def note(args: Parameters, name: str, size_max: int) -> str:
-    """Return a line of text; "" if it is not given. Raise ProblemError (400) if it is too long or no line."""
+    """Return a single-line string; "" if it is absent. Raise ProblemError (400) if it is too long or multi-line."""
     if not (given := text(args, name)):
         return ""
     if len(given.encode()) > size_max:
-        raise ProblemError(400, f"{name} may have {size_max} bytes of UTF-8, not {len(given.encode())}")
+        raise ProblemError(400, f"{name} is {len(given.encode())} bytes of UTF-8 (limit {size_max})")
     if any(category(char) in _UNPRINTABLE for char in given):
         raise ProblemError(400, f"{name} must be one line of text, without control characters")
     return given
@@ -93,16 +93,16 @@ _TAGS = re.compile(_TAG)
 
 
 def client_has(request: IRequest, tag: str) -> bool:
-    """Set this ETag, and let caches keep the answer if they ask each time whether it still holds.
+    """Set the ETag, and require caches to revalidate.
 
-    Return True, with status 304 set, if If-None-Match names the tag: then send no body.
+    If If-None-Match contains the tag, set status 304 and return True: the caller must then send no body.
 
     Raises:
-        ConflictError: the client wants only answers with other tags (If-Match).
+        ConflictError: If-Match does not contain the tag.
     """
     wanted = tags_of(request, "If-Match")
     if wanted not in (None, ["*"]) and f'"{tag}"' not in wanted:
-        raise ConflictError(f"the tag is {tag}, and If-Match names another one")
+        raise ConflictError(f"If-Match does not contain the current tag, {tag}")
     request.setHeader(b"ETag", f'"{tag}"'.encode())
     request.setHeader(b"Cache-Control", b"no-cache")
     if not includes(tags_of(request, "If-None-Match"), tag):
@@ -124,10 +124,10 @@ def tags_of(request: IRequest, name: str) -> list[str] | None:
     if text.strip() == "*":
         return ["*"]
     if not _TAG_LIST.fullmatch(text):
-        raise ProblemError(400, f'{name} must be * or tags in quotes, as in "12-0123456789abcdef"')
+        raise ProblemError(400, f'{name} must be * or a list of quoted tags, as in "12-0123456789abcdef"')
     tags: list[str] = _TAGS.findall(text)
     if len(tags) > TAGS_MAX:
-        raise ProblemError(400, f"{name} has at most {TAGS_MAX} tags")
+        raise ProblemError(400, f"{name} may contain at most {TAGS_MAX} tags")
     return tags
 
 
@@ -139,7 +139,7 @@ def includes(tags: list[str] | None, tag: str) -> bool:
 # Bodies -------------------------------------------------------------------------------------------------------------
 
 CONTENT_TYPES = (b"application/json", b"application/x-www-form-urlencoded")
-"""Types of a body that is read as JSON. curl sends the second one with `-d` unless the user names a type."""
+"""Content types that are parsed as JSON. The second is the default of `curl -d`."""
 
 
 MERGE_PATCH = "application/merge-patch+json"
@@ -147,12 +147,12 @@ MERGE_PATCH = "application/merge-patch+json"
 
 
 def require_json(request: IRequest, special: str | None = None) -> None:
-    """Raise ProblemError (415) if the body has a type that is neither JSON nor `special`. Without a type it passes.
+    """Raise ProblemError (415) if the body has a content type other than JSON or `special`.
 
-    A part of a body is refused with 400.
+    A partial body (Content-Range) is rejected with 400.
     """
     if request.requestHeaders.hasHeader(b"Content-Range"):
-        raise ProblemError(400, "the body has a Content-Range, so it is only a part: send the whole body without it")
+        raise ProblemError(400, "partial bodies are not supported: send the whole body, without Content-Range")
     content_type = request.getHeader(b"Content-Type")
     if content_type is None:
         return
@@ -163,7 +163,7 @@ def require_json(request: IRequest, special: str | None = None) -> None:
 
 
 def header(request: IRequest, name: str) -> str | None:
-    """Return the text of a header; None without it. Several headers of this name, which no node sends, are joined."""
+    """Return a header, or None if it is absent. Repeated headers, which no node sends, are joined."""
     lines = request.requestHeaders.getRawHeaders(name.encode())
     return None if lines is None else b",".join(lines).decode("latin-1")
 
@@ -174,80 +174,78 @@ _T = TypeVar("_T")
 
 
 FIELDS_SIZE_MAX = VALUE_SIZE_MAX + 12 * 1024
-"""Bytes of canonical JSON of the object in the body of a POST request. It may hold a value."""
+"""The size limit of a POST request's JSON object, in canonical form. It may contain a value."""
 
 
 class Body:
-    """Reads the fields of the JSON object in the body of a POST request.
-
-    The methods raise ProblemError (400) if the field is missing or malformed.
+    """Reads the fields of a POST request's JSON object. Methods raise ProblemError (400) for an invalid field.
 
     Args:
         request: the request.
-        admitted: names of the fields that the object may have.
+        admitted: the allowed field names.
     """
 
     def __init__(self, request: IRequest, admitted: tuple[str, ...]) -> None:
         require_json(request)
         fields = parse_value(request.content.read(), FIELDS_SIZE_MAX)
         if not isinstance(fields, dict):
-            raise ProblemError(400, f"the body must be a JSON object of {', '.join(admitted)}")
+            raise ProblemError(400, f"the body must be a JSON object with the fields {', '.join(admitted)}")
         unknown = [name for name in fields if name not in admitted]
         if unknown:
             raise ProblemError(
-                400, f"the body has an unknown field {unknown[0]!r}; its fields are {', '.join(admitted)}"
+                400, f"the body has an unknown field {unknown[0]!r}; allowed fields: {', '.join(admitted)}"
             )
         self._fields = fields
 
     def has(self, name: str) -> bool:
-        """Return whether the object has this field, and not as null."""
+        """Return whether the field is present and not null."""
         return self._fields.get(name) is not None
 
     def optional(self, name: str, kinds: tuple[type, ...], default: _T) -> _T:
-        """Return a field of one of these types, `default` if it is missing or null. Here, true is not a number."""
+        """Return a field of one of these types, or `default` if it is missing or null. A boolean is not a number."""
         value = self._fields.get(name)
         if value is None:
             return default
         if type(value) not in kinds:
             raise ProblemError(400, f"{name} must be {' or '.join(kind.__name__ for kind in kinds)}")
-        return value  # type: ignore[return-value]  # the check above is one that mypy cannot follow
+        return value  # type: ignore[return-value]  # mypy cannot follow the check above
 
     def text(self, name: str) -> str:
-        """Return a required field: a text that is not empty."""
+        """Return a required, non-empty string."""
         value = self.optional(name, (str,), "")
         if not value:
             raise ProblemError(400, f"{name} is missing")
         return value
 
-    def texts(self, name: str) -> tuple[str, ...]:
-        """Return a field that is a list of texts; empty if it is missing."""
+    def strings(self, name: str) -> tuple[str, ...]:
+        """Return a list of strings; empty if the field is missing."""
         values: list[str] = self.optional(name, (list,), [])
-        _demand_texts(name, values)
+        _require_strings(name, values)
         return tuple(values)
 
-    def text_map(self, name: str) -> Mapping[str, str]:
-        """Return a field that is an object of texts; empty if it is missing."""
+    def string_map(self, name: str) -> Mapping[str, str]:
+        """Return an object of strings; empty if the field is missing."""
         values: dict[str, str] = self.optional(name, (dict,), {})
-        _demand_texts(name, values.values())
+        _require_strings(name, values.values())
         return values
 
     def payload(self) -> bytes:
-        """Return the payload, which the client gives as text in `payload` or as bytes in `payload_base64`."""
+        """Return the payload, given either as a string in `payload` or as bytes in `payload_base64`."""
         text = self.optional("payload", (str,), None)
         encoded = self.optional("payload_base64", (str,), None)
         if text is not None and encoded is not None:
-            raise ProblemError(400, "payload and payload_base64 exclude each other")
+            raise ProblemError(400, "payload and payload_base64 are mutually exclusive")
         if encoded is None:
             return (text or "").encode()
         try:
             return base64.b64decode(encoded, validate=True)
         except ValueError:
-            raise ProblemError(400, "payload_base64 is not base64") from None
+            raise ProblemError(400, "payload_base64 is not valid base64") from None
 
 
-def _demand_texts(name: str, values: Iterable[object]) -> None:
+def _require_strings(name: str, values: Iterable[object]) -> None:
     if not all(isinstance(value, str) for value in values):
-        raise ProblemError(400, f"{name} must hold texts")
+        raise ProblemError(400, f"{name} must contain only strings")
 
 
 # Integers in paths --------------------------------------------------------------------------------------------------
@@ -269,13 +267,13 @@ def parse_integer(text: str, name: str, low: int, high: int) -> int:
         high: largest value, below 2**63.
 
     Raises:
-        RemoteProtocolError: `text` is no integer, or out of range.
+        RemoteProtocolError: `text` is not an integer, or is out of range.
     """
     match = _PATH_INTEGER.fullmatch(text)
     if match is None:
         raise RemoteProtocolError(f"{name} {_shown(text)} is not an integer: an optional sign, then digits 0 to 9")
     sign, digits = match[1], match[2].lstrip("0") or "0"
-    # The length comes first: int() refuses thousands of digits with an error of its own.
+    # Check the length first: int() raises its own error for thousands of digits.
     number = int(sign + digits) if len(digits) <= _DIGITS_MAX else None
     if number is None or not low <= number <= high:
         raise RemoteProtocolError(f"{name} {_shown(text)} is out of range: it must be from {low} to {high}")

@@ -1,9 +1,9 @@
-"""Write answers: text, JSON, states of the value, and errors.
+"""Build responses: plain text, JSON, states and errors.
 
-An error that the program raised on purpose becomes its HTTP status and its message: a problem document (RFC 9457) under
-/v1, a line of text elsewhere. Any other error is logged with an id, and the client sees only the id.
+An expected error becomes an HTTP status and a message: a problem document (RFC 9457) under /v1, one line of text
+elsewhere. An unexpected error is logged with an id, and the client sees only the id.
 
-The functions that answer set headers on the request, and return the body for Klein to send.
+The `respond_*` functions set headers on the request, and return the body for Klein to send.
 """
 
 import json
@@ -41,40 +41,42 @@ if TYPE_CHECKING:
 TEXT = b"text/plain; charset=utf-8"
 JSON = b"application/json"
 
-_SORTED = json.JSONEncoder(allow_nan=False, sort_keys=True)  # as the value of a state: people compare the two by lines
+_SORTED = json.JSONEncoder(
+    allow_nan=False, sort_keys=True
+)  # sorted like a state's value, so that the two can be diffed
 
 
-def answer_text(request: IRequest, body: bytes) -> bytes:
-    """Answer with a text."""
+def respond_text(request: IRequest, body: bytes) -> bytes:
+    """Respond with plain text."""
     request.setHeader(b"Content-Type", TEXT)
     request.setHeader(b"Content-Length", b"%d" % len(body))
     return body
 
 
-def answer_json(request: IRequest, obj: Mapping[str, object]) -> bytes:
-    """Answer with a JSON object."""
-    return answer_json_bytes(request, json.dumps(obj, allow_nan=False).encode())
+def respond_json(request: IRequest, obj: Mapping[str, object]) -> bytes:
+    """Respond with a JSON object."""
+    return respond_json_bytes(request, json.dumps(obj, allow_nan=False).encode())
 
 
-def answer_json_bytes(request: IRequest, body: bytes) -> bytes:
-    """Answer with a JSON text."""
+def respond_json_bytes(request: IRequest, body: bytes) -> bytes:
+    """Respond with JSON that is already encoded."""
     request.setHeader(b"Content-Type", JSON)
     request.setHeader(b"Content-Length", b"%d" % len(body))
     return body
 
 
 def state_text(state: State, more: Mapping[str, object] | None = None) -> bytes:
-    """Return the JSON object of a state, followed by the members `more`.
+    """Encode a state as a JSON object, followed by the fields of `more`.
 
-    The text of the value goes in as the store keeps it. To encode a value of hundreds of kilobytes again takes 20 ms.
+    The store's encoding of the value is reused, because encoding hundreds of kilobytes again takes 20 ms.
     """
     rest = b"" if not more else b", " + object_text(more)[1:-1]
     return b'{"value": %b, %b%b}' % (state.text, state.facts_text, rest)
 
 
-def object_text(members: Mapping[str, object]) -> bytes:
-    """Return the JSON of an object. Members that are a State, or a list of them, are written by `state_text`."""
-    return b"{" + b", ".join(json.dumps(name).encode() + b": " + _text(each) for name, each in members.items()) + b"}"
+def object_text(fields: Mapping[str, object]) -> bytes:
+    """Encode an object as JSON. A State, or a list of them, is encoded by `state_text`."""
+    return b"{" + b", ".join(json.dumps(name).encode() + b": " + _text(each) for name, each in fields.items()) + b"}"
 
 
 def _text(value: object) -> bytes:
@@ -88,14 +90,14 @@ def _text(value: object) -> bytes:
 
 
 def facts_of(state: State) -> dict[str, object]:
-    """Return what the live page shows of a state besides its value."""
+    """Return a state's metadata for the page."""
     return {**state.facts(), "tag": state.tag, "size": len(state.text)}
 
 
 PROBLEM_JSON = b"application/problem+json"
 
 ERRORS_LOGGED_MAX = 10
-"""Unexpected errors that are logged in one period; further ones are only counted."""
+"""The number of unexpected errors logged per period; further ones are only counted."""
 
 ERROR_LOG_PERIOD_S = 60.0
 """Length of that period."""
@@ -111,13 +113,13 @@ _STATUS: dict[type, int] = {
 
 
 class ProblemError(Exception):
-    """Raised to answer a request with an error.
+    """Raised to send an error response.
 
     Args:
-        status: HTTP status, 400 to 599.
+        status: the HTTP status, 400 to 599.
         detail: what was wrong, and what to do.
-        headers: further headers of the answer, such as Allow.
-        extras: further members of the problem document, for `object_text`.
+        headers: additional response headers, such as Allow.
+        extras: additional fields of the problem document, for `object_text`.
     """
 
     def __init__(
@@ -136,17 +138,17 @@ class ProblemError(Exception):
 
 
 def problem_body(path: bytes, problem: ProblemError) -> tuple[bytes, bytes]:
-    """Return content type and body of the answer to a request for `path`."""
+    """Return the content type and body of an error response to a request for `path`."""
     if path != b"/v1" and not path.startswith(b"/v1/"):
         return TEXT, problem.detail.encode("utf-8", "replace") + b"\n"
     document = {"type": "about:blank", "title": problem.title, "status": problem.status, "detail": problem.detail}
     return PROBLEM_JSON, object_text({**document, **problem.extras})
 
 
-def answer_problem(request: IRequest, problem: ProblemError) -> bytes:
-    """Answer with an error."""
+def respond_problem(request: IRequest, problem: ProblemError) -> bytes:
+    """Respond with an error."""
     content_type, body = problem_body(request.path, problem)
-    request.setResponseCode(problem.status, problem.title.encode())  # Twisted knows no 421 or 422
+    request.setResponseCode(problem.status, problem.title.encode())  # Twisted has no reason phrase for 421 or 422
     request.setHeader(b"Content-Type", content_type)
     request.setHeader(b"Content-Length", b"%d" % len(body))
     request.setHeader(b"X-Content-Type-Options", b"nosniff")  # the detail may quote the request
@@ -165,25 +167,25 @@ class ErrorLog:
         self._traffic = traffic
 
     def report(self, failure: Failure) -> ProblemError:
-        """Count and log the error. Return the answer for the client, which names only the id."""
+        """Count and log the error. Return the error for the client, which reveals only the id."""
         self._traffic.errors += 1
         error_id = secrets.token_hex(8)
-        self._lines.failure("error {error_id} while answering a request", failure, error_id=error_id)
-        return ProblemError(500, f"an unexpected error; the log names it {error_id}", extras={"error_id": error_id})
+        self._lines.failure("error {error_id} while handling a request", failure, error_id=error_id)
+        return ProblemError(500, f"internal error; search the node's log for {error_id}", extras={"error_id": error_id})
 
 
-def answer_errors(app: "Klein", store: Store, error_log: ErrorLog) -> None:
-    """Have `app` answer every error that its routes raise."""
+def handle_errors(app: "Klein", store: Store, error_log: ErrorLog) -> None:
+    """Make `app` turn every error that its routes raise into a response."""
 
-    def answer(request: IRequest, failure: Failure) -> bytes:
+    def respond(request: IRequest, failure: Failure) -> bytes:
         problem = _problem_of(failure.value, request, store) or error_log.report(failure)
-        return answer_problem(request, problem)
+        return respond_problem(request, problem)
 
-    app.handle_errors(Exception)(answer)
+    app.handle_errors(Exception)(respond)
 
 
 def _problem_of(error: BaseException | None, request: IRequest, store: Store) -> ProblemError | None:
-    """Return the answer to an error that was raised on purpose; None for an unexpected one."""
+    """Return the response for an expected error, or None for an unexpected one."""
     match error:
         case ProblemError():
             return error
@@ -194,9 +196,11 @@ def _problem_of(error: BaseException | None, request: IRequest, store: Store) ->
             return ProblemError(refused, str(error), extras={"current": store.current})
         case MethodNotAllowed():
             allow = ", ".join(sorted(error.valid_methods or ()))
-            return ProblemError(405, f"{request.method.decode()} is not for this path: use {allow}", {"Allow": allow})
+            return ProblemError(
+                405, f"{request.method.decode()} is not allowed for this path; use {allow}", {"Allow": allow}
+            )
         case NotFound():
-            return ProblemError(404, "there is nothing at this path")
+            return ProblemError(404, "no such path")
         case _:
             status = _STATUS.get(type(error))
             extras = {"excerpt": error.excerpt} if isinstance(error, NoJsonError) and error.excerpt else None

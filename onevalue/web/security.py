@@ -1,12 +1,12 @@
-"""What a client must prove before a route serves it.
+"""Authentication and browser protections.
 
-`Guard` stands in front of all routes and runs three checks on each request that the answer cache does not answer:
+`Guard` runs three checks before routing each request that the response cache does not serve:
 
-1. `HostCheck` refuses browsers whose page reached this node by a strange host name (DNS rebinding).
-2. `Access` checks the token: see `need_of` for what each route needs.
-3. `refuse_cross_site` refuses writes that a page of another site makes through a visitor's browser.
+- `HostCheck` rejects browsers that reached this node by an unknown host name (DNS rebinding).
+- `Access` checks the bearer token; `need_of` says what each route requires.
+- `refuse_cross_site` rejects writes from another site's pages (cross-site request forgery).
 
-`CorsResource` stands in front of it if pages of some other sites may read.
+`CorsResource` wraps it if other sites are allowed to read.
 """
 
 import re
@@ -29,17 +29,17 @@ from onevalue.common.addresses import LOOPBACK_CACHE_MAX, HttpAddress, is_loopba
 from onevalue.common.logs import LimitedLog
 from onevalue.common.secret_files import Right, Tokens, agree, digest_of
 from onevalue.web.counters import Traffic
-from onevalue.web.responses import ProblemError, answer_problem
+from onevalue.web.responses import ProblemError, respond_problem
 
 Check = Callable[[IRequest], None]
-"""Raises ProblemError if the request may not go on."""
+"""Raises ProblemError to reject a request."""
 
 
 class Guard(Resource):
-    """Runs all checks on a request, then hands it to the resource behind.
+    """Runs all checks on a request, then passes it to the wrapped resource.
 
     Attributes:
-        resource: the resource behind, with the routes.
+        resource: the wrapped resource, which has the routes.
     """
 
     isLeaf = True
@@ -60,14 +60,14 @@ class Guard(Resource):
         except ProblemError as problem:
             self._traffic.requests_denied += 1
             log_refusal(self._refusals, request, problem.detail)
-            return answer_problem(request, problem)
+            return respond_problem(request, problem)
         return self.resource.render(request)  # type: ignore[no-any-return]  # Twisted has no types here
 
 
 def log_refusal(log: LimitedLog, request: IRequest, detail: str) -> None:
     """Log that a request was refused, and why."""
     log.info(
-        "{method} {path} of {peer} was refused: {detail}",
+        "{method} {path} from {peer} was refused: {detail}",
         method=request.method.decode("ascii", "replace"),
         path=request.path.decode("ascii", "replace"),
         peer=getattr(request.getClientAddress(), "host", "a local socket"),
@@ -80,17 +80,17 @@ def log_refusal(log: LimitedLog, request: IRequest, detail: str) -> None:
 REALM = 'Bearer realm="onevalue"'
 
 _OPEN = (b"/healthz", b"/readyz")
-_PAGE = re.compile(rb"/(?:page/[^/]+)?")  # files of the program, without data of the node
+_PAGE = re.compile(rb"/(?:page/[^/]+)?")  # static files, without any data
 _NODES = re.compile(rb"/strict(?:/[^/]+)?|/notify(?:/[^/]+/[^/]+)?")  # nodes sign these with the cluster's key instead
-_KEYS = re.compile(rb"/v1/keys(?:/.*)?", re.DOTALL)  # asks all members, which a token that only reads must not
-_APPLIED = b"/v1/applied"  # a program that reads says whether it could use the value
+_KEYS = re.compile(rb"/v1/keys(?:/.*)?", re.DOTALL)  # queries all members, which a read token must not trigger
+_APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
 _HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
 _FLAGS = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 _BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
 
 
 class Need(Enum):
-    """The kind of token that a request needs, if the node has tokens."""
+    """The token that a request requires, if the node has tokens."""
 
     NOTHING = "nothing"
     READ = "read"
@@ -108,10 +108,10 @@ class Access:
         self.tokens = tokens
 
     def __call__(self, request: IRequest) -> None:
-        """Return if the request may go on.
+        """Authorize a request.
 
         Raises:
-            ProblemError: 401 if the token is missing or unknown, 403 if the request writes and the token only reads.
+            ProblemError: 401 if the token is missing or unknown, 403 for a write with a read-only token.
         """
         if (tokens := self.tokens) is None:
             return
@@ -121,7 +121,7 @@ class Access:
             return
         bearer = _bearer_of(request)
         if bearer is None and path.startswith(_FLAGS):
-            bearer = request.getHeader(b"X-API-Key")  # the other way of that protocol
+            bearer = request.getHeader(b"X-API-Key")  # OFREP's alternative to a bearer token
         right = None if bearer is None else tokens.right_of(bearer)
         if right is None:
             sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
@@ -129,7 +129,7 @@ class Access:
         if not tokens.permits(right, Right(need.value)):
             raise ProblemError(
                 403,
-                "this token may only read; send one that may write",
+                "this token is read-only; use a write token",
                 {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'},
             )
 
@@ -150,17 +150,17 @@ class Access:
         return self.tokens.comment_of(bearer)
 
     def agrees(self, before: Tokens | None, request: IRequest) -> bool:
-        """Return whether the tokens now say the same as `before` of the client that sent a request."""
+        """Return whether a request's token has the same rights now as it had in `before`."""
         bearer = _bearer_of(request)
         return agree(before, self.tokens, b"" if bearer is None else digest_of(bearer))
 
 
 def need_of(method: bytes, path: bytes) -> Need:
-    """Return what a request needs. A route that is not named here needs a token that may write.
+    """Return the token that a request requires. Routes not listed here require a write token.
 
     Args:
-        method: of the request.
-        path: as the routes see it (`routed_path`).
+        method: the request's method.
+        path: the path as the routes see it (`routed_path`).
     """
     if path in _OPEN or _NODES.fullmatch(path):
         return Need.NOTHING
@@ -177,12 +177,12 @@ def need_of(method: bytes, path: bytes) -> Need:
 
 
 def routed_path(request: IRequest) -> bytes:
-    """Return the path as Klein matches it: decoded, even `%2F`, and with one slash in front."""
+    """Return the path as Klein matches it: fully decoded, including `%2F`, with one leading slash."""
     return b"/" + b"/".join(request.postpath).lstrip(b"/")
 
 
 def _bearer_of(request: IRequest) -> bytes | None:
-    """Return the token in a request; None with two headers, of which a proxy might take the other one."""
+    """Return a request's bearer token; None if there are two headers, since a proxy might use the other one."""
     sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
     found = _BEARER.fullmatch(sent[0]) if len(sent) == 1 else None
     return None if found is None else found[1]
@@ -191,39 +191,36 @@ def _bearer_of(request: IRequest) -> bytes | None:
 def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
     """Return the challenge. Without a token in the request it has no error code (RFC 6750, 3.1)."""
     if sent_one:
-        detail = "this node does not know the token (any more): see its --token-file"
+        detail = "unknown or revoked token; check the node's --token-file"
         return ProblemError(401, detail, {"WWW-Authenticate": f'{REALM}, error="invalid_token"'})
-    detail = f"this needs a token that may {need.value}: send the header Authorization: Bearer TOKEN"
+    detail = f"a {need.value} token is required: send the header Authorization: Bearer TOKEN"
     return ProblemError(401, detail, {"WWW-Authenticate": REALM})
 
 
 def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool) -> list[str]:
-    """Return a sentence for each thing that the HTTP service leaves open.
+    """Return a warning for each way in which the HTTP service is unprotected.
 
     Args:
-        http: where the service is.
+        http: the service's address.
         tokens: the valid tokens; None if there is no token file.
-        nodes_sign: the cluster has a key, and nodes sign what they push to /notify.
+        nodes_sign: the cluster has a key, so requests to /notify are signed.
     """
     if tokens is None:
-        alike = f"HTTP on {http} is open: whoever reaches it can read and write the value"
-        return [f"{alike}. `onevalue init` makes the tokens that close it"] if http.open_to_others else []
-    sentences = []
+        warning = f"HTTP on {http} is open: anyone who reaches it can read and write the value"
+        return [f"{warning}. Create tokens with `onevalue init`"] if http.open_to_others else []
+    warnings = []
     if not nodes_sign:  # on loopback too: there, tokens protect against other users of this host
-        sentences.append(
-            f"HTTP on {http} has tokens, but nodes push values to /notify without one, and voters use /strict and"
-            " /strict/tasks without one. So can anybody who reaches it. Give the cluster a key (--key-file) to close"
-            " these routes"
+        warnings.append(
+            f"HTTP on {http} has tokens, but /notify, /strict and /strict/tasks are unauthenticated, so anyone who"
+            " reaches it can write. Give the cluster a key (--key-file) to protect these routes"
         )
     if http.open_to_others and not tokens.count(Right.READ):
-        sentences.append(
-            f"HTTP on {http} is open for reading, since no token is for reading: whoever reaches it can read the value"
-        )
+        warnings.append(f"HTTP on {http} allows anonymous reads. Add a read token to the token file to require one")
     if http.open_to_others and http.scheme != "https":
-        sentences.append(
-            f"HTTP on {http} is not encrypted: whoever listens on the way learns the tokens. Use ssl:... to encrypt it"
+        warnings.append(
+            f"HTTP on {http} is not encrypted: an eavesdropper can read the tokens. Use ssl:... to encrypt it"
         )
-    return sentences
+    return warnings
 
 
 # Host names ---------------------------------------------------------------------------------------------------------
@@ -236,31 +233,27 @@ _SENT_BY_BROWSERS = (b"Accept-Language", b"Origin", b"Referer", b"Sec-Fetch-Site
 
 
 class HostCheck:
-    """Refuses requests that a web page may have sent by DNS rebinding.
+    """Rejects requests that a web page may have sent through DNS rebinding.
 
-    Example: the owner of evil.example points that name at a node's address. A visitor's browser then sends requests of
-    the page to the node, and lets the page read the answers. The Host header still says evil.example. Addresses pass,
-    since no page can have an address of this node as its name.
+    If the owner of evil.example points that name at a node's address, a visitor's browser sends the page's requests to
+    the node and lets the page read the responses. The Host header still says evil.example, which this check detects. IP
+    addresses are accepted, since another site cannot be served from this node's address.
 
-    At a loopback address this check holds for all clients. Elsewhere it holds for browsers only: programs reach a node
-    by names that the node cannot know, such as that of a load balancer.
+    On a loopback address the check applies to all clients. Elsewhere it applies only to browsers, because programs
+    reach a node by names that it cannot know, such as a load balancer's.
 
-    The result depends only on the bytes of the request and the address that it came to, so answers can be cached.
+    The result depends only on the request's bytes and the local address, so responses can be cached.
 
     Args:
-        names: names of this host besides localhost, in any case.
+        names: this host's names besides localhost; case-insensitive.
     """
 
     def __init__(self, names: Sequence[str]) -> None:
         self._names = frozenset(_bare(name) for name in names)
 
     def __call__(self, request: IRequest) -> None:
-        """Return if the request may go on.
-
-        Raises:
-            ProblemError: 421.
-        """
-        arrived_at = getattr(request.getHost(), "host", None)  # None: a socket file, which no page can reach
+        """Raise ProblemError (421) if the host name is unknown."""
+        arrived_at = getattr(request.getHost(), "host", None)  # None: a Unix socket, which no page can reach
         asked_for = request.getHeader(b"Host")  # None: HTTP/1.0, which no browser sends
         if arrived_at is None or asked_for is None:
             return
@@ -270,8 +263,8 @@ class HostCheck:
         if is_loopback(arrived_at) or _is_from_browser(request.requestHeaders):
             raise ProblemError(
                 421,
-                f"{host!r} is no known name of this host: start the node with --host-names {quote(host)}, or use its"
-                " address. Other names are refused because the owner of a web page can have its name lead here",
+                f"{host!r} is not a known name of this host: start the node with --host-names {quote(host)}, or use its"
+                " address. Unknown names are refused to prevent DNS rebinding",
             )
 
     def _is_ours(self, name: str) -> bool:
@@ -279,7 +272,7 @@ class HostCheck:
 
 
 def _is_from_browser(headers: Headers) -> bool:
-    """Tell browsers from programs. A page can change User-Agent and Accept-Language, but not remove them."""
+    """Distinguish browsers from programs. A page can change User-Agent and Accept-Language, but not remove them."""
     if headers.hasHeader(b"Sec-Fetch-Mode") and not headers.hasHeader(b"Sec-Fetch-Site"):
         return False  # fetch() of Node.js, which sends Accept-Language too; browsers send both of these or neither
     agent = headers.getRawHeaders(b"User-Agent", [b""])[0]
@@ -287,7 +280,7 @@ def _is_from_browser(headers: Headers) -> bool:
 
 
 def names_of_this_host() -> list[str]:
-    """Return the host name and its other names in /etc/hosts, usually the full name. DNS is not asked."""
+    """Return the host name and its aliases in /etc/hosts, usually the FQDN. DNS is not queried."""
     name = socket.gethostname()
     try:
         with HOSTS_FILE.open(encoding="utf-8", errors="replace") as file:
@@ -298,7 +291,7 @@ def names_of_this_host() -> list[str]:
 
 
 def names_beside(name: str, hosts: str) -> list[str]:
-    """Return the other names in the lines of `hosts`, a text in the form of /etc/hosts, that have `name`."""
+    """Return the aliases of `name` in `hosts`, the contents of an /etc/hosts file."""
     found: dict[str, None] = {}
     for line in hosts.splitlines():
         _, *names = line.partition("#")[0].split() or [""]
@@ -334,15 +327,15 @@ _WRITTEN_BY_GET = re.compile(rb"/(?:set|notify)/")
 
 
 def refuse_cross_site(request: IRequest) -> None:
-    """Refuse a write that a browser sends for a page of another site, such as an image with the address /set/7.
+    """Reject a write that a browser sends on behalf of another site, such as an image with the URL /set/7.
 
-    Every request counts as a write, except for GET and HEAD of paths that only read, and evaluations of flags.
+    Every request counts as a write, except GET and HEAD of read-only paths, and flag evaluations.
 
-    Browsers name the site in Sec-Fetch-Site (Fetch Metadata; to https and loopback addresses only), else in Origin
-    (RFC 6454; with methods that write), else mostly in Referer. Programs such as curl send none of the three.
+    Browsers identify the site in Sec-Fetch-Site (Fetch Metadata; only to https and loopback addresses), otherwise in
+    Origin (RFC 6454; only with unsafe methods), otherwise usually in Referer. Programs such as curl send none of these.
 
-    One case passes: a link that was followed under the policy no-referrer, over plain HTTP to another host. Nothing
-    tells that request from an address that the user typed.
+    One case is not caught: a link followed under the no-referrer policy, over plain HTTP to another host. That request
+    is indistinguishable from a typed URL.
 
     Raises:
         ProblemError: 403.
@@ -358,7 +351,7 @@ def refuse_cross_site(request: IRequest) -> None:
         sources = headers.getRawHeaders(b"Origin") or [_origin(r) for r in headers.getRawHeaders(b"Referer", [])]
         same = not sources or all(source.lower() == _own_origin(request) for source in sources)
     if not same:
-        raise ProblemError(403, "a page of another site may not write here; nothing was changed")
+        raise ProblemError(403, "cross-site writes are not allowed; nothing was changed")
 
 
 def _own_origin(request: IRequest) -> bytes:
@@ -377,16 +370,16 @@ def _origin(referer: bytes) -> bytes:
 # Reads by other sites -----------------------------------------------------------------------------------------------
 
 PREFLIGHT_TIME_S = 600
-"""Seconds for which a browser remembers that it may ask."""
+"""The time for which a browser may cache a preflight response."""
 
 
 class CorsResource(Resource):
-    """Tells browsers that pages of some other sites may read the answers (CORS: WHATWG Fetch, 3.3).
+    """Allows the pages of the given sites to read responses (CORS: WHATWG Fetch, 3.3).
 
-    It stands in front of `Guard`, so that those pages can read refusals, too. `Guard` still refuses what they write.
+    It wraps `Guard`, so that those pages can also read its errors. `Guard` still rejects their writes.
 
     Args:
-        resource: the resource behind.
+        resource: the wrapped resource.
         origins: the sites, such as https://shop.example.
     """
 
@@ -398,7 +391,7 @@ class CorsResource(Resource):
         self._origins = frozenset(origin.encode() for origin in origins)
 
     def headers_for(self, origin: bytes | None) -> dict[bytes, bytes]:
-        """Return the headers of an answer to a page of this `Origin`; none if no site may read."""
+        """Return the CORS headers for a request from this `Origin`; empty if no site is allowed."""
         if not self._origins:
             return {}
         if origin is None or origin not in self._origins:

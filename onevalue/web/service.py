@@ -1,4 +1,4 @@
-"""The HTTP service of a node: the port, the server behind it, and the list of all routes.
+"""The node's HTTP service: its port, its server and the list of all routes.
 
 Every request passes `security.Guard` before any route runs.
 """
@@ -21,7 +21,7 @@ from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.extension import Extension, HttpParts, calls_of
 from onevalue.web.openapi.document import OpenApiRoutes
-from onevalue.web.responses import ErrorLog, answer_errors
+from onevalue.web.responses import ErrorLog, handle_errors
 from onevalue.web.routes.cluster import ClusterRoutes
 from onevalue.web.routes.conflicts import ConflictRoutes
 from onevalue.web.routes.feature_calls import FeatureCallRoutes
@@ -42,32 +42,32 @@ from onevalue.web.watch import WATCHERS_PERCENT_MAX, Watchers
 from onevalue.web.writes import Writes
 
 STOP_GRACE_S = 1.0
-"""Seconds that requests under way may still take when the service stops."""
+"""The time that requests in progress get to finish when the service stops."""
 
 ACCEPT_QUEUE_MAX = 1024
-"""Connections that the system holds until the reactor accepts them.
+"""The listen backlog.
 
-Twisted's default is 50. When thousands of watchers reconnect at once, the system drops those that do not fit, and they
-try again only after 1 s, 2 s, 4 s and so on.
+Twisted's default is 50. When thousands of watchers reconnect at once, the kernel drops the excess, and those clients
+retry only after 1 s, 2 s, 4 s and so on.
 """
 
 METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"))
-"""What a route without a list of methods answers."""
+"""The methods of a route that does not list any."""
 
 
 class WebService(ListeningService):
-    """Serves HTTP at an endpoint.
+    """Serves HTTP on an endpoint.
 
     Args:
         reactor: clock and delayed calls.
         endpoint: where to listen.
-        context: the parts of the node that the routes use.
-        extensions: what features add.
-        connections_max: connections that may be open at the same time.
+        context: the components that the routes use.
+        extensions: the features' routes and hooks.
+        connections_max: the limit on concurrent connections.
 
     Attributes:
-        url: URL of the live page for a browser on this host, once the service listens.
-        calls: serves other nodes, at the port of gossip.
+        url: the page's URL for a local browser, once the service is listening.
+        calls: the server for calls from other nodes, on the gossip port.
     """
 
     stop_time_s = STOP_GRACE_S
@@ -90,7 +90,7 @@ class WebService(ListeningService):
         self._tokens = context.access.tokens
 
     def tokens_changed(self) -> None:
-        """Drop what clients got with tokens that are gone or have changed: answers, streams, and reads that wait."""
+        """Clear the response cache, and end the streams and long polls of tokens that were removed or changed."""
         before, self._tokens = self._tokens, self._access.tokens
         if before != self._tokens:
             self._site.response_cache.clear()
@@ -116,7 +116,7 @@ class WebService(ListeningService):
 def make_site(
     reactor: IReactorTime, context: Context, extensions: Sequence[Extension], connections_max: int = CONNECTIONS_MAX
 ) -> LimitedSite:
-    """Return the whole server except for its port.
+    """Build the server, without its port.
 
     A new route goes into routes/ or into a feature. It also needs an OpenAPI operation, a section in docs/http.md and,
     outside /v1, a rule in `security.need_of`. Tests report what is missing.
@@ -166,8 +166,8 @@ def make_site(
         for group in feature.routes(context, http):
             group.add_to(app)
         if feature.warnings is not None:
-            writes.judges.append(feature.warnings)
-    answer_errors(app, context.store, error_log)
+            writes.warning_checks.append(feature.warnings)
+    handle_errors(app, context.store, error_log)
 
     host_check = HostCheck([context.name, *context.host_names])
     guard = Guard(app.resource(), [host_check, context.access, refuse_cross_site], reactor, traffic)
@@ -189,12 +189,12 @@ def make_site(
 def make_call_site(
     reactor: IReactorTime, context: Context, extensions: Sequence[Extension], site: LimitedSite
 ) -> LimitedSite:
-    """Return the server for calls of other nodes at the port of gossip. It counts answers as `site` does."""
+    """Build the server for calls from other nodes on the gossip port. It shares the response counters of `site`."""
     traffic = Traffic(connections_max=callers_admitted(site.traffic.connections_max))
     app = Routes()
     features = FeatureCallRoutes(context.signer, context.clock, calls_of(extensions))
     CallRoutes(context.signer, context.replicator, context.clock, OriginalRoutes(context), features).add_to(app)
-    answer_errors(app, context.store, site.error_log)
+    handle_errors(app, context.store, site.error_log)
     return LimitedSite(
         Guard(app.resource(), [HostCheck([]), refuse_cross_site], reactor, traffic),
         reactor,
@@ -210,7 +210,7 @@ def make_call_site(
 
 
 class Routes(Klein):
-    """Klein, which refuses two handlers for one route, and notes on each request the route, for metrics."""
+    """A Klein app that rejects duplicate routes, and records each request's route for metrics."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -219,9 +219,9 @@ class Routes(Klein):
         self._handlers: dict[str, object] = {}
 
     def route(self, url: str, *args: Any, **kwargs: Any) -> Callable[[Any], Any]:
-        """Return what registers a handler at `url`. It raises ValueError if another handler has the route or the name.
+        """Return a decorator that registers a handler at `url`, or raises ValueError if the route or name is taken.
 
-        Klein stores a handler under its name, `endpoint` or else that of the function, and the last one would win.
+        Klein stores a handler under `endpoint`, or else the function's name, and would silently replace a duplicate.
         """
         register = super().route(url, *args, **kwargs)
 
@@ -248,14 +248,14 @@ class Routes(Klein):
 
 
 def _lengthen_queue(port: IListeningPort) -> None:
-    """Raise the bound of the accept queue, unless systemd opened the socket: then `backlog` is None."""
+    """Raise the listen backlog, unless systemd opened the socket, in which case `backlog` is None."""
     handle, length = getattr(port, "socket", None), getattr(port, "backlog", None)
     if isinstance(handle, socket.socket) and length is not None and length < ACCEPT_QUEUE_MAX:
-        handle.listen(ACCEPT_QUEUE_MAX)  # listen() on a socket that listens already only changes the bound
+        handle.listen(ACCEPT_QUEUE_MAX)  # on a listening socket, listen() only changes the backlog
 
 
 def _url(address: IAddress, *, encrypted: bool) -> str:
-    """Return the URL of a port for browsers on this host, or the path of a socket file."""
+    """Return a port's URL for a local browser, or the path of a Unix socket."""
     if isinstance(address, IPv4Address | IPv6Address):
         scheme = "https" if encrypted else "http"
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(address.host, address.host)  # noqa: S104  # nothing is bound
@@ -264,7 +264,7 @@ def _url(address: IAddress, *, encrypted: bool) -> str:
 
 
 def _readable(address: IAddress) -> str:
-    """Return the address of a port as people write it."""
+    """Format a port's address."""
     if isinstance(address, IPv4Address | IPv6Address):
         return host_port(address.host, address.port)
     return os.fsdecode(address.name) if isinstance(address, UNIXAddress) and address.name else str(address)

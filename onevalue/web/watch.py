@@ -1,7 +1,7 @@
-"""All who wait for news of this node: the streams /v1/watch and /v1/live, and reads that wait (`?wait=30`).
+"""Watchers: the streams /v1/watch and /v1/live, and long polls (`?wait=30`).
 
-News go to some of the watchers in each turn of the reactor. Each watcher gets what is current at that moment. So no
-watcher gets an older state after a newer one, and several quick changes may arrive as one.
+Notifications fan out over several turns of the reactor, and each watcher receives the state that is current when its
+turn comes. A watcher therefore never sees an older state after a newer one, and rapid changes may be coalesced.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,13 +25,13 @@ from onevalue.web.responses import ProblemError, state_text
 from onevalue.web.server.request import LimitedRequest
 
 WATCHERS_PERCENT_MAX = 80
-"""Percent of the connections that may watch or wait; more get 503. The rest stay free for other requests."""
+"""The share of connections that may be watchers; further ones get 503. The rest is reserved for other requests."""
 
 RETRY_AFTER_S = 5
-"""Seconds after which a refused client may try again (the header Retry-After)."""
+"""The Retry-After header for a rejected watcher."""
 
 HEARTBEAT_INTERVAL_S = 15.0
-"""Seconds between comments on each stream. Proxies close connections that are silent for long."""
+"""The interval between comments on each stream, because proxies close idle connections."""
 
 PREAMBLE = b": each event is the state of the value\n"
 
@@ -40,25 +40,25 @@ T = TypeVar("T")
 
 @dataclass(eq=False, slots=True)
 class Waiter:
-    """A read that waits until the current state is wanted, or time is up.
+    """A long poll: a read that waits for a matching state or a timeout.
 
     Attributes:
-        wanted: returns whether the client wants the current state.
-        ended: fires when the read goes on.
-        time_up: the delayed call that ends the wait.
+        wanted: returns whether the current state matches.
+        ended: fires when the wait is over.
+        time_up: the timeout.
     """
 
     wanted: Callable[[], bool]
     ended: Deferred[None] = field(default_factory=Deferred)
     time_up: IDelayedCall | None = None
 
-    def tell(self) -> None:
-        """End the wait if the client wants the current state."""
+    def notify(self) -> None:
+        """End the wait if the current state matches."""
         if not self.ended.called and self.wanted():
             self.end()
 
     def beat(self) -> None:
-        """Do nothing: the client expects one answer."""
+        """Do nothing: a long poll has no heartbeat."""
 
     def end(self) -> None:
         """End the wait."""
@@ -79,25 +79,23 @@ class NewestState:
 
     @property
     def event(self) -> bytes:
-        """The state and the name of this node as JSON, made once for all streams."""
+        """The state and this node's name as JSON, encoded once for all streams."""
         if self._made[0] != (version := self.version):
             self._made = version, event(version.decode(), state_text(self._store.current, {"node": self._store.host}))
         return self._made[1]
 
 
 class FileStream(EventStream):
-    """The stream of a program that reads the value file or the value folder: it hears of a state when they show it.
-
-    It is its own topic.
+    """A stream that announces a state only after the exported files contain it. It is its own topic.
 
     Args:
-        request: the request to answer.
-        store: the value.
-        written: see Context.
+        request: the request to respond to.
+        store: holds the current state.
+        written: returns a Deferred that fires when the files are up to date.
 
     Attributes:
-        version: the tag of the newest state that the program may hear of; at first the tag that it knows.
-        event: the event with that state.
+        version: the tag of the newest exported state; initially the tag that the client has.
+        event: the event for that state.
     """
 
     _log = Logger()
@@ -110,13 +108,13 @@ class FileStream(EventStream):
         self._waits = False
         super().__init__(request, PREAMBLE, [self], [self.version])
 
-    def tell(self) -> None:
-        """Tell of the newest state when the files show it."""
+    def notify(self) -> None:
+        """Send the newest state once the files contain it."""
         if not self._waits:
             self._waits = True
-            Deferred.fromCoroutine(self._tell_when_written()).addErrback(self._log_bug)
+            Deferred.fromCoroutine(self._notify_when_written()).addErrback(self._log_bug)
 
-    async def _tell_when_written(self) -> None:
+    async def _notify_when_written(self) -> None:
         state = None
         try:
             while state is not self._store.current and not self.ended.called:
@@ -124,22 +122,22 @@ class FileStream(EventStream):
                 await self._written()
                 self.version = state.tag.encode()
                 self.event = event(state.tag, state_text(state, {"node": self._store.host}))
-                super().tell()
+                super().notify()
         finally:
             self._waits = False
 
     def _log_bug(self, failure: Failure) -> None:
-        self._log.failure("A fault in the stream of a program that reads files", failure)
+        self._log.failure("unexpected error in a /v1/watch?files=true stream", failure)
 
 
 class Watchers:
-    """All streams and waiting reads, with one observer of the store. There are no timers while there are no watchers.
+    """All streams and long polls, behind one observer of the store. No timer runs while there are no watchers.
 
     Args:
         reactor: delayed calls.
-        store: the value.
-        traffic: counts the watchers, and bounds their number.
-        written: see Context.
+        store: holds the current state.
+        traffic: counts and limits the watchers.
+        written: returns a Deferred that fires when the exported files are up to date.
     """
 
     def __init__(
@@ -151,11 +149,15 @@ class Watchers:
         self._written = written
         self._topics = (NewestState(store),)
         self._watchers: dict[EventStream | Waiter, LimitedRequest] = {}
-        self._telling: FanOut[EventStream | Waiter] = FanOut(reactor, lambda: self._watchers, lambda each: each.tell())
-        self._beating: FanOut[EventStream | Waiter] = FanOut(reactor, lambda: self._watchers, lambda each: each.beat())
-        self._heart = LoopingCall(self._beating.news)
-        self._heart.clock = reactor
-        store.observe(lambda _: self.news())
+        self._notifications: FanOut[EventStream | Waiter] = FanOut(
+            reactor, lambda: self._watchers, lambda each: each.notify()
+        )
+        self._heartbeats: FanOut[EventStream | Waiter] = FanOut(
+            reactor, lambda: self._watchers, lambda each: each.beat()
+        )
+        self._heartbeat_loop = LoopingCall(self._heartbeats.notify)
+        self._heartbeat_loop.clock = reactor
+        store.observe(lambda _: self.notify())
 
     def add_to(self, app: Klein) -> None:
         """Register GET /v1/watch on `app`."""
@@ -170,10 +172,11 @@ class Watchers:
     def stream(
         self, request: LimitedRequest, preamble: bytes, topics: Sequence[Topic], known: Sequence[object]
     ) -> bytes | Deferred[bytes]:
-        """Answer with a stream (see `EventStream`), or with its head alone. The Deferred fires when the client is gone.
+        """Respond with an `EventStream`, or only its headers for HEAD. The Deferred fires when the stream ends.
 
         Raises:
-            ProblemError: 503 if there are too many watchers, or this node stops. An EventSource gets an empty stream.
+            ProblemError: 503 if there are too many watchers or the node is stopping. An EventSource gets an empty
+                stream instead.
         """
         return self._stream(request, lambda: EventStream(request, preamble, topics, known))
 
@@ -182,52 +185,52 @@ class Watchers:
             set_headers(request)
             return b""
         try:
-            self._demand_place(request)
+            self._require_capacity(request)
         except ProblemError as problem:
             if not _is_event_source(request):
                 raise
             set_headers(request)
             return b": %b\nretry: %d\n\n" % (problem.detail.encode(), 1000 * RETRY_AFTER_S)
         stream = begin()
-        if not self._heart.running:
-            self._heart.start(HEARTBEAT_INTERVAL_S, now=False)
+        if not self._heartbeat_loop.running:
+            self._heartbeat_loop.start(HEARTBEAT_INTERVAL_S, now=False)
         ended = self._add(request, stream, stream.ended)
-        stream.tell()
+        stream.notify()
         return ended
 
     def wait(self, request: LimitedRequest, wanted: Callable[[State], bool], wait_s: float) -> Deferred[None]:
-        """Return a Deferred that fires when the current state is wanted, when time is up, or when this node stops.
+        """Return a Deferred that fires when the current state matches, on timeout, or when the node stops.
 
         Args:
-            request: the read that waits.
-            wanted: returns whether the client wants a state; must not raise.
-            wait_s: the longest wait.
+            request: the long poll.
+            wanted: returns whether a state matches; must not raise.
+            wait_s: the timeout.
 
         Raises:
-            ProblemError: 503 if there are too many watchers, or this node stops.
+            ProblemError: 503 if there are too many watchers or the node is stopping.
         """
-        self._demand_place(request)
+        self._require_capacity(request)
         waiter = Waiter(lambda: wanted(self._store.current))
         waiter.time_up = self._reactor.callLater(wait_s, waiter.end)
         return self._add(request, waiter, waiter.ended)
 
-    def news(self) -> None:
-        """Tell all watchers what they lack."""
+    def notify(self) -> None:
+        """Notify all watchers of a change."""
         if self._watchers:
-            self._telling.news()
+            self._notifications.notify()
 
     def end_all(self, but: Callable[[LimitedRequest], bool] = lambda _: False) -> None:
-        """End all streams, and have all reads that wait answer now, except for requests that `but` returns True for."""
+        """End all streams and long polls, except those whose request satisfies `but`."""
         for watcher, request in list(self._watchers.items()):
             if not but(request):
                 watcher.end()
 
-    def _demand_place(self, request: LimitedRequest) -> None:
+    def _require_capacity(self, request: LimitedRequest) -> None:
         if request.channel.site.stopping:
-            raise ProblemError(503, "this node is stopping; ask another")
+            raise ProblemError(503, "this node is stopping; try another node")
         if self._traffic.watchers >= self._traffic.watchers_max:
             self._traffic.watchers_refused += 1
-            detail = f"{self._traffic.watchers_max} watch or wait here already; ask another node, or later"
+            detail = f"too many watchers (limit {self._traffic.watchers_max}); try another node, or retry later"
             raise ProblemError(503, detail, {"Retry-After": str(RETRY_AFTER_S)})
 
     def _add(self, request: LimitedRequest, watcher: EventStream | Waiter, ended: Deferred[T]) -> Deferred[T]:
@@ -241,19 +244,19 @@ class Watchers:
             if isinstance(watcher, Waiter):
                 cancel(watcher.time_up)
             if not self._watchers:
-                self._telling.stop()
-                self._beating.stop()
-                if self._heart.running:
-                    self._heart.stop()
+                self._notifications.stop()
+                self._heartbeats.stop()
+                if self._heartbeat_loop.running:
+                    self._heartbeat_loop.stop()
             return result
 
         return ended.addBoth(leave)
 
 
 def _is_event_source(request: LimitedRequest) -> bool:
-    """Return whether the client comes back only after status 200, as the EventSource of browsers does.
+    """Return whether the client reconnects only after status 200, as a browser's EventSource does.
 
-    The clients of this program send the same `Accept`, but read the reason in a 503.
+    OneValue's own clients send the same `Accept` header, but can read the reason in a 503.
     """
     accepts, agent = request.getHeader(b"Accept") or b"", request.getHeader(b"User-Agent")
     return b"text/event-stream" in accepts and agent != b"onevalue"

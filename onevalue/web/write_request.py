@@ -1,7 +1,6 @@
-"""What the client of a write asks for besides the value: conditions, `force`, `for`, `ack`, `timeout`, `author`...
+"""Parse the options of a write: conditions, `force`, `for`, `ack`, `timeout`, `author` and `message`.
 
-The functions raise ProblemError (400) if what they read is malformed. The routes call them in different order, and
-clients hear of the first fault.
+Each function raises ProblemError (400) for malformed input. The client sees the first error, in the route's order.
 """
 
 from collections.abc import Callable, Iterable
@@ -26,13 +25,13 @@ from onevalue.web.responses import ProblemError
 from onevalue.web.security import Access
 
 TAG_LENGTH_MAX = 64
-"""Characters of a tag in a condition. A state's tag has 36 at most."""
+"""The length to which a tag in a condition is truncated. A state's tag has at most 36 characters."""
 
 
 def condition_of(request: IRequest) -> Condition | None:
-    """Return what If-Match and If-None-Match demand of the state that a write replaces; None if nothing.
+    """Return the precondition in If-Match and If-None-Match, or None if there is none.
 
-    Of a longer tag than states have, the beginning is enough: it does not match either.
+    An overlong tag is truncated; it cannot match either way.
     """
     match, none_match = tags_of(request, "If-Match"), tags_of(request, "If-None-Match")
     if none_match == ["*"]:
@@ -45,45 +44,43 @@ def condition_of(request: IRequest) -> Condition | None:
 
 
 def forced(request: IRequest) -> bool:
-    """Return whether a write is to be made although schema or size limit refuse its value: `force=true`."""
+    """Return whether the write bypasses the schema and the size limit (`force=true`)."""
     return is_true(request.args, "force")
 
 
 def credit_of(request: IRequest, access: Access) -> tuple[str, str]:
-    """Return author and message of a write. The author is the comment of the token, if that has one."""
+    """Return a write's author and message. The token's comment, if it has one, overrides the author."""
     author = author_named(access.comment_on(request)) or note(request.args, "author", AUTHOR_SIZE_MAX)
     return author, note(request.args, "message", MESSAGE_SIZE_MAX)
 
 
 def lasting_s(request: IRequest, members: Callable[[], Iterable[Member]], *, strict: bool) -> float:
-    """Return after how many seconds a change is to go back by itself: `for`. 0.0 if it is to stay.
+    """Return the write's TTL (`for`), or 0.0 for a permanent write.
 
     Args:
         request: the write.
-        members: returns the members of the cluster. One of an older version would keep the change for ever.
-        strict: voters decide. Only they would know the deadline.
+        members: returns the cluster's members. A member running an older version would never expire the override.
+        strict: the cluster is in strict mode, where only the voters would know the deadline.
     """
     for_s = seconds(request.args, "for", FOR_MIN_S, FOR_MAX_S)
     if for_s is None:
         return 0.0
     if strict:
-        raise ProblemError(
-            409, "voters decide here, and no change goes back by itself: write without for=, and again later"
-        )
+        raise ProblemError(409, "a strict cluster does not support TTLs: write without for=, and revert it later")
     if old := older_members(members()):
-        why = f"{old[0]} runs an older version, which would not take the change back: upgrade it, or write without for="
+        why = f"{old[0]} runs an older version, which would not expire the override: upgrade it, or write without for="
         raise ProblemError(409, why)
     return for_s
 
 
 @dataclass(frozen=True, slots=True)
 class Quorum:
-    """The nodes that must hold a write before the client gets its answer.
+    """The nodes that must acknowledge a write before the client gets its response.
 
     Attributes:
-        nodes: how many, this node included.
-        by_all: all members that are alive must hold the write, whatever `nodes` says.
-        timeout_s: how long the client waits for them.
+        nodes: how many, including this node.
+        by_all: all alive members must acknowledge, regardless of `nodes`.
+        timeout_s: how long to wait for them.
     """
 
     nodes: int
@@ -92,13 +89,13 @@ class Quorum:
 
 
 def quorum_of(request: IRequest, cluster_size: int | None) -> Quorum | None:
-    """Return what the parameters `ack` and `timeout` ask for; None if this node is enough."""
+    """Return the quorum that `ack` and `timeout` request, or None if this node is enough."""
     timeout_s = seconds(request.args, "timeout", ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_MAX_S) or ACK_TIMEOUT_S
     ack = word_or_integer(request.args, "ack", ACK_WORDS, ACKS_MAX)
     if ack == "all":
         return Quorum(1, True, timeout_s)
     if ack == "majority":
         if cluster_size is None:
-            raise ProblemError(400, "ack=majority needs nodes that run with --cluster-size N; ack=all needs no option")
+            raise ProblemError(400, "ack=majority requires nodes started with --cluster-size N; ack=all does not")
         ack = cluster_size // 2 + 1
     return None if ack is None or ack == 1 else Quorum(int(ack), False, timeout_s)

@@ -113,7 +113,7 @@ async def test_tokens_are_read_again_at_sighup(house: House) -> None:
     await shown(node, "reloaded the tokens: 1 write and 0 read")
     assert await statuses() == [200, 200, 200, 200]
     [sentence] = (await node.call("GET", "/v1/status")).json()["exposure"]
-    assert "nodes push values to /notify without one" in sentence
+    assert "/strict/tasks are unauthenticated" in sentence
     assert "--key-file" in sentence
     assert sentence in node.output
     await node.stop()

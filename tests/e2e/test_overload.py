@@ -106,7 +106,7 @@ async def is_in_trouble_and_goes_on(node: Node, other: Node) -> Any:
     assert not journal["healthy"]
     assert "journal.sqlite" in journal["trouble"]
     ready = await node.call("GET", "/readyz")
-    assert (ready.status, "own writes are refused" in ready.text) == (200, True)
+    assert (ready.status, "writes are refused" in ready.text) == (200, True)
     return await node.value()
 
 

@@ -99,7 +99,7 @@ async def test_packets_and_streams_of_strangers_are_refused_and_counted(house: H
     await eventually(counted, 10, "all are counted by their kind")
     assert list(await node.members()) == ["n"]
     assert await node.get() == "7"
-    assert "was refused" in node.output
+    assert "rejected a packet" in node.output
     assert "Traceback" not in node.output
 
 

@@ -31,7 +31,7 @@ from onevalue.web.context import Context
 from onevalue.web.event_stream import event
 from onevalue.web.last_change import LastChange
 from onevalue.web.requests import client_has
-from onevalue.web.responses import ProblemError, answer_json_bytes
+from onevalue.web.responses import ProblemError, respond_json_bytes
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch import Watchers
 
@@ -93,7 +93,7 @@ class Ofrep:
         except OpenFeatureError as error:
             status, text = error_response(error, key)
         request.setResponseCode(status)
-        return answer_json_bytes(request, text)
+        return respond_json_bytes(request, text)
 
     def evaluate_all(self, request: LimitedRequest) -> bytes:
         """Evaluate all flags for the user in the body. Respond with 304 if the client has the result."""
@@ -103,12 +103,12 @@ class Ofrep:
         except OpenFeatureError as error:
             status, text = error_response(error)
             request.setResponseCode(status)
-            return answer_json_bytes(request, text)
+            return respond_json_bytes(request, text)
         text = b'{"flags": [%b], "eventStreams": %b}' % (found, json.dumps(self._streams()).encode())
         with suppress(ProblemError):  # the protocol's own example has an unquoted tag; treat it as a mismatch
             if client_has(request, hashlib.sha256(text).hexdigest()[:16]):
                 return b""
-        return answer_json_bytes(request, text)
+        return respond_json_bytes(request, text)
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Send an event for each change of the value, until the client disconnects."""

@@ -156,7 +156,7 @@ class LiveFeed:
     def _beat(self) -> None:
         """Show the pages that this node is alive, and what changes without a call of an observer."""
         self._life.renew(HEARTBEAT)
-        self._watchers.news()
+        self._watchers.notify()
         self._touch(self._hosts)
         if self._context.countdown.due:  # a peer's remainder or a jump of the wall clock may have moved a deadline
             self._touch(self._state)
@@ -179,7 +179,7 @@ class LiveFeed:
                 event = await Deferred.fromCoroutine(self._event_of(topic)).addErrback(self._not_told, topic)
                 if event not in (None, topic.event):
                     topic.renew(event)
-            self._watchers.news()
+            self._watchers.notify()
             await deferLater(self._context.clock, PAUSE_S, lambda: None)
 
     async def _event_of(self, topic: LiveTopic) -> bytes:

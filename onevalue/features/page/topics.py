@@ -196,7 +196,7 @@ class LiveTopics:
             **serialize_stage(state, whole=small),
             "lost": serialize_conflicts(state, as_texts=True),
             "temporary": serialize_overrides(state, self._context.countdown, as_texts=True),
-            "left_off": await self._left_off.told(),
+            "left_off": await self._left_off.serialize(),
         }
         return {**told, "text": state.without_stage.text.decode()} if small else told
 

@@ -78,7 +78,7 @@ class RedisService(ClientsService):
         self.incomplete_size = 0
         self._tokens = database.tokens()
         self._telling: FanOut[RedisSession] = FanOut(reactor, lambda: database.listeners, self._tell)
-        database.store.observe(lambda _: self._telling.news() if database.listeners else None)
+        database.store.observe(lambda _: self._telling.notify() if database.listeners else None)
 
     def tokens_changed(self) -> None:
         """Cut off the clients of whom the file of the tokens says something else than before."""

@@ -11,7 +11,7 @@ from onevalue.store.heartbeats import FORGOTTEN_AFTER_S, STATES, WatcherMonitor
 from onevalue.store.state import shortened
 from onevalue.web.context import Context
 from onevalue.web.requests import Body
-from onevalue.web.responses import ProblemError, answer_json
+from onevalue.web.responses import ProblemError, respond_json
 
 NAME_SIZE_MAX = 48
 """Watcher ids and program names are truncated to this many bytes."""
@@ -45,7 +45,7 @@ class Heartbeats:
         if (state := body.text("state")) not in STATES:
             raise ProblemError(400, f"state must be one of {', '.join(STATES)}")
         self._monitor.take(watcher_id, program, state)
-        return answer_json(request, {})
+        return respond_json(request, {})
 
     def problems(self) -> Iterator[Problem]:
         """Yield a problem for each stuck program."""

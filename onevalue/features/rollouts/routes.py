@@ -18,7 +18,7 @@ from onevalue.store.stage import Stage, UnfitRolloutError
 from onevalue.store.state import shortened
 from onevalue.web.context import Context
 from onevalue.web.requests import Body, text
-from onevalue.web.responses import ProblemError, answer_json
+from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.write_request import condition_of, forced
 from onevalue.web.writes import Write, Writes
 
@@ -51,7 +51,7 @@ class RolloutRoutes:
     async def begin_stage(self, request: IRequest) -> bytes:
         """Let programs on the hosts in `on` read `next`."""
         body, context = Body(request, ("on", "next", "id", "old")), self._context
-        if not body.texts("on") or not body.has("next"):
+        if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
         rollout_id = _valid_id(body.text("id")) if body.has("id") or body.has("old") else ""
         old: Value = body.optional("old", (dict,), None)
@@ -95,7 +95,7 @@ class RolloutRoutes:
             raise ProblemError(status, str(error), extras={"current": self._context.store.current}) from None
 
     def _hosts(self, body: Body) -> tuple[str, ...]:
-        hosts = tuple(dict.fromkeys(body.texts("on")))
+        hosts = tuple(dict.fromkeys(body.strings("on")))
         if not set(hosts).isdisjoint(self._context.health.voters):
             raise ProblemError(
                 409, "a stage cannot include voters: they get the change last, so that it can be rolled back"
@@ -135,7 +135,7 @@ class RolloutRoutes:
         # Outside the stage no program has read the new value. If kept, such a report would count in a later stage.
         if stage is None or tag != stage.next_tag or context.name in stage.on:
             context.applied.take(report)
-        return answer_json(request, report.to_json())
+        return respond_json(request, report.to_json())
 
 
 def _valid_id(rollout_id: str) -> str:

@@ -9,7 +9,7 @@ from onevalue.common.voters import TASK_KEEP_MAX_S
 from onevalue.features.tasks.register import DEEDS, NAME, RUN, STATUS_MAX, RefusedTaskError, Run, TaskRequest
 from onevalue.features.tasks.service import Tasks
 from onevalue.web.requests import Body
-from onevalue.web.responses import ProblemError, answer_json
+from onevalue.web.responses import ProblemError, respond_json
 
 ROUTE = "/v1/tasks"
 
@@ -33,7 +33,7 @@ class TaskRoutes:
         """Answer with the last run of each task, the latest first."""
         runs = await self.service.all()
         latest = sorted(runs.items(), key=lambda each: (-each[1].began, each[0]))
-        return answer_json(request, {"tasks": [_told(name, run) for name, run in latest]})
+        return respond_json(request, {"tasks": [_told(name, run) for name, run in latest]})
 
     async def ask_task(self, request: IRequest) -> bytes:
         """Begin a run, report on it, or look at one. Answer with the last run of the task."""
@@ -42,7 +42,7 @@ class TaskRoutes:
             run = await self.service.ask(asked)
         except RefusedTaskError as error:
             raise ProblemError(409, str(error)) from None
-        return answer_json(request, {"task": None if run is None else _told(asked.name, run)})
+        return respond_json(request, {"task": None if run is None else _told(asked.name, run)})
 
 
 def _request_in(body: Body) -> TaskRequest:

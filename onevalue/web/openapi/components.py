@@ -1,4 +1,4 @@
-"""Parameters and answers of the HTTP interface, for its description in `openapi`."""
+"""The reusable parameters and responses of the OpenAPI description."""
 
 from collections.abc import Mapping
 
@@ -22,7 +22,7 @@ CREDIT = ("author", "message")
 
 
 def _line(size_max: int) -> Part:
-    """Return the schema of a line of text. Its bound counts bytes of UTF-8, so not every text of this length passes."""
+    """Return the schema of a single-line string. The real limit counts UTF-8 bytes, so it is stricter than this."""
     return {**TEXT, "maxLength": size_max, "pattern": r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"}
 
 
@@ -36,23 +36,23 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "notifier": ("query", TEXT, "name of the sender, for the log"),
     NONCE_HEADER: ("header", TEXT, "required if the cluster has a key"),
     SIGNATURE_HEADER: ("header", TEXT, "required if the cluster has a key"),
-    "wait": ("query", number(0, limits.WAIT_MAX_S, "number"), "seconds to wait for a state that the client wants"),
-    "min_generation": ("query", GENERATION, "504 if the generation is still lower when time is up"),
+    "wait": ("query", number(0, limits.WAIT_MAX_S, "number"), "seconds to wait for a matching state"),
+    "min_generation": ("query", GENERATION, "504 if the generation is still lower after `wait`"),
     "consistent": ("query", words(["yes"]), "the state that was acknowledged last; only in a strict cluster"),
     "max_stale": (
         "query",
         number(0, limits.STALE_MAX_S, "number"),
-        "503 if this node has heard no other member for so many seconds",
+        "503 if this node has had no contact with another member for this many seconds",
     ),
-    "ack": ("query", _ACK, "number of nodes that must hold the write, this one included"),
-    "timeout": ("query", _ACK_TIMEOUT, "seconds to wait for those nodes; then 504, and the write stays"),
+    "ack": ("query", _ACK, "number of nodes that must acknowledge the write, including this one"),
+    "timeout": ("query", _ACK_TIMEOUT, "seconds to wait for those nodes; then 504, but the write is committed"),
     "within": (
         "query",
         number(0, SETTLE_TIME_MAX_S, "number", default=SETTLE_TIME_S),
-        "seconds to wait until all hosts have said that they have the value",
+        "seconds to wait for all hosts to report that they are in sync",
     ),
-    "author": ("query", _line(AUTHOR_SIZE_MAX), "who writes; the comment of the token counts instead, if it has one"),
-    "message": ("query", _line(MESSAGE_SIZE_MAX), "why"),
+    "author": ("query", _line(AUTHOR_SIZE_MAX), "the author; the token's comment, if any, overrides it"),
+    "message": ("query", _line(MESSAGE_SIZE_MAX), "the reason for the change"),
     "force": (
         "query",
         {**FLAG, "default": False},
@@ -61,44 +61,44 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "for": (
         "query",
         number(limits.FOR_MIN_S, limits.FOR_MAX_S, "number"),
-        "seconds after which the changed parts go back by themselves, unless somebody changes them before",
+        "TTL: seconds after which the changed keys revert, unless they are written again",
     ),
     "files": (
         "query",
         {**FLAG, "default": False},
-        "tell of a state when the value file and the value folder of the node show it",
+        "announce a state only once the node's value file and value directory contain it",
     ),
     "pointer": (
         "query",
         {**TEXT, "pattern": "^(/(~[01]|[^~])*)?$"},
-        "the part to read, as a JSON pointer (RFC 6901): /flags/checkout",
+        "the key to read, as a JSON pointer (RFC 6901): /flags/checkout",
     ),
-    "tag": ("query", TEXT, "the write to take back; default: the last one that changed the value"),
-    "limit": ("query", number(1, HISTORY_MAX_LIMIT, default=HISTORY_LIMIT_DEFAULT), "largest number of states"),
+    "tag": ("query", TEXT, "the write to undo; default: the last one that changed the value"),
+    "limit": ("query", number(1, HISTORY_MAX_LIMIT, default=HISTORY_LIMIT_DEFAULT), "maximum number of states"),
     "rtt_from": ("query", TEXT, "the member from which round trips are estimated; default: this node"),
     "If-Match": ("header", _CONDITION, "only if the current tag is one of these; * for any"),
     "If-None-Match": ("header", _CONDITION, "only if the current tag is none of these; * for any"),
     "Last-Event-ID": ("header", TEXT, "the tag of the state that the client has"),
 }
-"""Place, schema and description of each parameter."""
+"""The location, schema and description of each parameter."""
 
 REASONS = {
     400: "the request is malformed, or a number is out of range",
     401: "the token is missing or wrong",
-    403: "not allowed: a token that only reads, a page of another site, a missing signature, or another host",
-    404: "there is nothing of this name",
+    403: "forbidden: a read-only token, a cross-site request, a missing signature, or a non-local client",
+    404: "not found",
     408: "the request was not complete in time",
     409: "the state of the value or of a member does not allow this",
-    412: "a condition of the request does not hold",
+    412: "a precondition failed",
     413: "the value or the body is too long",
     414: "the request line is too long",
-    415: "the body is not JSON by its Content-Type",
+    415: "the Content-Type is not JSON",
     421: "the Host header does not name this host",
     422: "the schema of this node does not allow the value",
     431: "the headers are too long",
-    500: "an unexpected error of this node; see its log",
-    503: "this node cannot do this now; try again later, or another node",
-    504: "time is up; without `written` in the answer, a write may or may not have been made",
+    500: "internal error; see the node's log",
+    503: "unavailable; retry later, or try another node",
+    504: "timeout; unless the response has `written`, the outcome of a write is unknown",
 }
 """Description of each error status."""
 
@@ -127,5 +127,5 @@ def answer(text: str, schema: Part, media_type: str = "application/json") -> Par
 
 
 def text_answer(text: str, media_type: str = "text/plain") -> Part:
-    """Return a response that is no JSON."""
+    """Return a response that is not JSON."""
     return answer(text, TEXT, media_type)

@@ -1,8 +1,8 @@
-"""The description of the HTTP interface for programs (OpenAPI 3.1.0), and the route that serves it.
+"""The OpenAPI 3.1.0 description of the HTTP API, and the route that serves it.
 
-`_operations` describes the routes, in the order of docs/http.md, `openapi_parts` their parameters and errors, and
-`openapi_schemas` all JSON. Guests describe their own (`feature.Description`).
-tests/unit/web/test_openapi.py checks that the description fits the routes and their answers.
+`_operations` describes the routes in the order of docs/http.md, `components` their parameters and errors, and `schemas`
+all JSON. Features add their own (`Extension.description`). tests/unit/web/test_openapi.py checks the description
+against the routes and their responses.
 """
 
 import hashlib
@@ -29,14 +29,14 @@ from onevalue.web.openapi.schemas import (
     schemas,
 )
 from onevalue.web.requests import MERGE_PATCH, client_has
-from onevalue.web.responses import answer_json_bytes
+from onevalue.web.responses import respond_json_bytes
 from onevalue.web.security import Need, need_of
 
 ABOUT = """\
-One value, the same on every host of a fleet. Where there is GET there is HEAD; `/get`, `/set` and
-`/notify/{curVal}/{curGeneration}` take any method. Where the node has a token file, `Authorization: Bearer TOKEN` is
-needed; reading needs none as long as there is no token to read. Errors are problem documents under `/v1` (RFC 9457),
-elsewhere a line of text."""
+One JSON document, identical on every host of a fleet. Every GET route supports HEAD; `/get`, `/set` and
+`/notify/{curVal}/{curGeneration}` accept any method. A node with a token file requires `Authorization: Bearer TOKEN`,
+but allows anonymous reads unless the file has a read token. Errors are problem documents (RFC 9457) under `/v1`, and
+one line of text elsewhere."""
 
 
 class OpenApiRoutes:
@@ -52,29 +52,29 @@ class OpenApiRoutes:
         app.route("/v1/openapi.json", methods=["GET"])(self.describe)
 
     def describe(self, request: IRequest) -> bytes:
-        """Answer with the description, or 304 if the client has it."""
+        """Respond with the description, or 304 if the client has it."""
         body, tag = self._description
-        return b"" if client_has(request, tag) else answer_json_bytes(request, body)
+        return b"" if client_has(request, tag) else respond_json_bytes(request, body)
 
     @cached_property
     def _description(self) -> tuple[bytes, str]:
-        """The body and its tag, made for the first client that asks."""
-        guests = [extension.description() for extension in self._extensions]
-        body = json.dumps(document(self._version, self._value_size_max, guests)).encode()
+        """The body and its ETag, built on first use."""
+        features = [extension.description() for extension in self._extensions]
+        body = json.dumps(document(self._version, self._value_size_max, features)).encode()
         return body, hashlib.sha256(body).hexdigest()[:16]
 
 
-def document(version: str, value_size_max: int, guests: Sequence[Description]) -> Part:
-    """Return the whole description, for a node of this version that takes values up to this size."""
+def document(version: str, value_size_max: int, features: Sequence[Description]) -> Part:
+    """Return the whole description for a node with this version and size limit."""
     paths: dict[str, Part] = {}
-    for method, path, described in [*_operations(), *(each for guest in guests for each in guest.operations)]:
+    for method, path, described in [*_operations(), *(each for feature in features for each in feature.operations)]:
         paths.setdefault(path, {})[method] = described
     return {
         "openapi": "3.1.0",
         "info": {"title": "OneValue", "version": version, "description": ABOUT, "license": {"name": "MIT"}},
         "paths": paths,
         "components": {
-            "schemas": schemas(value_size_max, guests),
+            "schemas": schemas(value_size_max, features),
             "responses": errors(),
             "headers": {"ETag": {"required": True, "schema": {"type": "string", "pattern": '^"[^"]+"$'}}},
             "securitySchemes": {"bearer": {"type": "http", "scheme": "bearer"}},
@@ -94,17 +94,17 @@ def operation(
     body: str | None = None,
     others: Mapping[int, Part] | None = None,
 ) -> Operation:
-    """Return an operation. What follows from method, path and parameters is added.
+    """Return an operation, adding the responses that its method, path and parameters imply.
 
     Args:
         route: method and path, such as "GET /get".
         name: the operationId.
         summary: what the operation does, in one line.
-        done: the response of status 200.
-        failures: statuses of errors that not all such operations have.
-        parameters: names of parameters beside those in the path. With If-None-Match, answers have an ETag.
-        body: name of the schema of the JSON that the client sends.
-        others: responses that are not the usual ones of their status.
+        done: the response for status 200.
+        failures: the error statuses specific to this operation.
+        parameters: the names of non-path parameters. With If-None-Match, responses have an ETag.
+        body: the name of the request body's schema.
+        others: responses that replace the default for their status.
     """
     method, path = route.split()
     reads, under_v1 = method == "GET", path.startswith("/v1/")
@@ -135,13 +135,13 @@ def _operations() -> list[Operation]:
         answer(why, ref("KeysProblem"), "application/problem+json")
         for why in ("a member refused, or has failed and would miss the change", "some members did not reply in time")
     )
-    keys, keys_failed = answer("what the members said", ref("KeysResult")), {409: refused, 504: late}
+    keys, keys_failed = answer("the members' replies", ref("KeysResult")), {409: refused, 504: late}
     return [
-        operation("GET /get", "getValue", "The value, as JSON text", text_answer("the value")),
+        operation("GET /get", "getValue", "Read the value as JSON", text_answer("the value")),
         operation(
             "GET /set/{newVal}",
             "setValue",
-            "Write an integer; the answer repeats it once it is on disk",
+            "Write an integer; the response echoes it once it is on disk",
             text_answer("the value that was written"),
             (403, 404, 409, 413, 422, 503, 504),
             parameters=CREDIT,
@@ -160,13 +160,13 @@ def _operations() -> list[Operation]:
             "Exchange states with another node",
             answer("the state of this node", ref("StatementAnswer")),
             parameters=("notifier", NONCE_HEADER, SIGNATURE_HEADER),
-            body="SyncMessage",
+            body="Statement",
         ),
         operation(
             "POST /strict",
             "decide",
-            "Decide writes of a strict cluster with another node",
-            answer("what this node says", OBJECT),
+            "Run a consensus step of a strict cluster with another node",
+            answer("this node's vote", OBJECT),
             (404, 503),
             parameters=(NONCE_HEADER, SIGNATURE_HEADER),
             body="StrictCall",
@@ -182,7 +182,7 @@ def _operations() -> list[Operation]:
         operation(
             "PUT /v1/value",
             "writeValue",
-            "Write the value; the answer comes once it is on disk here, and on as many nodes as `ack` says",
+            "Write the value; responds once it is on disk on this node, or on as many as `ack` requires",
             answer("the state that was written", ref("WrittenState")),
             (409, 412, 422, 503, 504),
             parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
@@ -191,7 +191,7 @@ def _operations() -> list[Operation]:
         operation(
             "PATCH /v1/value",
             "patchValue",
-            "Change some members of the value by a JSON Merge Patch (RFC 7396); null removes a member",
+            "Change keys with a JSON Merge Patch (RFC 7396); null removes a key",
             answer("the state that was written", ref("WrittenState")),
             (409, 412, 422, 503, 504),
             parameters=("If-Match", "If-None-Match", "ack", "timeout", "force", "for", *CREDIT),
@@ -200,7 +200,7 @@ def _operations() -> list[Operation]:
         operation(
             "GET /v1/value.json",
             "readBareValue",
-            "Read the value alone, or a part. The ETag depends only on that, not on the state's generation",
+            "Read the bare value, or one key. The ETag depends only on the content, not on the generation",
             answer("the value", ref("Value")),
             (404,),
             parameters=("pointer", "If-Match", "If-None-Match"),
@@ -262,8 +262,8 @@ def _operations() -> list[Operation]:
         operation(
             "GET /v1/fleet",
             "tellFleet",
-            "Ask all hosts what they hold, and tell how the fleet is",
-            answer("the hosts, those in trouble first", ref("Fleet")),
+            "Poll all hosts, and report the fleet's health",
+            answer("the hosts, unhealthy ones first", ref("Fleet")),
             parameters=("within",),
         ),
         operation(
@@ -275,7 +275,7 @@ def _operations() -> list[Operation]:
         operation(
             "POST /v1/query",
             "query",
-            "Send a query to the members; the answer comes when all have replied, or time is up",
+            "Send a query to the members; responds when all have replied, or on timeout",
             answer("the replies", ref("QueryResult")),
             (503,),
             body="Query",
@@ -306,7 +306,7 @@ def _operations() -> list[Operation]:
         operation(
             "POST /v1/keys/{action}",
             "changeKeys",
-            "Have all members install, use or remove a key; only for clients on this host",
+            "Install, use or remove a key on all members; only for clients on this host",
             keys,
             (404, 503),
             body="Key",
@@ -320,12 +320,12 @@ def _operations() -> list[Operation]:
             answer("OpenAPI 3.1", record({"openapi": {"const": "3.1.0"}})),
             parameters=("If-None-Match",),
         ),
-        operation("GET /healthz", "checkHealth", "Check that the process answers", text_answer("ok")),
+        operation("GET /healthz", "checkHealth", "Check that the process is alive", text_answer("ok")),
         operation(
             "GET /readyz",
             "checkReadiness",
-            "Check that this node is ready; the answer names trouble with its disk",
+            "Check that this node is ready; the response mentions disk problems",
             text_answer("ready"),
-            others={503: text_answer("learning, or stopping")},
+            others={503: text_answer("catching up, or stopping")},
         ),
     ]

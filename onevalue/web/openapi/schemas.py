@@ -1,4 +1,4 @@
-"""The schemas of all JSON in requests and answers, for the OpenAPI description (JSON Schema, draft 2020-12)."""
+"""The JSON Schemas (draft 2020-12) of all requests and responses, for the OpenAPI description."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -41,7 +41,7 @@ def number(low: float, high: float | None = None, kind: str = "integer", **more:
 
 
 def words(found: Iterable[str]) -> Part:
-    """Return an enumeration of texts."""
+    """Return a string enumeration."""
     return {"type": "string", "enum": list(found)}
 
 
@@ -51,7 +51,7 @@ def listed(items: Part, **more: object) -> Part:
 
 
 def mapped(values: Part, **more: object) -> Part:
-    """Return an object that may have any names."""
+    """Return an object with arbitrary keys."""
     return {"type": "object", "additionalProperties": values, **more}
 
 
@@ -90,32 +90,32 @@ BASE64: Part = {
 KEY: Part = {**BASE64, "pattern": "^([A-Za-z0-9+/]{22}==|[A-Za-z0-9+/]{32}|[A-Za-z0-9+/]{43}=)$"}  # 16, 24, 32 bytes
 HEALTH: Part = record(
     {
-        "level": {**words(("good", "wait", "bad")), "description": "wait: something may pass in a moment"},
+        "level": {**words(("good", "wait", "bad")), "description": "wait: the problems may be transient"},
         "troubles": listed(
             record(
                 {
                     "text": TEXT,
-                    "mend": {**TEXT, "description": "what to do; empty if the text says it, or if it passes by itself"},
-                    "here": {**FLAG, "description": "it concerns the host of this node"},
-                    "waits": {**FLAG, "description": "it may pass in a moment"},
+                    "mend": {**TEXT, "description": "what to do; empty if `text` says so, or if no action is needed"},
+                    "here": {**FLAG, "description": "it concerns this node's host"},
+                    "waits": {**FLAG, "description": "it may be transient"},
                 }
             ),
             description="the worst first",
         ),
     },
-    description="whether all is well",
+    description="overall health",
 )
 
 
-def schemas(value_size_max: int, guests: Sequence[Description]) -> Part:
+def schemas(value_size_max: int, features: Sequence[Description]) -> Part:
     """Return all schemas by name; `value_size_max` is the bound of this node."""
-    status = {name: schema for guest in guests for name, schema in guest.status.items()}
+    status = {name: schema for feature in features for name, schema in feature.status.items()}
     found = {**_value(value_size_max), **_errors(), **_cluster(status), **_bodies(), **_between_nodes(), **_fleet()}
-    return found | {name: schema for guest in guests for name, schema in guest.schemas.items()}
+    return found | {name: schema for feature in features for name, schema in feature.schemas.items()}
 
 
 def naming() -> Part:
-    """Return the properties of a state besides its value."""
+    """Return a state's metadata properties."""
     return {
         "generation": GENERATION,
         "origin": {**TEXT, "maxLength": ORIGIN_LENGTH_MAX, "description": "the node where it was written"},
@@ -124,20 +124,20 @@ def naming() -> Part:
 
 
 def credit() -> Part:
-    """Return the properties that a state has if they are known."""
+    """Return a state's optional author and message."""
     return {
         "author": {**TEXT, "maxLength": AUTHOR_SIZE_MAX, "description": "who wrote it"},
-        "message": {**TEXT, "maxLength": MESSAGE_SIZE_MAX, "description": "why"},
+        "message": {**TEXT, "maxLength": MESSAGE_SIZE_MAX, "description": "the reason for the change"},
     }
 
 
 def _change() -> Part:
-    """Return the properties that say who has changed a part."""
+    """Return the properties that say who changed a key."""
     return {
         "author": {**TEXT, "description": "empty if unknown"},
         "origin": {**TEXT, "description": "the node where it was written"},
         "time": {"type": "number", "description": "when, seconds since 1970"},
-        "generation": {**COUNT, "description": "of the state that the write made"},
+        "generation": {**COUNT, "description": "of the state that the write produced"},
     }
 
 
@@ -147,19 +147,19 @@ def _conflicts() -> Part:
 
 
 def lost(value: Part) -> Part:
-    """Return the schema of the changes that were lost."""
+    """Return the schema of the conflict list."""
     return listed(
         record(
             {
-                "path": {**TEXT, "description": "the part, such as .flags.checkout"},
-                "names": listed(TEXT, description="the same as a list"),
-                "removed": {**FLAG, "description": "the change had removed the part"},
+                "path": {**TEXT, "description": "the key, such as .flags.checkout"},
+                "names": listed(TEXT, description="the path as a list"),
+                "removed": {**FLAG, "description": "the change was a deletion"},
                 **_change(),
-                "by": record(_change(), description="who made what stands now"),
+                "by": record(_change(), description="the write that won"),
             },
             {
                 "value": {**value, "description": "the lost value; missing if it was removed, or is long"},
-                "stands": {**value, "description": "what stands now; missing if the part is gone"},
+                "stands": {**value, "description": "the current value; missing if the key does not exist"},
                 "for_s": {**SECONDS, "description": "the TTL that the change had"},
                 "restore": listed(
                     record({"names": listed(TEXT)}, {"value": {**value, "description": "missing: remove the key"}}),
@@ -167,40 +167,40 @@ def lost(value: Part) -> Part:
                 ),
             },
         ),
-        description="changes that were lost, as somebody else changed the same part at the same time",
+        description="conflicts: changes that a concurrent write to the same key overwrote",
     )
 
 
 def temporary(value: Part) -> Part:
-    """Return the schema of the parts that go back by themselves."""
+    """Return the schema of the pending overrides."""
     return listed(
         record(
             {
-                "path": {**TEXT, "description": "the part, such as .debug"},
-                "names": listed(TEXT, description="the same as a list"),
+                "path": {**TEXT, "description": "the key, such as .debug"},
+                "names": listed(TEXT, description="the path as a list"),
                 "until": {"type": "number", "description": "the deadline, in seconds since 1970 on this host's clock"},
-                "for_s": {**SECONDS, "description": "from the change until then"},
-                "author": {**TEXT, "description": "who has changed it; empty if unknown"},
-                "origin": {**TEXT, "description": "the node that took the change"},
+                "for_s": {**SECONDS, "description": "the TTL"},
+                "author": {**TEXT, "description": "who set it; empty if unknown"},
+                "origin": {**TEXT, "description": "the node that accepted the write"},
             },
-            {"back": {**value, "description": "to what it goes back; missing if it goes away"}},
+            {"back": {**value, "description": "the value after expiry; missing if the key will be removed"}},
         ),
-        description="parts that go back by themselves, the next one first",
+        description="pending overrides, the next to expire first",
     )
 
 
 def left_off() -> Part:
-    """Return the schema of the switches that were left off."""
+    """Return the schema of the stale switches."""
     return listed(
         record(
             {
-                "path": {**TEXT, "description": "the part, such as .checkout"},
-                "names": listed(TEXT, description="the same as a list"),
+                "path": {**TEXT, "description": "the key, such as .checkout"},
+                "names": listed(TEXT, description="the path as a list"),
                 **_change(),
                 "message": {**TEXT, "description": "why it was turned off; empty if the author did not say"},
             }
         ),
-        description="parts that went from true to false 3 to 30 days ago, the newest change first",
+        description="keys that went from true to false 3 to 30 days ago, the newest change first",
     )
 
 
@@ -214,15 +214,13 @@ def _value(value_size_max: int) -> Part:
         "BareState": record(state, credit()),
         "State": record({**state, "tag": ref("Tag")}, credit()),
         "Tag": {**TAG, "description": "the generation of a state and a hash of its value; also the ETag"},
-        "NodeState": both(ref("State"), {"node": {**TEXT, "description": "name of the node that answers"}}),
+        "NodeState": both(ref("State"), {"node": {**TEXT, "description": "name of the responding node"}}),
         "HeldState": both(ref("NodeState"), {"last_contact_s": ref("LastContact")}),
         "LastContact": {
             **SECONDS_OR_NULL,
-            "description": "seconds since this node heard any other member; null if it never did",
+            "description": "seconds since the last contact with another member; null if there was none",
         },
-        "Acks": record(
-            {"needed": number(1), "held": COUNT}, description="number of nodes that must hold the write, and that do"
-        ),
+        "Acks": record({"needed": number(1), "held": COUNT}, description="acknowledgements required, and received"),
         "WrittenState": both(
             ref("HeldState"),
             {},
@@ -230,14 +228,14 @@ def _value(value_size_max: int) -> Part:
                 "acks": ref("Acks"),
                 "superseded_by": ref("State"),
                 "timers": ref("TimerChanges"),
-                "warnings": listed(TEXT, description="what keeps programs from using the value"),
+                "warnings": listed(TEXT, description="problems that clients would have with the value"),
             },
         ),
         "Undo": record(
             {
                 "current": ref("State"),
-                "undoes": {"$ref": "#/components/schemas/State", "description": "the write that is taken back"},
-                "before": {"$ref": "#/components/schemas/State", "description": "what stood before that write"},
+                "undoes": {"$ref": "#/components/schemas/State", "description": "the write to undo"},
+                "before": {"$ref": "#/components/schemas/State", "description": "the state before that write"},
                 "value": {"$ref": "#/components/schemas/Value", "description": "what to write now"},
             },
             {"timers": ref("TimerChanges")},
@@ -246,7 +244,7 @@ def _value(value_size_max: int) -> Part:
             record(
                 {
                     "path": {**TEXT, "description": "the key, such as .debug"},
-                    "names": listed(TEXT, description="the same as a list"),
+                    "names": listed(TEXT, description="the path as a list"),
                     "change": words(("started", "extended", "shortened", "made_permanent", "ended")),
                 },
                 {"until": {**SECONDS, "description": "the new deadline, in seconds since 1970"}, "for_s": SECONDS},
@@ -263,14 +261,14 @@ def _value(value_size_max: int) -> Part:
                         {
                             "changes": listed(
                                 record({"path": TEXT, **_change()}),
-                                description="who has changed what, if that was not the write of this state",
+                                description="who changed each key, if not this state's own write",
                             )
                         },
                     )
                 ),
                 "history_max": number(0, description="number of states that the node keeps"),
             },
-            {"truncated": {"const": True, "description": "older states did not fit the answer"}},
+            {"truncated": {"const": True, "description": "older states did not fit the response"}},
         ),
     }
 
@@ -285,9 +283,12 @@ def _errors() -> Part:
         },
         {
             "error_id": {**TEXT, "description": "with 500: the id of the error in the log"},
-            "excerpt": {**TEXT, "description": "of a body that is no JSON: the line, and a mark under the mistake"},
+            "excerpt": {**TEXT, "description": "for invalid JSON: the line, with a caret under the error"},
             **dict.fromkeys(("current", "written", "winner"), ref("State")),
-            "parts": {**OBJECT, "description": "with /v1/undo: the parts that nobody else has changed, as they were"},
+            "parts": {
+                **OBJECT,
+                "description": "with /v1/undo: the previous values of the keys that no later write changed",
+            },
             "candidates": listed(ref("State"), description="with /v1/undo: values that can be written again"),
             "acks": ref("Acks"),
             "last_contact_s": ref("LastContact"),
@@ -302,7 +303,7 @@ def _keys() -> Part:
         "nodes": number(0, description="members that were alive at the start"),
         "answers": COUNT,
         "errors": number(0, description="members that refused"),
-        "messages": mapped(TEXT, description="what members said, by name"),
+        "messages": mapped(TEXT, description="the members' messages, by name"),
         "keys": mapped(
             COUNT, description="number of members that have each key, by fingerprint; only when keys are listed"
         ),
@@ -310,7 +311,7 @@ def _keys() -> Part:
     }
 
 
-def _cluster(of_guests: Part) -> Part:
+def _cluster(feature_fields: Part) -> Part:
     member: Part = {
         **dict.fromkeys(("name", "address"), TEXT),
         "port": number(0, 65535),
@@ -324,7 +325,7 @@ def _cluster(of_guests: Part) -> Part:
         **dict.fromkeys(("name", "version"), TEXT),
         "uptime_s": SECONDS,
         **dict.fromkeys(("ready", "learning"), FLAG),
-        "not_ready": {"type": ["string", "null"], "description": "why this node takes no writes, its disk apart"},
+        "not_ready": {"type": ["string", "null"], "description": "why this node refuses writes, disk problems aside"},
         "members": mapped(COUNT),
         "state": record(
             {**naming(), "tag": ref("Tag"), "value_size": COUNT},
@@ -343,12 +344,12 @@ def _cluster(of_guests: Part) -> Part:
         "cluster_size": {"type": ["integer", "null"]},
         "strict": {
             "type": ["object", "null"],
-            "description": "the voters of a strict cluster, and whether they answer",
+            "description": "the voters of a strict cluster, and whether they are reachable",
         },
         "last_contact_s": ref("LastContact"),
         "reactor": record(
             {"lag_s": SECONDS, "lag_max_s": SECONDS, "stalls": COUNT},
-            description="how late the reactor is: now, at most in the last minute, and how often by 0.25 s or more",
+            description="reactor lag: current, the maximum of the last minute, and stalls of 0.25 s or more",
         ),
         **dict.fromkeys(("journal", "engine", "spread", "http"), OBJECT),
         "exposure": listed(TEXT),
@@ -361,8 +362,8 @@ def _cluster(of_guests: Part) -> Part:
         "Targets": listed(record({"targets": listed(TEXT), "labels": mapped(TEXT)})),
         "Status": record(
             status,
-            of_guests,
-            description="for people; later versions may add members",
+            feature_fields,
+            description="for people; later versions may add fields",
         ),
         "QueryResult": record({"acks": listed(TEXT), "answers": listed(reply)}),
         "KeysResult": record(_keys()),
@@ -375,18 +376,18 @@ def _bodies() -> Part:
     relays: Part = {"relay_factor": number(0, RELAY_FACTOR_MAX)}
     question: Part = {
         **payload,
-        "nodes": listed(TEXT, description="ask only the members with these names"),
+        "nodes": listed(TEXT, description="query only the members with these names"),
         "tags": mapped(
-            TEXT, maxProperties=FILTERS_MAX, description="ask only members whose tags match these RE2 expressions"
+            TEXT, maxProperties=FILTERS_MAX, description="query only members whose tags match these RE2 expressions"
         ),
         "ack": FLAG,
         **relays,
         "timeout_s": {"type": "number", "exclusiveMinimum": 0, "maximum": QUERY_TIME_MAX_S},
     }
-    event_name: Part = {**NAME, "not": {"const": EVENT_NAME}, "description": f"not {EVENT_NAME}, which is the value's"}
+    event_name: Part = {**NAME, "not": {"const": EVENT_NAME}, "description": f"{EVENT_NAME} is reserved"}
     return {
         "Query": {**fields({"name": NAME}, question), "not": both_payloads},
-        "Patch": {**OBJECT, "description": "as RFC 7396: members to change; null removes one"},
+        "Patch": {**OBJECT, "description": "RFC 7396: the keys to change; null removes one"},
         "Event": {**fields({"name": event_name}, {**payload, "coalesce": FLAG}), "not": both_payloads},
         "Dismissal": fields({}, {"names": listed(TEXT, description="the path of a key; all keys if empty")}),
         "UndoRequest": fields({}, {"tag": {**TEXT, "description": "the write to undo; the last change by default"}}),
@@ -400,7 +401,7 @@ def _between_nodes() -> Part:
     held: Part = {
         "anyOf": [
             record({"state": both(ref("BareState"), {}, {"past": OBJECT})}),
-            record({"tag": TAG}, {"digest": {**TEXT, "description": "tells states of one tag with other pasts apart"}}),
+            record({"tag": TAG}, {"digest": {**TEXT, "description": "a hash of the causal context"}}),
         ],
         "description": f"the tag alone if the value has more than {STATE_SENT_SIZE_MAX} bytes",
     }
@@ -412,12 +413,12 @@ def _between_nodes() -> Part:
         "clock": {**SECONDS, "description": "the sender's wall clock, in seconds since 1970"},
         "remainders": {"type": "object", "additionalProperties": SECONDS, "description": "of pending TTLs, by id"},
     }
-    speaker: Part = {"name": {**NAME, "maxLength": ORIGIN_LENGTH_MAX}, "learning": FLAG}
+    sender: Part = {"name": {**NAME, "maxLength": ORIGIN_LENGTH_MAX}, "learning": FLAG}
     return {
         "StrictCall": record({"name": NAME, "do": words(("look", "prepare", "accept", "enter", "hand"))}),
-        "SyncMessage": record(speaker, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
+        "Statement": record(sender, {"confirm": FLAG, "durable": FLAG, "before": TAG, **timing}, **held),
         "StatementAnswer": record(
-            {**speaker, **outcome},
+            {**sender, **outcome},
             {"durable": FLAG, "before": {**OBJECT, **both(ref("BareState"), {}, {"context": OBJECT})}, **timing},
             **held,
         ),
@@ -435,7 +436,7 @@ def shown() -> Part:
 
 
 def hosts() -> Part:
-    """Return the properties that say how the hosts are."""
+    """Return the properties that describe fleet health."""
     member: Part = {
         **dict.fromkeys(("name", "address"), TEXT),
         "http": {"type": ["string", "null"], "description": "URL of its page; null if the member announces none"},
@@ -451,10 +452,10 @@ def hosts() -> Part:
         "rtt_s": {**SECONDS_OR_NULL, "description": "estimated round trip from this node"},
     }
     few: Part = {
-        "failed": {**TEXT, "description": "why a program there has failed with the present value; missing if none has"},
-        "trouble": {**TEXT, "description": "what is wrong there, such as a full disk; missing if nothing is"},
-        "version": {**TEXT, "description": "version of OneValue there; missing if it is that of this node"},
-        "in_stage": {**FLAG, "description": "it has a new value before all others; missing while no host has"},
+        "failed": {**TEXT, "description": "why a program on it could not apply the current value, if any"},
+        "trouble": {**TEXT, "description": "its problem, such as a full disk, if any"},
+        "version": {**TEXT, "description": "its OneValue version, if different from this node's"},
+        "in_stage": {**FLAG, "description": "it is a canary of the rollout; missing without a rollout"},
     }
     headline = record(
         {
@@ -462,17 +463,17 @@ def hosts() -> Part:
             "text": {**TEXT, "description": "a sentence"},
             "more": {**TEXT, "description": "further sentences"},
         },
-        description="how the cluster is, for people",
+        description="a human-readable summary",
     )
     return {
         **dict.fromkeys(("name", "cluster", "version"), TEXT),
         "headline": headline,
         "health": HEALTH,
-        "not_ready": {"type": ["string", "null"], "description": "why this node takes no writes"},
-        "exposure": listed(TEXT, description="what is open to others"),
-        "expected": {**COUNT, "description": "hosts that should be there"},
+        "not_ready": {"type": ["string", "null"], "description": "why this node refuses writes"},
+        "exposure": listed(TEXT, description="warnings about unprotected interfaces"),
+        "expected": {**COUNT, "description": "the expected number of hosts"},
         "asked": {**COUNT, "description": "hosts that are up; in a fleet of more than 100 only some of them"},
-        "have": {**COUNT, "description": "those of them that have the value of this node, or a newer one"},
-        "count": {**COUNT, "description": "members, of which the list may leave out some"},
-        "members": listed(record(member, few), description="those in trouble first, then this node"),
+        "have": {**COUNT, "description": "those of them that are in sync with this node, or ahead of it"},
+        "count": {**COUNT, "description": "the number of members; the list may be shorter"},
+        "members": listed(record(member, few), description="unhealthy members first, then this node"),
     }

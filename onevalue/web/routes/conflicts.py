@@ -9,7 +9,7 @@ from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 from onevalue.web.requests import Body
-from onevalue.web.responses import ProblemError, answer_json
+from onevalue.web.responses import ProblemError, respond_json
 from onevalue.web.security import Access
 from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.write_request import credit_of
@@ -29,7 +29,7 @@ class ConflictRoutes:
 
     async def dismiss(self, request: IRequest) -> bytes:
         """Dismiss the conflicts at or below a path, and respond with them. If there are none, write nothing."""
-        path = Body(request, ("names",)).texts("names")
+        path = Body(request, ("names",)).strings("names")
         author, reason = credit_of(request, self._access)
         before = self._store.current
         if any(_affected(before, path).values()):
@@ -39,7 +39,7 @@ class ConflictRoutes:
                 before = await self._writer.dismiss(path, author=author, message=message)
             except ConflictError as error:
                 raise ProblemError(409, str(error)) from None
-        return answer_json(request, _affected(before, path))
+        return respond_json(request, _affected(before, path))
 
 
 def _affected(state: State, path: Path) -> dict[str, object]:

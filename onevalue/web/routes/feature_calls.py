@@ -1,4 +1,4 @@
-"""The routes through which guests call their kind on other nodes. Nodes sign these calls, as those to /notify."""
+"""The routes through which a feature calls its counterpart on other nodes. Calls are signed like those to /notify."""
 
 from collections.abc import Mapping
 
@@ -10,23 +10,23 @@ from onevalue.common.errors import JournalError, UndecipherableError
 from onevalue.common.logs import LimitedLog
 from onevalue.common.voters import NO_CALLS
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.web.extension import AnswerCall
+from onevalue.web.extension import CallHandler
 from onevalue.web.requests import header
-from onevalue.web.responses import ProblemError, answer_json_bytes
+from onevalue.web.responses import ProblemError, respond_json_bytes
 from onevalue.web.security import log_refusal
 from onevalue.web.server.request import LimitedRequest
 
 
 class FeatureCallRoutes:
-    """POST /strict, where voters decide, and the other paths of `Feature.calls`.
+    """POST /strict, for consensus, and the other paths of `Extension.calls`.
 
     Attributes:
-        paths: all of them.
+        paths: all of these paths.
     """
 
     _log = Logger(namespace="onevalue.web")
 
-    def __init__(self, signer: Signer, clock: IReactorTime, calls: Mapping[str, AnswerCall]) -> None:
+    def __init__(self, signer: Signer, clock: IReactorTime, calls: Mapping[str, CallHandler]) -> None:
         self._signer = signer
         self._calls = calls
         self.paths = tuple({"/strict": None, **self._calls})
@@ -38,14 +38,14 @@ class FeatureCallRoutes:
             app.route(path, methods=["POST"], endpoint=path)(self.receive)
 
     async def receive(self, request: LimitedRequest) -> bytes:
-        """Answer a call of another node, when what this node says is on its disk."""
+        """Handle a call from another node. The handler responds only once its decision is on disk."""
         nonce, body = header(request, NONCE_HEADER), request.content.read()
-        answering = self._calls.get(request.route)
-        if answering is None:
+        handler = self._calls.get(request.route)
+        if handler is None:
             raise ProblemError(404, NO_CALLS)
         try:
             self._signer.check_request(nonce, header(request, SIGNATURE_HEADER), body)
-            answer = await answering(body)
+            answer = await handler(body)
         except UndecipherableError as error:
             log_refusal(self._refusals, request, str(error))
             raise ProblemError(403, str(error)) from None
@@ -53,4 +53,4 @@ class FeatureCallRoutes:
             raise ProblemError(503, str(error)) from None
         for name, value in self._signer.answer(nonce, answer).items():
             request.setHeader(name.encode(), value.encode())
-        return answer_json_bytes(request, answer)
+        return respond_json_bytes(request, answer)

@@ -1,6 +1,6 @@
-"""The routes for calls between nodes at the port of gossip.
+"""The routes for calls between nodes on the gossip port.
 
-They answer as the same routes do where programs read the value, in the envelope that is around gossip too.
+They behave like the same routes on the HTTP port, but bodies are labelled and encrypted like gossip.
 """
 
 from collections.abc import Awaitable, Callable
@@ -48,14 +48,14 @@ class CallRoutes:
             app.route(path, methods=["POST"], endpoint=path)(self.call_feature)
 
     async def notify(self, request: IRequest) -> bytes:
-        """Take the statement of another node. Answer with this node's statement."""
+        """Exchange sync messages with another node."""
         return await self._enveloped(request, self._notify)
 
     async def call_feature(self, request: IRequest) -> bytes:
-        """Answer a call of a guest on another node."""
+        """Handle a call from a feature on another node."""
         return await self._enveloped(request, self._features.receive)
 
-    async def _enveloped(self, request: IRequest, answer: Callable[[Any], Awaitable[bytes]]) -> bytes:
+    async def _enveloped(self, request: IRequest, handler: Callable[[Any], Awaitable[bytes]]) -> bytes:
         envelope = self._signer.envelope
         try:
             request.content = BytesIO(envelope.open_request(request.content.read()))
@@ -63,7 +63,7 @@ class CallRoutes:
             self._replicator.counters["statements_unauthenticated"] += 1
             log_refusal(self._refusals, request, str(error))
             raise ProblemError(403, str(error)) from None
-        body = envelope.seal_reply(await answer(request))
+        body = envelope.seal_reply(await handler(request))
         request.setHeader(b"Content-Type", b"application/octet-stream")
         request.setHeader(b"Content-Length", b"%d" % len(body))
         return body

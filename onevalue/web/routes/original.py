@@ -1,7 +1,7 @@
-"""The routes of the original program: /get, /set/VALUE and /notify, for curl, scripts and old nodes.
+"""The original program's routes, /get, /set/VALUE and /notify, for curl, scripts and old nodes.
 
-As in the original, they take any method and answer in text/plain. A malformed request gets 400 with the reason.
-One route is new: nodes of this program exchange their states by `POST /notify`, signed if the cluster has a key.
+As in the original, they accept any method and respond in text/plain. A malformed request gets 400 with the reason. In
+addition, OneValue nodes exchange states through `POST /notify`, which is signed if the cluster has a key.
 """
 
 from klein import Klein
@@ -17,13 +17,13 @@ from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.context import Context
 from onevalue.web.requests import header, parse_integer
-from onevalue.web.responses import ProblemError, answer_json_bytes, answer_text, state_text
+from onevalue.web.responses import ProblemError, respond_json_bytes, respond_text, state_text
 from onevalue.web.security import log_refusal
 from onevalue.web.server.response_cache import mark_cacheable
 from onevalue.web.write_request import credit_of
 
 PUSHED_GENERATION_MAX = GENERATION_MAX - 1
-"""Largest generation that `/notify/VALUE/GENERATION` takes. GENERATION_MAX would make any further write impossible."""
+"""The largest generation that `/notify/VALUE/GENERATION` accepts. GENERATION_MAX would block all further writes."""
 
 
 class OriginalRoutes:
@@ -43,24 +43,24 @@ class OriginalRoutes:
         app.route("/notify", methods=["POST"])(self.notify)
 
     def get_value(self, request: IRequest) -> bytes:
-        """Answer with the value as JSON text."""
+        """Respond with the value as JSON."""
         mark_cacheable(request)
-        return answer_text(request, self._context.store.here.text)
+        return respond_text(request, self._context.store.here.text)
 
     async def set_value(self, request: IRequest, new_value: str) -> bytes:
-        """Write an integer. Answer with the same integer when it is on disk."""
+        """Write an integer, and echo it once it is on disk."""
         value = parse_integer(new_value, "the value", VALUE_MIN, VALUE_MAX)
         author, message = credit_of(request, self._context.access)
         await self._context.writer.write(value, author=author, message=message)
-        return answer_text(request, b"%d" % value)
+        return respond_text(request, b"%d" % value)
 
     def notify_original(self, request: IRequest, value: str, generation: str) -> bytes:
-        """Take a state that an original program pushes. Answer with this node's state, and whether that changed."""
+        """Accept a state from an original program. Respond with this node's state, and whether it changed."""
         if self._context.signer.requires_signatures:  # an original program cannot sign its push
             raise self._refusal(
                 request,
                 "originals_refused",
-                "this cluster has a key, and takes states only from nodes that have it (signed POST /notify);"
+                "this cluster has a key, so it accepts states only through a signed POST /notify;"
                 " to write a value, use /set/VALUE or PUT /v1/value",
             )
         state = State(
@@ -76,10 +76,10 @@ class OriginalRoutes:
                 notifier=shown(request.args.get(b"notifier", [b""])[0].decode("utf-8", "replace")),
             )
         result = {"changed": outcome.changed, "refused": outcome.refused}
-        return answer_json_bytes(request, state_text(self._context.store.current, result))
+        return respond_json_bytes(request, state_text(self._context.store.current, result))
 
     async def notify(self, request: IRequest) -> bytes:
-        """Take the statement of another node. Answer with this node's statement."""
+        """Exchange sync messages with another node."""
         nonce, signature = header(request, NONCE_HEADER), header(request, SIGNATURE_HEADER)
         context, body = self._context, request.content.read()
         try:
@@ -90,7 +90,7 @@ class OriginalRoutes:
             raise self._refusal(request, "statements_unauthenticated", str(error)) from None
         for name, value in headers.items():
             request.setHeader(name.encode(), value.encode())
-        return answer_json_bytes(request, answer)
+        return respond_json_bytes(request, answer)
 
     def _refusal(self, request: IRequest, counter: str, detail: str) -> ProblemError:
         """Count and log a refusal, and return the error to raise."""

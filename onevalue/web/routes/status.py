@@ -1,4 +1,4 @@
-"""The routes about this node: /v1/status, and /healthz and /readyz for supervisors."""
+"""Routes about this node: /v1/status, and the probes /healthz and /readyz."""
 
 from collections.abc import Sequence
 from dataclasses import asdict
@@ -11,7 +11,7 @@ from onevalue.store.state import State, context_of
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Traffic
 from onevalue.web.extension import Extension
-from onevalue.web.responses import answer_json, answer_text
+from onevalue.web.responses import respond_json, respond_text
 from onevalue.web.server.response_cache import ContactSample
 from onevalue.web.views.hosts import serialize_health
 from onevalue.web.views.merges import serialize_conflicts
@@ -19,10 +19,10 @@ from onevalue.web.views.overrides import serialize_overrides
 from onevalue.web.views.stale_switches import StaleSwitches
 
 STATUS_VALUE_SIZE_MAX = 1024
-"""Bytes of a value that /v1/status shows. Of a larger value it shows only the size."""
+"""The largest value that /v1/status includes. For a larger one it shows only the size."""
 
 NULL_WHEN_OFF = ("strict", "value_file", "rpc", "redis")
-"""Members of /v1/status that programs expect also if no option brings them."""
+"""Fields of /v1/status that clients expect even when their feature is disabled."""
 
 
 class StatusRoutes:
@@ -42,7 +42,7 @@ class StatusRoutes:
         self._contact = contact
         self._traffic = traffic
         self._last_change = last_change
-        self._left_off = left_off
+        self._stale_switches = left_off
 
     def add_to(self, app: Klein) -> None:
         """Register the routes on `app`."""
@@ -51,8 +51,8 @@ class StatusRoutes:
         app.route("/readyz", methods=["GET"])(self.readyz)
 
     async def status(self, request: IRequest) -> bytes:
-        """Answer with all that an operator may want to know about this node."""
-        left_off = await self._left_off.told()
+        """Respond with the node's full status."""
+        left_off = await self._stale_switches.serialize()
         context, changed = self._context, self._last_change.state
         members = context.membership.members()
         counts = {status.value: count for status, count in count_by_status(members).items()}
@@ -88,23 +88,23 @@ class StatusRoutes:
             if feature.clients is not None:
                 figures = feature.clients()
                 document[figures.server] = figures.status
-        return answer_json(request, document)
+        return respond_json(request, document)
 
     def healthz(self, request: IRequest) -> bytes:
-        """Answer 200: the process runs."""
-        return answer_text(request, b"ok\n")
+        """Respond with 200: the process is alive."""
+        return respond_text(request, b"ok\n")
 
     def readyz(self, request: IRequest) -> bytes:
-        """Answer 200, or 503 with the reason while the node learns the value or stops."""
+        """Respond with 200, or with 503 and the reason while the node is catching up or stopping."""
         here = self._context.health.here()
         if here.not_ready is not None:
             request.setResponseCode(503)
-            return answer_text(request, f"{here.not_ready}\n".encode())
+            return respond_text(request, f"{here.not_ready}\n".encode())
         if here.disk is not None:  # still 200: most clients only read, and this node can serve them
-            return answer_text(request, f"ready, but own writes are refused: {here.disk}\n".encode())
+            return respond_text(request, f"ready, but writes are refused: {here.disk}\n".encode())
         if here.missed is not None:
-            return answer_text(request, f"ready, but {here.missed}\n".encode())
-        return answer_text(request, b"ready\n")
+            return respond_text(request, f"ready, but {here.missed}\n".encode())
+        return respond_text(request, b"ready\n")
 
 
 def _shown(state: State) -> dict[str, object]:

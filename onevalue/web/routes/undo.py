@@ -15,7 +15,7 @@ from onevalue.store.store import Condition, Store
 from onevalue.store.timer_changes import timer_changes
 from onevalue.store.writer import Writer
 from onevalue.web.requests import Body, text
-from onevalue.web.responses import ProblemError, answer_json_bytes, object_text
+from onevalue.web.responses import ProblemError, object_text, respond_json_bytes
 from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import condition_of
 from onevalue.web.writes import Writes
@@ -41,11 +41,11 @@ class UndoRoutes:
         found = await self._reversal(text(request.args, "tag"))
         fields = {"current": found.current, "undoes": found.undoes, "before": found.before, "value": found.value}
         if found.layers is None:
-            return answer_json_bytes(request, object_text(fields))
+            return respond_json_bytes(request, object_text(fields))
         draft = State(Generation(found.current.generation + 1), found.value)
         preview = apply_write(found.current, draft, "", Intent(restores=found.layers))
         timers = serialize_timer_changes(timer_changes(found.current, preview), self._countdown)
-        return answer_json_bytes(request, object_text({**fields, "timers": timers}))
+        return respond_json_bytes(request, object_text({**fields, "timers": timers}))
 
     async def undo(self, request: IRequest) -> bytes:
         """Write the undo, and respond as to any other write."""

@@ -1,4 +1,4 @@
-"""The routes of the value under /v1: read it, write it, list its history."""
+"""The /v1 routes that read the value, write it and list its history."""
 
 from collections.abc import Iterator, Sequence
 from functools import partial
@@ -34,7 +34,7 @@ from onevalue.web.requests import (
     tags_of,
     text,
 )
-from onevalue.web.responses import JSON, ProblemError, answer_json_bytes, state_text
+from onevalue.web.responses import JSON, ProblemError, respond_json_bytes, state_text
 from onevalue.web.server.connection import RESPONSE_TIME_MAX_S
 from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
@@ -45,7 +45,7 @@ from onevalue.web.writes import Writes
 
 
 class ValueRoutes:
-    """GET, PUT and PATCH /v1/value, the state, and GET /v1/value.json, the value alone or a part of it."""
+    """GET, PUT and PATCH /v1/value (the state), and GET /v1/value.json (the bare value, or one key of it)."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class ValueRoutes:
         app.route("/v1/value.json", methods=["GET"])(self.read_bare_value)
 
     def read_value(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
-        """Answer with the state, or 304 if the client has it; with `wait`, perhaps later."""
+        """Respond with the state, or 304 if the client has it. With `wait`, this is a long poll."""
         if request.args:
             return Deferred.fromCoroutine(self._read_with_options(request))
         return self._read_now(request)
@@ -78,11 +78,11 @@ class ValueRoutes:
         state = self._context.store.current
         mark_cacheable(request)
         known = client_has(request, state.tag)
-        # The tag stays while `last_contact_s` grows, so after a 304 a cache would answer with an old one.
+        # `last_contact_s` grows while the tag stays the same, so a cache would serve a stale one after a 304.
         request.setHeader(b"Cache-Control", b"no-store")
         if known:
             return b""
-        return answer_json_bytes(request, state_text(state, self._facts()))
+        return respond_json_bytes(request, state_text(state, self._facts()))
 
     def _facts(self) -> dict[str, object]:
         return {"node": self._context.name, "last_contact_s": self._contact.last_contact_s()}
@@ -94,7 +94,7 @@ class ValueRoutes:
         known, store = tags_of(request, "If-None-Match"), self._context.store
         if (consistent := text(request.args, "consistent")) is not None:
             if consistent != "yes":
-                raise ProblemError(400, "consistent is yes, or left out")
+                raise ProblemError(400, "consistent must be yes, or omitted")
             newest = self._newest
             if newest is None:
                 raise ProblemError(409, NO_CONSISTENT_READS)
@@ -103,64 +103,63 @@ class ValueRoutes:
         def wanted(state: State) -> bool:
             return state.generation >= min_generation and not includes(known, state.tag)
 
-        self._demand_contact(stale_max_s)
+        self._require_contact(stale_max_s)
         if wait_s and known != ["*"] and not wanted(store.current):
-            request.channel.answer_within(wait_s + RESPONSE_TIME_MAX_S)
+            request.channel.respond_within(wait_s + RESPONSE_TIME_MAX_S)
             await self._watchers.wait(request, wanted, wait_s)
-            self._demand_contact(stale_max_s)
+            self._require_contact(stale_max_s)
         if store.current.generation < min_generation:
-            why = f"the generation here is still {store.current.generation}, not {min_generation}"
+            why = f"this node's generation is still {store.current.generation}, not {min_generation}"
             if stopping := request.channel.site.stopping:
-                why += ", and this node is stopping; ask another"
+                why += ", and this node is stopping; try another node"
             raise ProblemError(503 if stopping else 504, why, extras={"current": store.current})
         return self._read_now(request)
 
-    def _demand_contact(self, stale_max_s: float | None) -> None:
-        """Raise ProblemError (503) if this node has heard no other member for longer than `stale_max_s`.
+    def _require_contact(self, stale_max_s: float | None) -> None:
+        """Raise ProblemError (503) if this node's last contact with another member is older than `stale_max_s`.
 
-        Or if it has known of a newer value for so long, and cannot get it. A node that is alone in its cluster always
-        passes.
+        Also raise if it has been unable to fetch a newer state for that long. A single-node cluster always passes.
         """
         if stale_max_s is None:
             return
         replicator, now = self._context.replicator, self._context.now
         missed = replicator.missed
         if missed is not None and now - missed.since_s > stale_max_s and replicator.is_present(missed.holder):
-            why = f"this node knows of generation {missed.generation} of {missed.holder}, and cannot get it"
-            raise ProblemError(503, f"{why}; ask another")
+            why = f"this node cannot fetch generation {missed.generation} from {missed.holder}"
+            raise ProblemError(503, f"{why}; try another node")
         contact_s = self._context.membership.last_contact_s()
         if (contact_s is not None and contact_s <= stale_max_s) or self._is_alone():
             return
-        heard = "has heard no other member yet"
+        contact = "has had no contact with another member yet"
         if contact_s is not None:
-            heard = f"last heard another member {contact_s:.3f} s ago"
-        raise ProblemError(503, f"this node {heard}; ask another", extras={"last_contact_s": contact_s})
+            contact = f"last had contact with another member {contact_s:.3f} s ago"
+        raise ProblemError(503, f"this node {contact}; try another node", extras={"last_contact_s": contact_s})
 
     def _is_alone(self) -> bool:
         """Return whether this node was not started to join others, and every other member it knows has left."""
         context = self._context
-        if context.membership.problem() is not None:  # then the list of members may be old
+        if context.membership.problem() is not None:  # then the member list may be outdated
             return False
         others = (m for m in context.membership.members() if m.name != context.name)
         return not context.expects_others and all(m.status is Status.LEFT for m in others)
 
     def read_bare_value(self, request: IRequest) -> bytes:
-        """Answer with the value alone, for programs that read their settings from a URL; 304 if the client has it.
+        """Respond with the bare value, for programs that load their settings from a URL, or 304 if the client has it.
 
-        With `pointer` the answer is that part of the value, and its ETag changes only when the part does.
+        With `pointer`, respond with that key only; its ETag then changes only when the key does.
         """
         state, pointer = self._context.store.here, text(request.args, "pointer")
         if pointer is not None:
-            state = State(state.generation, _part(state.value, pointer))
+            state = State(state.generation, _select(state.value, pointer))
         mark_cacheable(request, b"pointer")
         if client_has(request, state.value_tag):
             return b""
-        return answer_json_bytes(request, state.text)
+        return respond_json_bytes(request, state.text)
 
     # Writing ----------------------------------------------------------------------------------------------------------
 
     def write_value(self, request: IRequest) -> Deferred[bytes]:
-        """Write the value in the body if the conditions of the request hold. Answer when enough nodes hold it."""
+        """Write the value in the body if the preconditions hold, and respond when enough nodes have acknowledged it."""
         require_json(request)
         writer, force = self._context.writer, forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
@@ -168,14 +167,14 @@ class ValueRoutes:
         return self._writes.carry_out(request, write)
 
     async def patch_value(self, request: IRequest) -> bytes:
-        """Change the members of the value that the JSON merge patch in the body names. Answer as `write_value` does."""
+        """Apply the JSON merge patch in the body, and respond like `write_value`."""
         require_json(request, MERGE_PATCH)
         writer, force, condition = self._context.writer, forced(request), condition_of(request)
         patch = writer.drafts.read(request.content.read(), force=force).whole
-        self._demand_object(patch, "the patch")
+        self._require_object(patch, "the patch")
 
         def compute(value: Value) -> Value:
-            self._demand_object(value, "the value")
+            self._require_object(value, "the value")
             return patched(value, patch)
 
         named = [path for path, _ in leaves(patch)]
@@ -192,13 +191,13 @@ class ValueRoutes:
         strict = context.writer.voters is not None or context.store.current.is_strict
         return lasting_s(request, context.membership.members, strict=strict)
 
-    def _demand_object(self, found: Value, what: str) -> None:
+    def _require_object(self, found: Value, what: str) -> None:
         if not isinstance(found, dict):
             current = self._context.store.current
-            raise ProblemError(409, f"{what} is no JSON object; use PUT", extras={"current": current})
+            raise ProblemError(409, f"{what} is not a JSON object; use PUT", extras={"current": current})
 
 
-def _part(value: Value, pointer: str) -> Value:
+def _select(value: Value, pointer: str) -> Value:
     try:
         path = path_of_pointer(pointer)
     except PathError as error:
@@ -210,31 +209,31 @@ def _part(value: Value, pointer: str) -> Value:
 
 
 HISTORY_LIMIT_DEFAULT = 100
-"""Entries of an answer when the client names no limit."""
+"""The number of entries returned by default."""
 
-HISTORY_ANSWER_SIZE_MAX = HISTORY_READ_SIZE_MAX
-"""Bytes of the entries of an answer. The answer leaves out the oldest entries that do not fit, and says so.
+HISTORY_RESPONSE_SIZE_MAX = HISTORY_READ_SIZE_MAX
+"""The size limit of a response's entries. Older entries that do not fit are omitted, and `truncated` is set.
 
-This must not exceed what the journal reads at once. An entry is at least as long in the answer as in the journal, so
-whenever the journal stopped reading early, the answer leaves something out too.
+This must not exceed what the journal reads at once. An entry is at least as long in the response as in the journal, so
+whenever the journal stops reading early, the response is marked as truncated too.
 """
 
-HISTORY_ANSWERS_MAX = 3
-"""Answers that are sent at the same time, since each may hold HISTORY_ANSWER_SIZE_MAX; the next request gets 503."""
+HISTORY_RESPONSES_MAX = 3
+"""The limit on concurrent history responses, each of which may hold megabytes; further requests get 503."""
 
 PIECE_SIZE = 64 * 1024
-"""Bytes of an answer that are encoded at once. Twisted's transports pause the sender after as many unsent bytes."""
+"""Bytes of a response encoded at a time. Twisted's transports pause a producer at this many unsent bytes."""
 
 
 class HistoryRoutes:
-    """GET /v1/history: the states that this node has accepted, newest first, as far as its journal keeps them.
+    """GET /v1/history: the states that this node has accepted, newest first, as far back as its journal goes.
 
-    An answer may have megabytes. It is encoded piece by piece, no faster than the client reads.
+    A response may be megabytes long, so it is encoded in chunks, no faster than the client reads.
     """
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._answers = 0
+        self._responses = 0
 
     def add_to(self, app: Klein) -> None:
         """Register the route on `app`."""
@@ -243,26 +242,26 @@ class HistoryRoutes:
     async def history(self, request: IRequest) -> bytes:
         """Send the newest accepted states, each with its source."""
         limit = integer(request.args, "limit", 1, HISTORY_MAX_LIMIT) or HISTORY_LIMIT_DEFAULT
-        if self._answers >= HISTORY_ANSWERS_MAX:
-            raise ProblemError(503, f"{self._answers} clients read the history already", {"Retry-After": "1"})
-        self._answers += 1
+        if self._responses >= HISTORY_RESPONSES_MAX:
+            raise ProblemError(503, "too many concurrent history requests; retry", {"Retry-After": "1"})
+        self._responses += 1
         try:
             entries = await self._journal.history(limit)
             request.setHeader(b"Content-Type", JSON)
             if request.method != b"HEAD":
-                await _Sending(IConsumer(request), _pieces(entries, self._journal.history_max)).done
+                await _ChunkProducer(IConsumer(request), _pieces(entries, self._journal.history_max)).done
         except JournalError as error:
             raise ProblemError(503, str(error)) from None
         finally:
-            self._answers -= 1
+            self._responses -= 1
         return b""
 
 
 @implementer(IPushProducer)
-class _Sending:
-    """Writes pieces to a request while its client reads. `done` fires after the last piece.
+class _ChunkProducer:
+    """Writes chunks to a request with backpressure. `done` fires after the last chunk.
 
-    When the client disconnects, Klein cancels the handler, and with it `done`.
+    If the client disconnects, Klein cancels the handler, and with it `done`.
     """
 
     def __init__(self, consumer: IConsumer, pieces: Iterator[bytes]) -> None:
@@ -274,16 +273,16 @@ class _Sending:
         self._write()
 
     def resumeProducing(self) -> None:
-        """Go on: the client has read what was written."""
+        """Resume: the write buffer has drained."""
         self._reads = True
         self._write()
 
     def pauseProducing(self) -> None:
-        """Write no more for now."""
+        """Pause writing."""
         self._reads = False
 
     def stopProducing(self) -> None:
-        """Write no more: the client is gone."""
+        """Stop writing: the client has disconnected."""
         self._reads = False
 
     def _write(self) -> None:
@@ -298,12 +297,12 @@ class _Sending:
 
 
 def _pieces(entries: Sequence[HistoryEntry], history_max: int) -> Iterator[bytes]:
-    """Yield the JSON of the answer in pieces of about PIECE_SIZE."""
+    """Yield the response's JSON in chunks of about PIECE_SIZE."""
     piece, size, written = bytearray(b'{"history": ['), 0, 0
     for entry in entries:
         more = {"changes": serialize_changes(entry.changes)} if entry.changes else {}
         text = state_text(entry.state, {"source": entry.source.value, **more})
-        if size + len(text) > HISTORY_ANSWER_SIZE_MAX:
+        if size + len(text) > HISTORY_RESPONSE_SIZE_MAX:
             break
         piece += (b", " if written else b"") + text
         size, written = size + len(text), written + 1

@@ -207,7 +207,7 @@ class LimitedChannel(HTTPChannel):
         self._enter(Phase.CLOSING, math.inf)
         self.transport.abortConnection()
 
-    def answer_within(self, limit_s: float) -> None:
+    def respond_within(self, limit_s: float) -> None:
         """Give the current request `limit_s` seconds from now to respond; `math.inf` for a stream."""
         if self.phase is Phase.HANDLING:
             self._is_watching = True
@@ -307,7 +307,7 @@ class LimitedChannel(HTTPChannel):
         headers = self.requests[-1].requestHeaders
         hosts = headers.getRawHeaders(b"Host", [])
         if len(hosts) > 1 or (not hosts and self._version == b"HTTP/1.1"):
-            return 400, "a request has exactly one Host header"
+            return 400, "a request must have exactly one Host header"
         absolute = _ABSOLUTE_TARGET.fullmatch(self._path)
         if absolute:  # RFC 9112, 3.2.2: the host of the target overrides the header
             hosts, rest = [absolute[1]], absolute[2]
@@ -328,14 +328,14 @@ class LimitedChannel(HTTPChannel):
     def lineLengthExceeded(self, _line: bytes) -> None:
         """Refuse a request with an overlong line."""
         if self.requests:
-            self.refuse(431, f"a header has at most {HEADER_LINE_SIZE_MAX} bytes")
+            self.refuse(431, f"a header may have at most {HEADER_LINE_SIZE_MAX} bytes")
         else:
-            self.refuse(414, f"a request line has at most {HEADER_LINE_SIZE_MAX} bytes")
+            self.refuse(414, f"a request line may have at most {HEADER_LINE_SIZE_MAX} bytes")
 
     def _respondToBadRequestAndDisconnect(self) -> None:
         """Refuse a request that Twisted cannot parse. There is no public method to override for this."""
         if self._receivedHeaderSize > HEADERS_SIZE_MAX or self._receivedHeaderCount > HEADERS_MAX:
-            self.refuse(431, f"a request has at most {HEADERS_MAX} headers and {HEADERS_SIZE_MAX} bytes of them")
+            self.refuse(431, f"a request may have at most {HEADERS_MAX} headers, {HEADERS_SIZE_MAX} bytes in total")
         else:
             self.refuse(400, "the request is malformed")
 

@@ -43,7 +43,7 @@ class Channel(Protocol):
 
     def getPeer(self) -> IAddress: ...  # noqa: D102
     def refuse(self, status: int, detail: str) -> None: ...  # noqa: D102
-    def answer_within(self, limit_s: float) -> None: ...  # noqa: D102
+    def respond_within(self, limit_s: float) -> None: ...  # noqa: D102
     def expire(self) -> None: ...  # noqa: D102
     def finish_up(self) -> None: ...  # noqa: D102
     def abort(self) -> None: ...  # noqa: D102

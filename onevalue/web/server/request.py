@@ -9,13 +9,13 @@ from twisted.web.server import Request
 
 from onevalue.document.values import TEXT_SIZE_MAX, VALUE_SIZE_MAX
 from onevalue.web.counters import UNROUTED
-from onevalue.web.responses import answer_problem
+from onevalue.web.responses import respond_problem
 from onevalue.web.server.factory import Channel
 
 BODY_SIZE_MAX = TEXT_SIZE_MAX
 """Bytes of a request body; more is 413. Individual routes have lower limits."""
 
-TOO_LARGE = f"a body has at most {BODY_SIZE_MAX} bytes, and a value {VALUE_SIZE_MAX} bytes of canonical JSON"
+TOO_LARGE = f"a body may have at most {BODY_SIZE_MAX} bytes, and a value {VALUE_SIZE_MAX} bytes of canonical JSON"
 
 LARGE_BODY_SIZE = 16 * 1024
 """A request with a body of this size is queued in `site.large_requests`, because parsing it may take 50 ms."""
@@ -93,7 +93,7 @@ class LimitedRequest(Request):
 
     def processingFailed(self, reason: Failure) -> Failure:
         """Respond with 500 to an error that escaped the routes' error handler."""
-        body = answer_problem(self, self.channel.site.error_log.report(reason))
+        body = respond_problem(self, self.channel.site.error_log.report(reason))
         self.write(body)
         self.finish()
         return reason

@@ -1,4 +1,4 @@
-"""Tell how the hosts are, as one JSON object: the event `hosts` of /v1/live, and the answer of GET /v1/fleet."""
+"""Serialize fleet health for GET /v1/fleet and the `hosts` event of /v1/live."""
 
 from twisted.internet.task import deferLater
 
@@ -19,17 +19,17 @@ from onevalue.replication.peers import http_url
 from onevalue.web.context import Context
 
 MEMBERS_LISTED_MAX = 400
-"""Members in the list, those in trouble first."""
+"""The number of members listed; unhealthy ones come first."""
 
 MEMBERS_PER_TURN = 50
-"""Members that are encoded in one turn of the reactor, which takes about 2 ms."""
+"""Members encoded per turn of the reactor, which takes about 2 ms."""
 
 URGENT = ("down", "suspect", "behind", "leaving")
-"""How a member is that stands first in the list."""
+"""The conditions that put a member at the top of the list."""
 
 
 async def serialize_hosts(context: Context) -> dict[str, object]:
-    """Return how this node and its fleet are, and the members: those in trouble first, then this node."""
+    """Return the health of this node and the fleet, and the members: unhealthy ones first, then this node."""
     fleet, health = context.fleet, context.health.health(asked=True)
     hosts = health.hosts
     members = fleet.members()
@@ -67,7 +67,7 @@ async def serialize_hosts(context: Context) -> dict[str, object]:
 
 
 def serialize_health(health: Health) -> dict[str, object]:
-    """Return whether all is well, and if not, what is wrong and what mends it."""
+    """Return the overall health level, and each problem with its remedy."""
     problems = [
         {"text": each.text, "mend": each.remedy, "here": each.here, "waits": each.waits} for each in health.problems
     ]
@@ -75,11 +75,11 @@ def serialize_health(health: Health) -> dict[str, object]:
 
 
 def _problem(context: Context, hosts: Hosts, name: str) -> str | None:
-    """Return what is wrong at a member; None if nothing is known."""
+    """Return a member's problem, or None if none is known."""
     if name == context.name:
         return context.journal.problem or context.health.warning() or None
-    stranger = hosts.absent.get(name, HAS_LEFT)
-    return hosts.stuck.get(name) or hosts.uneasy.get(name) or (None if stranger == HAS_LEFT else stranger)
+    absence = hosts.absent.get(name, HAS_LEFT)
+    return hosts.stuck.get(name) or hosts.uneasy.get(name) or (None if absence == HAS_LEFT else absence)
 
 
 def _member(context: Context, member: Member, condition: str) -> dict[str, object]:
@@ -104,11 +104,11 @@ def _member(context: Context, member: Member, condition: str) -> dict[str, objec
 
 
 def _absent(name: str, why: str) -> dict[str, object]:
-    """Return a host that is no member."""
+    """Serialize an expected host that is not a member."""
     nothing: dict[str, object] = {"address": "", "http": None, "tags": {}, "since": None, "rtt_s": None}
     return {"name": name, "condition": "absent", "trouble": why, **nothing}
 
 
 def _known(**facts: object) -> dict[str, object]:
-    """Return the facts that are not None: most members have neither of them."""
+    """Return the fields that are not None, which keeps most members' entries short."""
     return {name: fact for name, fact in facts.items() if fact is not None}

@@ -1,4 +1,4 @@
-"""Tell clients which switches were left off: once somebody asks, from the history, and from then on from memory."""
+"""Find stale switches: booleans that were turned off days ago. The history is read on demand, and the result cached."""
 
 from collections.abc import Callable
 from functools import partial
@@ -15,23 +15,23 @@ from onevalue.store.store import Store
 from onevalue.web.views.merges import serialize_stamp
 
 WRITES_READ_MAX = 32
-"""Writes that are looked up at a time: own writes wait for the same thread."""
+"""Writes looked up per batch. Batches are small because commits wait for the same thread."""
 
 READ_TIME_MAX_S = 1.0
-"""Seconds to wait for the history. Who asks for the status while the disk hangs, wants the rest of it."""
+"""The timeout for reading the history, so that the rest of the status is available while the disk hangs."""
 
-TOLD_MAX = 100
-"""Switches that are told."""
+REPORTED_MAX = 100
+"""The number of switches reported."""
 
 
 class StaleSwitches:
-    """Remembers what the writes that are looked up have turned off.
+    """Caches which keys each looked-up write turned from true to false.
 
     Args:
-        clock: of the reactor.
-        wall_clock: returns seconds since 1970.
-        store: has the value.
-        journal: has the history.
+        clock: the reactor.
+        wall_clock: returns seconds since the epoch.
+        store: holds the current state.
+        journal: holds the history.
     """
 
     def __init__(self, clock: IReactorTime, wall_clock: Callable[[], float], store: Store, journal: Journal) -> None:
@@ -41,8 +41,8 @@ class StaleSwitches:
         self._journal = journal
         self._known: dict[Stamp, TurnedOff] = {}
 
-    async def told(self) -> list[dict[str, object]]:
-        """Return the switches that were left off, those that are off for the shortest time first."""
+    async def serialize(self) -> list[dict[str, object]]:
+        """Return the stale switches, most recently changed first."""
         wanted = long_false(self._store.current, self._wall_clock())
         self._known = {stamp: off for stamp, off in self._known.items() if stamp in wanted}
         unknown, end_s = (
@@ -54,7 +54,7 @@ class StaleSwitches:
             reading = self._journal.read(partial(turned_off, wanted={stamp: wanted[stamp] for stamp in some}))
             try:
                 self._known |= await reading.addTimeout(rest_s, self._clock)
-            except (JournalError, LateError):  # the next one who asks learns it
+            except (JournalError, LateError):  # the next request tries again
                 break
         found = [
             {
@@ -67,4 +67,4 @@ class StaleSwitches:
             if stamp in self._known
             for path in sorted(self._known[stamp].paths.intersection(wanted[stamp]))
         ]
-        return found[:TOLD_MAX]
+        return found[:REPORTED_MAX]

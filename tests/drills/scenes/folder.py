@@ -19,7 +19,7 @@ def folder(exercise: Exercise) -> None:
     exercise.pause()
     later = len(exercise.acknowledged_by(one))
     story.demand(before == later, f"n1 acknowledged {later - before} writes that are on no disk")
-    story.demand("own writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
+    story.demand("writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
     refusal = one.put(1)
     story.seen("n1, PUT /v1/value", f"{refusal.status} {refusal.json().get('detail', 'written')}")
     story.seen("n1, /readyz", one.ask("/readyz").text)

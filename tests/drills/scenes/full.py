@@ -40,7 +40,7 @@ def full(exercise: Exercise) -> None:
 def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> None:
     """Check that a node with a full disk refuses own writes only, and says so."""
     story = exercise.story
-    until(lambda: "own writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
+    until(lambda: "writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
     refusal = node.put(1)
     story.seen(f"{node.name}, PUT /v1/value", f"{refusal.status} {refusal.json()['detail']}")
     story.demand(refusal.status == 503, f"a write that the disk did not take was answered {refusal.status}")

@@ -49,7 +49,7 @@ class EventLinesTests(SynchronousTestCase):
         """Show both addresses, so that the reader finds the nodes."""
         [line] = self.lines(NameConflict(RECORD, bytes([10, 0, 0, 9]), 7946))
         assert line == (
-            "the node at 10.0.0.9:7946, calls itself n2 too, as the one at 10.0.0.2:7946."
+            "the node at 10.0.0.9:7946 uses the name n2, like the one at 10.0.0.2:7946."
             " Unless it has just moved, give it another --name"
         )
 
@@ -62,7 +62,7 @@ class EventLinesTests(SynchronousTestCase):
     def test_rejected_packets_are_logged_with_their_source(self) -> None:
         """Show the reason too: a reader finds a wrong key by this line."""
         [line] = self.lines(PacketRefused(("10.0.0.9", 7946), "no key of the ring decrypts it"))
-        assert line == "a packet from 10.0.0.9:7946 was refused: no key of the ring decrypts it"
+        assert line == "rejected a packet from 10.0.0.9:7946: no key of the ring decrypts it"
 
     def test_payloads_are_text(self) -> None:
         """Replace what is not UTF-8, show control characters as codes, and cut what is long."""
@@ -78,9 +78,7 @@ class EventLinesTests(SynchronousTestCase):
     def test_no_node_accuses_itself(self) -> None:
         """Name nobody if the accuser is unknown. A claim that this node reads in a push/pull counts as its own."""
         for by, shown in [("n2", "n2"), ("n1", "a member"), ("", "a member")]:
-            assert self.lines(Refuted(by)) == [
-                f"{shown} said that this node had failed or changed, and this node contradicted"
-            ]
+            assert self.lines(Refuted(by)) == [f"refuted a claim by {shown} that this node had failed or changed"]
 
 
 def happened(each: events.SerfEvent) -> list[MemberEvent]:

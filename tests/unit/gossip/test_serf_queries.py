@@ -306,11 +306,11 @@ class AskTests(SynchronousTestCase):
         assert serf.broadcasts(3, 1400) == []
         for _ in range(QUERIES_MAX):
             serf.ask(OutgoingQuery("q"), 0.0)
-        with pytest.raises(BusyError, match="wait"):
+        with pytest.raises(BusyError, match="in progress"):
             serf.ask(OutgoingQuery("q"), 0.0)
         for _ in range(INTERNAL_QUERIES_MAX):  # for Serf's own there is room all the same
             serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
-        with pytest.raises(BusyError, match="wait"):
+        with pytest.raises(BusyError, match="in progress"):
             serf.ask_about_keys(KeyAction.LIST, b"", 0, 0.0)
 
     def test_each_of_several_ends_at_its_own_time(self) -> None:

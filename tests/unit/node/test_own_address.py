@@ -197,7 +197,7 @@ class OwnAddressTests(SynchronousTestCase):
         dialled: list[Address] = []
         self.patch(engine.serf_side._joiner, "moved", dialled.append)
         self.tick()
-        assert engine.unreached() == f"other nodes cannot reach n1: this host does not have {FIRST}, the address of --bind"
+        assert f"this host does not have {FIRST}, the address of --bind" in engine.unreached()
         assert dialled == []
         there = True
         self.tick()

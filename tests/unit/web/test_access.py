@@ -133,7 +133,7 @@ class RouteTests(SynchronousTestCase):
             assert response.status not in {401, 421}, rule
             assert response.status != 403 or "/v1/keys" in rule, rule
 
-    def test_a_route_that_nobody_thought_of_is_closed(self) -> None:
+    def test_an_unlisted_route_requires_a_write_token(self) -> None:
         """Ask for a token that may write on unknown paths, and for one that may read below /v1."""
         for method in ANY_METHOD:
             for path in (
@@ -204,10 +204,10 @@ class ChallengeTests(SynchronousTestCase):
         problem = ask(with_tokens(BOTH), "PUT", "/v1/value")
         assert problem.headers["content-type"] == "application/problem+json"
         assert (problem.json["status"], problem.json["title"]) == (401, "Unauthorized")
-        assert "a token that may write" in problem.json["detail"]
+        assert "a write token is required" in problem.json["detail"]
         text = ask(with_tokens(BOTH), "GET", "/get")
         assert text.headers["content-type"].startswith("text/plain")
-        assert b"a token that may read" in text.body
+        assert b"a read token is required" in text.body
         assert ask(with_tokens(BOTH), "HEAD", "/get").status == 401
         assert "may only read" in ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
 
@@ -225,7 +225,7 @@ class ChallengeTests(SynchronousTestCase):
         ):
             response = ask(node, method, path, f"Bearer {token}")
             assert token not in f"{response.headers}{response.body!r}{lines}"
-        assert lines[1] == "GET /set/7 of 10.0.0.9 was refused: this token may only read; send one that may write"
+        assert lines[1] == "GET /set/7 from 10.0.0.9 was refused: this token is read-only; use a write token"
         assert len(lines) == node.site.traffic.requests_denied == 3
 
     def test_a_check_that_fails_closes(self) -> None:
@@ -261,7 +261,7 @@ class AuthorTests(SynchronousTestCase):
         assert self.authors("ann from the shop team") == ["ann from the shop team"] * 3
         assert self.authors("") == ["eve"] * 3
 
-    def test_a_long_comment_is_cut(self) -> None:
+    def test_a_long_comment_is_truncated(self) -> None:
         """Keep 64 bytes, and no half of a character."""
         assert self.authors("x" + "\u00e4" * 40) == ["x" + "\u00e4" * 31] * 3
 
@@ -305,13 +305,13 @@ class ExposureTests(SynchronousTestCase):
         tls = HttpAddress("ssl:8443:privateKey=k:certKey=c", "https", "0.0.0.0", 8443)
         for http, tokens, nodes_sign, words in [
             (OPEN_HTTP, None, False, ["can read and write"]),
-            (OPEN_HTTP, None, True, ["can read and write the value. `onevalue init` makes"]),
+            (OPEN_HTTP, None, True, ["can read and write the value. Create tokens with `onevalue init`"]),
             (CLOSED_HTTP, None, False, []),
-            (OPEN_HTTP, WRITE_ONLY, True, ["can read the value", "learns the tokens"]),
-            (OPEN_HTTP, BOTH, True, ["learns the tokens"]),
-            (OPEN_HTTP, BOTH, False, ["/notify", "learns the tokens"]),
+            (OPEN_HTTP, WRITE_ONLY, True, ["anonymous reads", "can read the tokens"]),
+            (OPEN_HTTP, BOTH, True, ["can read the tokens"]),
+            (OPEN_HTTP, BOTH, False, ["/notify", "can read the tokens"]),
             (tls, None, True, ["can read and write"]),
-            (tls, WRITE_ONLY, True, ["can read the value"]),
+            (tls, WRITE_ONLY, True, ["anonymous reads"]),
             (tls, BOTH, True, []),
             (tls, BOTH, False, ["--key-file"]),
             (CLOSED_HTTP, BOTH, True, []),

@@ -81,7 +81,7 @@ class QueryTests(ClusterTestCase):
         wire.lose()
         assert len(given_up) == 1
 
-    def test_what_cannot_be_asked_is_told(self) -> None:
+    def test_an_invalid_query_is_rejected_with_the_reason(self) -> None:
         """Answer 400 with the reason that the membership gives."""
         self.node.membership.query_result.errback(LocalProtocolError("too long"))
         response = self.post("/v1/query", {"name": "which"})
@@ -97,10 +97,10 @@ class QueryTests(ClusterTestCase):
             ({"name": "a", "relay_factor": True}, "relay_factor must be int"),
             ({"name": "a", "timeout_s": 0}, "timeout_s"),
             ({"name": "a", "timeout_s": QUERY_TIME_MAX_S + 1}, "timeout_s"),
-            ({"name": "a", "nodes": [1]}, "nodes must hold texts"),
-            ({"name": "a", "tags": {"a": 1}}, "tags must hold texts"),
-            ({"name": "a", "payload": "x", "payload_base64": "eA=="}, "exclude"),
-            ({"name": "a", "payload_base64": "!"}, "not base64"),
+            ({"name": "a", "nodes": [1]}, "nodes must contain only strings"),
+            ({"name": "a", "tags": {"a": 1}}, "tags must contain only strings"),
+            ({"name": "a", "payload": "x", "payload_base64": "eA=="}, "mutually exclusive"),
+            ({"name": "a", "payload_base64": "!"}, "not valid base64"),
             ({"name": "\ud800"}, "surrogate"),
             ([], "a JSON object"),
         ]:
@@ -147,7 +147,7 @@ class ForceLeaveTests(ClusterTestCase):
 class MembersTests(ClusterTestCase):
     """GET /v1/members."""
 
-    def test_round_trips_are_told_from_any_member(self) -> None:
+    def test_round_trips_are_estimated_from_any_member(self) -> None:
         """Give round trips from this node, or from another member that is named; null if not known."""
         self.node.membership.round_trips = {("n1", "n2"): 0.25}
         listed = self.node.get("/v1/members").json
@@ -237,7 +237,7 @@ class KeyTests(ClusterTestCase):
         for action in KEY_ACTIONS:
             self.refused(f"/v1/keys/{action}", {"key": encode_key(KEY), "force": {}}, 400, "force must be bool")
 
-    def test_no_key_is_removed_while_somebody_is_missing(self) -> None:
+    def test_no_key_is_removed_while_a_member_has_failed(self) -> None:
         """Refuse to remove a key while a member has failed, unless `force` is given."""
         failed = make_member("n2", "10.0.0.2", status=Status.FAILED)
         for members, lost in [((make_member("n1"), failed), []), ((make_member("n1"),), [failed])]:
@@ -267,7 +267,7 @@ class KeyTests(ClusterTestCase):
         assert response.status == 403
         assert self.node.membership.key_changes == []
 
-    def test_what_is_no_key_is_refused_and_not_shown(self) -> None:
+    def test_an_invalid_key_is_rejected_and_not_echoed(self) -> None:
         """Refuse a malformed key without repeating it: it may be almost a real one."""
         for text in ("c2VjcmV0", "secret!"):
             self.refused("/v1/keys/install", {"key": text}, 400, "16, 24 or 32")

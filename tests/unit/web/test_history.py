@@ -14,7 +14,12 @@ from onevalue.document.values import Value
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT, HistoryEntry
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.routes.value import HISTORY_ANSWER_SIZE_MAX, HISTORY_ANSWERS_MAX, HISTORY_LIMIT_DEFAULT, PIECE_SIZE
+from onevalue.web.routes.value import (
+    HISTORY_LIMIT_DEFAULT,
+    HISTORY_RESPONSE_SIZE_MAX,
+    HISTORY_RESPONSES_MAX,
+    PIECE_SIZE,
+)
 from tests.support.journals import MemoryJournal
 from tests.support.web_node import WebNode, Wire
 from tests.unit.web.test_v1 import ProblemTestCase
@@ -124,14 +129,14 @@ class HistoryTests(ProblemTestCase):
             assert len(self.read(journal, query)["history"]) == min(limit, 200)
             assert journal.limits == [limit]
 
-    def test_what_is_no_limit_is_400(self) -> None:
+    def test_an_invalid_limit_is_400(self) -> None:
         """Name the parameter and its bounds. Do not read the journal."""
         for text in ["0", "-1", "+1", "1.0", "ten", "", "%31%30%30%30%31", "9" * 5000, "%D9%A1", "1_0"]:
             journal = ReadJournal()
             response = WebNode(journal=journal).get(f"/v1/history?limit={text}")
             self.assert_problem(response, 400, f"limit must be an integer from 1 to {HISTORY_MAX_LIMIT}")
             assert journal.limits == []
-        self.assert_problem(WebNode().get("/v1/history?limit=1&limit=1"), 400, "limit may be given once")
+        self.assert_problem(WebNode().get("/v1/history?limit=1&limit=1"), 400, "limit must not be repeated")
 
     def test_strange_names_do_not_break_the_answer(self) -> None:
         """Encode an origin that is not UTF-8, and any text as the value."""
@@ -174,7 +179,7 @@ class LargeTests(ProblemTestCase):
         assert answer["truncated"] is True
         assert [each["generation"] for each in answer["history"]] == list(range(40, 40 - kept, -1))
         size = len(json.dumps(answer["history"][0]))
-        assert kept == HISTORY_ANSWER_SIZE_MAX // size
+        assert kept == HISTORY_RESPONSE_SIZE_MAX // size
 
     def test_an_answer_waits_for_its_reader(self) -> None:
         """Send the next piece only after the client has read the one before."""
@@ -184,11 +189,11 @@ class LargeTests(ProblemTestCase):
             assert size <= len(wire.read()) < 2 * size
         assert verifyObject(IPushProducer, wire.channel._requestProducer)
 
-    def test_only_so_many_answers_are_under_way(self) -> None:
+    def test_concurrent_responses_are_limited(self) -> None:
         """Answer 503 with Retry-After until one of the clients has finished or disconnected."""
-        wires = [self.ask() for _ in range(HISTORY_ANSWERS_MAX)]
+        wires = [self.ask() for _ in range(HISTORY_RESPONSES_MAX)]
         refused = self.node.get("/v1/history")
-        self.assert_problem(refused, 503, "read the history already")
+        self.assert_problem(refused, 503, "concurrent history requests")
         assert refused.headers["retry-after"] == "1"
         wires[0].lose()
         another = self.ask()
@@ -197,12 +202,12 @@ class LargeTests(ProblemTestCase):
             pass
         assert self.ask().read()
 
-    def test_who_is_gone_while_the_journal_reads_is_forgotten(self) -> None:
+    def test_a_client_that_disconnects_during_the_read_is_forgotten(self) -> None:
         """Make room for the next client when one disconnects."""
         self.journal.waits = True
-        for wire in [self.ask() for _ in range(HISTORY_ANSWERS_MAX)]:
+        for wire in [self.ask() for _ in range(HISTORY_RESPONSES_MAX)]:
             wire.lose()
-        assert [reading.called for reading in self.journal.waiting] == [True] * HISTORY_ANSWERS_MAX
+        assert [reading.called for reading in self.journal.waiting] == [True] * HISTORY_RESPONSES_MAX
         for reading in self.journal.waiting:
             reading.callback([])  # too late
         self.journal.waits = False

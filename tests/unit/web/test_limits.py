@@ -54,7 +54,7 @@ class FormTests(SynchronousTestCase):
         assert logged_errors(self) == []
         return response.body
 
-    def test_what_is_malformed_is_400(self) -> None:
+    def test_a_malformed_request_is_400(self) -> None:
         """Answer 400 once, and close the connection."""
         for data in [
             b"nonsense\r\n\r\n",
@@ -107,7 +107,7 @@ class FormTests(SynchronousTestCase):
         [response] = WebNode().dial(request.replace(b": HTTP/1.2", b": n1")).take_responses()
         assert (response.status, response.body) == (200, b"42")
 
-    def test_strange_hosts_are_no_matter(self) -> None:
+    def test_unusual_host_headers_are_accepted(self) -> None:
         """Take names that IDNA refuses, addresses with ports, and an empty name."""
         for host in [b"", b"a..b", b"x" * 300, b"[::1]:8080", b"127.0.0.1:8080", b"xn--\x61"]:
             [response] = WebNode().dial(b"GET /get HTTP/1.1\r\nHost: " + host + b"\r\n\r\n").take_responses()
@@ -379,7 +379,7 @@ class HalfClosedTests(SynchronousTestCase):
         wire.channel.readConnectionLost()
         wire.channel.site.reactor.advance(0)
 
-    def test_a_write_under_way_is_answered(self) -> None:
+    def test_a_write_in_progress_gets_its_response(self) -> None:
         """Answer the write and the request after it, then close the connection."""
         journal = SlowJournal()
         wire = WebNode(journal).dial(b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n" + GET)
@@ -396,7 +396,7 @@ class HalfClosedTests(SynchronousTestCase):
             self.half_close(wire)
             assert wire.lost, data
 
-    def test_a_client_that_waits_for_news_is_gone(self) -> None:
+    def test_a_watcher_that_half_closes_is_dropped(self) -> None:
         """End streams and waiting reads at once."""
         for path in [b"/v1/watch", b"/v1/live", b"/v1/value?wait=20&min_generation=9"]:
             wire = WebNode().dial(b"GET " + path + b" HTTP/1.1\r\nHost: n1\r\n\r\n")

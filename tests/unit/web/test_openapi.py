@@ -155,7 +155,7 @@ class ServedTests(SynchronousTestCase):
         schemas["Value"] = DOCUMENT["components"]["schemas"]["Value"]
         assert served == DOCUMENT, "nothing else depends on the node"
 
-    def test_who_has_it_need_not_get_it_again(self) -> None:
+    def test_a_client_with_the_current_etag_gets_304(self) -> None:
         """Answer 304 to a client that has the description."""
         node = WebNode()
         tag = node.get("/v1/openapi.json").headers["etag"]

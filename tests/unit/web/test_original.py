@@ -239,7 +239,7 @@ class CrossSiteTests(SynchronousTestCase):
                 assert node.request(method, path, body, headers).status == 200, (path, headers)
                 assert node.store.current.value == 7
 
-    def test_reading_from_another_site_is_nobodys_harm(self) -> None:
+    def test_a_cross_site_read_is_allowed(self) -> None:
         """Answer reads: the browser keeps the answer from the page."""
         assert WebNode().get("/get", Sec_Fetch_Site="cross-site").status == 200
 

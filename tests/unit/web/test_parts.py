@@ -53,11 +53,11 @@ class PatchTests(KeysTestCase):
         for patch in (7, [1], None, "a"):
             answer = self.change(patch)
             assert (answer.status, answer.json["current"]["generation"]) == (409, 0)
-            assert "the patch is no JSON object" in answer.json["detail"]
+            assert "the patch is not a JSON object" in answer.json["detail"]
         self.node.put(b"7")
         answer = self.change({"a": 1})
         assert (answer.status, answer.json["current"]["value"]) == (409, 7)
-        assert "the value is no JSON object; use PUT" in answer.json["detail"]
+        assert "the value is not a JSON object; use PUT" in answer.json["detail"]
 
     def test_the_result_has_the_bound_of_a_value(self) -> None:
         """Answer 413, and leave the value as it is."""
@@ -94,14 +94,14 @@ class PatchTests(KeysTestCase):
 class PointerTests(KeysTestCase):
     """GET /v1/value.json?pointer=."""
 
-    def test_a_part_is_read_alone(self) -> None:
+    def test_a_pointer_selects_one_key(self) -> None:
         """Answer with its JSON; an empty pointer is the whole value."""
         for pointer, body in (("/flags/a~1b", b"true"), ("/flags/pay/1", b"2"), ("/flags/pay", b"[1,2]")):
             assert self.node.get(f"/v1/value.json?pointer={pointer}").body == body
         whole = self.node.get("/v1/value.json")
         assert self.node.get("/v1/value.json?pointer=").body == whole.body
 
-    def test_its_etag_changes_only_with_the_part(self) -> None:
+    def test_its_etag_changes_only_with_the_key(self) -> None:
         """Answer 304 while the part is the same, whatever else changes."""
         path = "/v1/value.json?pointer=/flags/pay"
         tag = self.node.get(path).headers["etag"]
@@ -110,7 +110,7 @@ class PointerTests(KeysTestCase):
         self.change({"flags": {"pay": [1]}})
         assert self.node.get(path, If_None_Match=tag).status == 200
 
-    def test_a_part_that_is_missing_is_named(self) -> None:
+    def test_a_missing_key_is_named(self) -> None:
         """Answer 404 with the first step that fails, and 400 for what is no pointer."""
         answer = self.node.get("/v1/value.json?pointer=/flags/new/deep")
         assert (answer.status, answer.json["detail"]) == (404, "the value has no .flags.new")
@@ -137,7 +137,7 @@ class UndoTests(KeysTestCase):
         assert [found[name]["generation"] for name in ("current", "undoes", "before")] == [3, 2, 1]
         assert self.node.store.current.generation == 3
 
-    def test_who_writes_the_answer_has_undone_and_can_undo_that(self) -> None:
+    def test_writing_the_preview_undoes_and_can_itself_be_undone(self) -> None:
         """Take back the last change, then the undo."""
         for value in (b"1", b"2"):
             self.node.put(value)
@@ -181,7 +181,7 @@ class CreditTests(KeysTestCase):
         """Return what an answer in chunks has so far."""
         return unchunked(self.node.start_request("GET", path).take_bytes().partition(b"\r\n\r\n")[2])
 
-    def test_every_answer_with_a_state_tells_both(self) -> None:
+    def test_every_response_with_a_state_has_author_and_message(self) -> None:
         """Leave out what nobody said."""
         credit = {"author": "ann", "message": "INC-412 \u2713"}
         for method, path in (("PUT", "/v1/value"), ("PATCH", "/v1/value"), ("GET", "/set/7")):
@@ -197,7 +197,7 @@ class CreditTests(KeysTestCase):
         self.node.put(b"8")
         assert not {"author", "message"} & set(self.node.get("/v1/value").json)
 
-    def test_what_is_too_long_or_no_line_is_refused(self) -> None:
+    def test_overlong_or_multi_line_text_is_rejected(self) -> None:
         """Answer 400, which names the limit in bytes of UTF-8, and write nothing."""
         for name, size_max in (("author", AUTHOR_SIZE_MAX), ("message", MESSAGE_SIZE_MAX)):
             assert self.node.request("PUT", f"/v1/value?{name}={'%C3%A4' * (size_max // 2)}", b"1").status == 200
@@ -207,7 +207,7 @@ class CreditTests(KeysTestCase):
                 assert self.node.request("PUT", f"/v1/value?{name}={text}", b"2").status == 400
         assert self.value() == 1
 
-    def test_what_becomes_known_later_is_told(self) -> None:
+    def test_metadata_that_arrives_later_is_served(self) -> None:
         """Forget the cached answer, which lacked it."""
         state = self.learn(7)
         assert "message" not in self.node.get("/v1/value").json

@@ -94,7 +94,7 @@ class LongPollTests(ReadTestCase):
         assert self.read("wait=0", known=self.tag).status == 304
         assert self.node.site.traffic.watchers == 0
 
-    def test_what_changes_nothing_does_not_end_it(self) -> None:
+    def test_a_no_op_does_not_end_the_long_poll(self) -> None:
         """Go on waiting after an older state, or the same one."""
         wire = self.ask("wait=30", known=self.tag)
         for state in (self.node.store.current, State(Generation(0), 41)):
@@ -170,14 +170,14 @@ class GenerationTests(ReadTestCase):
 class StaleTests(ReadTestCase):
     """`max_stale`, with which a client refuses answers of a node that is cut off."""
 
-    def test_a_node_that_heard_another_lately_answers(self) -> None:
+    def test_a_node_with_recent_contact_responds(self) -> None:
         """Answer up to the bound, inclusive."""
         self.node.membership.contact_s = 2.0
         self.node.membership.set_members(make_member("n1"), make_member("n2"))
         assert [self.read(f"max_stale={s}").status for s in ("2", "2.5", "1.9", "0")] == [200, 200, 503, 503]
         assert self.read("max_stale=1").json["last_contact_s"] == 2.0
 
-    def test_a_node_that_heard_nobody_is_stale(self) -> None:
+    def test_a_node_without_contact_is_stale(self) -> None:
         """Answer 503 if the node was started to join others."""
         self.node = WebNode(expects_others=True)
         response = self.read("max_stale=1000")
@@ -222,7 +222,7 @@ class StaleTests(ReadTestCase):
 class FormTests(ReadTestCase):
     """Malformed parameters."""
 
-    def test_a_parameter_that_is_no_number_in_range_is_400(self) -> None:
+    def test_a_parameter_out_of_range_is_400(self) -> None:
         """Name the parameter in the answer."""
         bad = {
             "wait": [
@@ -250,7 +250,7 @@ class FormTests(ReadTestCase):
                 response = self.read(f"{name}={_escaped(text)}", known=self.tag)
                 assert (response.status, name in response.json["detail"]) == (400, True), (name, text)
 
-    def test_a_parameter_stands_once(self) -> None:
+    def test_a_parameter_must_not_be_repeated(self) -> None:
         """Refuse a parameter that is given twice."""
         assert "wait" in self.read("wait=1&wait=2", known=self.tag).json["detail"]
 

@@ -270,7 +270,7 @@ class RememberingTests(SynchronousTestCase):
         assert self.ask(GET * 10 + GET[:9], GET[9:] + GET * 10).count(b"200 OK") == 21
         assert self.count == 32, "all but the one that was cut"
 
-    def test_what_belongs_to_the_last_request_is_not_taken_for_the_next(self) -> None:
+    def test_the_rest_of_a_request_is_not_mistaken_for_the_next(self) -> None:
         """Do not take a blank line or a body after a request for the next request."""
         body = b"POST /get HTTP/1.1\r\nHost: n1\r\nContent-Length: %d\r\n\r\n" % len(GET)
         assert self.ask(GET, b"\r\n", GET).count(b"200 OK") == 2
@@ -279,7 +279,7 @@ class RememberingTests(SynchronousTestCase):
         head = b"POST /get HTTP/1.1\r\nHost: n1\r\nContent-Length: 65536\r\n\r\n"
         assert self.ask(head[:9], head[9:] + b"\r\n\r\n" * 8192, b"\r\n\r\n" * 8192, GET).count(b"200 OK") == 2
 
-    def test_what_came_while_a_request_waited_is_its_own_matter(self) -> None:
+    def test_input_that_arrives_during_a_request_is_handled_separately(self) -> None:
         """Ignore a blank line that came while a request waited."""
         journal = SlowJournal()
         self.node = WebNode(journal)

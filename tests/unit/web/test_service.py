@@ -57,7 +57,7 @@ class ServiceTests(SynchronousTestCase):
             service.startService()
         assert not service.running
 
-    def test_it_stops_at_once_when_nothing_is_under_way(self) -> None:
+    def test_it_stops_at_once_when_idle(self) -> None:
         """Close idle connections, and leave no delayed call."""
         service, node = self.make()
         wire = node.dial(b"GET /get HTTP/1.1\r\nHost: n1\r\n\r\n")
@@ -67,7 +67,7 @@ class ServiceTests(SynchronousTestCase):
         assert wire.lost
         assert not node.clock.getDelayedCalls()
 
-    def test_a_request_under_way_may_end(self) -> None:
+    def test_a_request_in_progress_may_finish(self) -> None:
         """Answer the request, then stop. Accept no new connection."""
         journal = SlowJournal()
         service, node = self.make(journal)
@@ -94,7 +94,7 @@ class ServiceTests(SynchronousTestCase):
             assert (response.body, response.headers["connection"]) == (b"42", "close")
             self.successResultOf(stopped)
 
-    def test_what_does_not_end_is_cut_off(self) -> None:
+    def test_a_request_that_does_not_finish_is_aborted(self) -> None:
         """Close all connections after the grace: half-sent, unanswered and unread."""
         service, node = self.make(SlowJournal())
         wires = [node.dial(b"GET /"), node.start_request("GET", "/set/7"), node.dial()]

@@ -38,7 +38,7 @@ def counted(node: WebNode) -> tuple[int, int]:
 class StatementTests(SynchronousTestCase):
     """POST /notify with a key."""
 
-    def test_what_is_signed_is_taken_and_its_answer_signed(self) -> None:
+    def test_a_signed_request_is_accepted_and_its_response_signed(self) -> None:
         """Take a signature by any key of the ring. Sign the answer with the primary key, for this request."""
         node = WebNode(envelope=envelope(NEW, OLD, label=b"blue"))
         sender = Signer(envelope(OLD, NEW, label=b"blue"), os.urandom)
@@ -55,7 +55,7 @@ class StatementTests(SynchronousTestCase):
             )
         assert counted(node) == (0, 0)
 
-    def test_what_is_not_signed_with_the_key_is_403_and_changes_nothing(self) -> None:
+    def test_a_request_without_a_valid_signature_is_403_and_changes_nothing(self) -> None:
         """Answer 403 with the reason, count it, and show nothing of the state."""
         node = WebNode(envelope=envelope(OLD, label=b"blue"))
         ours = envelope(OLD, label=b"blue")
@@ -141,9 +141,7 @@ class StatementTests(SynchronousTestCase):
         node = WebNode(envelope=envelope(OLD))
         for _ in range(LINES_MAX + 50):
             assert tell(node).status == 403
-        refusals = [
-            line for line in lines if line.startswith("POST /notify of 10.0.0.9 was refused: the statement has")
-        ]
+        refusals = [line for line in lines if line.startswith("POST /notify from 10.0.0.9 was refused: ")]
         assert len(refusals) == LINES_MAX
 
     def test_during_the_move_anything_is_taken(self) -> None:
@@ -177,7 +175,7 @@ class OriginalTests(SynchronousTestCase):
         assert node.store.current.generation == 0
         assert counted(node) == (0, 7)
 
-    def test_they_are_heard_during_the_move_and_without_a_key(self) -> None:
+    def test_they_are_accepted_during_the_migration_and_without_a_key(self) -> None:
         """Take pushes of originals until the cluster demands signatures."""
         for one in (envelope(), envelope(OLD, incoming=False), envelope(OLD, incoming=False, outgoing=False)):
             node = WebNode(envelope=one)

@@ -142,7 +142,7 @@ class WriteTests(ProblemTestCase):
         }
         assert response.headers["etag"] == f'"{node.store.current.tag}"'
 
-    def test_a_part_of_a_body_is_400(self) -> None:
+    def test_a_partial_body_is_400(self) -> None:
         """Write nothing if the body says that it is a part (RFC 9110, 14.5)."""
         node = WebNode()
         self.assert_problem(node.put(b"43", Content_Range="bytes 0-1/5"), 400, "Content-Range")
@@ -156,7 +156,7 @@ class WriteTests(ProblemTestCase):
             assert node.get("/v1/value").json["value"] == json.loads(body)
             assert node.get("/get").body == body
 
-    def test_what_is_no_strict_json_is_400(self) -> None:
+    def test_invalid_json_is_400(self) -> None:
         """Say what is wrong, and change nothing."""
         node = WebNode()
         bodies = [b"", b"abc", b"NaN", b"+1", b"01", b"1_000", b"9223372036854775808", b"9" * 6000, b"[" * 60000]
@@ -218,7 +218,7 @@ class WriteTests(ProblemTestCase):
         assert node.store.current.generation == 0
         self.assert_problem(node.put(b"43", If_Match="3-abc"), 400, "If-Match")
 
-    def test_if_match_is_judged_upon_the_writes_that_wait(self) -> None:
+    def test_if_match_is_evaluated_against_pending_writes(self) -> None:
         """Refuse the second of two conditional writes when readers see the first."""
         journal = SlowJournal()
         node = WebNode(journal)
@@ -318,7 +318,7 @@ class MembersAndStatusTests(SynchronousTestCase):
         assert [m["status"] for m in members] == ["alive", "alive", "failed", "left"]
         assert [m["suspect"] for m in members] == [False, True, False, False]
 
-    def test_status_tells_what_an_operator_asks_first(self) -> None:
+    def test_status_has_the_essential_fields(self) -> None:
         """Return name, version, uptime, readiness, members, state, journal and exposure."""
         node = WebNode()
         node.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))

@@ -71,7 +71,7 @@ class StreamTests(WatchTestCase):
             self.settle()
             assert self.heard(wire) == [value]
 
-    def test_own_writes_are_heard(self) -> None:
+    def test_local_writes_are_streamed(self) -> None:
         """Send writes of this node as other changes."""
         wire = self.watch()
         assert self.node.put(b"7").status == 200
@@ -86,7 +86,7 @@ class StreamTests(WatchTestCase):
         self.settle()
         assert self.heard(wire) == [99]
 
-    def test_what_changes_nothing_wakes_nobody(self) -> None:
+    def test_a_no_op_wakes_no_watcher(self) -> None:
         """Send nothing for an older state, or for the same one."""
         wire = self.watch()
         state = self.change(5)
@@ -99,7 +99,7 @@ class StreamTests(WatchTestCase):
         self.settle()
         assert wire.take_bytes() == b""
 
-    def test_who_has_the_state_already_gets_the_next_one_only(self) -> None:
+    def test_a_client_with_the_current_state_gets_only_the_next(self) -> None:
         """Begin the stream with a comment if Last-Event-ID is the current tag."""
         tag = self.node.store.current.tag.encode()
         wire = self.watch(WATCH[:-2] + b"Last-Event-ID: " + tag + b"\r\n\r\n", taken=False)
@@ -108,7 +108,7 @@ class StreamTests(WatchTestCase):
         self.settle()
         assert self.heard(wire) == [43]
 
-    def test_who_has_another_state_gets_the_current_one(self) -> None:
+    def test_a_client_with_another_state_gets_the_current_one(self) -> None:
         """Send the current state for any other Last-Event-ID."""
         for last in (b"9-0123456789abcdef", b"", b"\xff", b"nonsense"):
             wire = self.watch(WATCH[:-2] + b"Last-Event-ID: " + last + b"\r\n\r\n", taken=False)
@@ -157,7 +157,7 @@ class FileStreamTests(WatchTestCase):
         self.written.append(Deferred())
         return self.written[-1]
 
-    def test_a_state_is_told_when_the_file_shows_it(self) -> None:
+    def test_a_state_is_sent_once_the_file_has_it(self) -> None:
         """The first one too; all other watchers hear at once."""
         wire, other = self.watch(WATCH_AFTER_FILES), self.watch()
         assert self.heard(wire) == []
@@ -169,7 +169,7 @@ class FileStreamTests(WatchTestCase):
         self.written.pop().callback(None)
         assert (self.heard(wire), self.written) == ([43], [])
 
-    def test_a_later_state_is_not_told_with_the_file_of_the_one_before(self) -> None:
+    def test_a_later_state_waits_for_its_own_file(self) -> None:
         """It waits for a file of its own, and what came in between is left out."""
         wire = self.watch(WATCH_AFTER_FILES)
         for value in (43, 44):
@@ -180,14 +180,14 @@ class FileStreamTests(WatchTestCase):
         self.written.pop().callback(None)
         assert (self.heard(wire), self.written) == ([44], [])
 
-    def test_what_the_program_knows_is_not_told_again(self) -> None:
+    def test_a_state_that_the_client_has_is_not_resent(self) -> None:
         """As on every stream."""
         known = b"Last-Event-ID: " + self.node.store.current.tag.encode() + b"\r\n\r\n"
         wire = self.watch(WATCH_AFTER_FILES[:-2] + known)
         self.written.pop().callback(None)
         assert self.heard(wire) == []
 
-    def test_a_program_that_has_ended_is_told_nothing(self) -> None:
+    def test_a_disconnected_client_is_sent_nothing(self) -> None:
         """The file may be written later."""
         wire = self.watch(WATCH_AFTER_FILES)
         wire.lose()
@@ -195,13 +195,13 @@ class FileStreamTests(WatchTestCase):
         self.written.pop().callback(None)
         assert (wire.take_bytes(), self.written, self.node.site.traffic.watchers) == (b"", [], 0)
 
-    def test_without_files_nobody_waits(self) -> None:
+    def test_without_files_there_is_no_delay(self) -> None:
         """A node that writes none tells at once."""
         self.node = WebNode(clock=self.clock)
         wire = self.watch(WATCH_AFTER_FILES, taken=False)
         assert events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])) == [(self.node.store.current.tag, 42)]
 
-    def test_a_fault_is_logged_and_the_next_change_is_told(self) -> None:
+    def test_an_error_is_logged_and_the_next_change_is_sent(self) -> None:
         """The stream lives on."""
         wire = self.watch(WATCH_AFTER_FILES)
         self.written.pop().errback(ZeroDivisionError("x"))
@@ -219,7 +219,7 @@ class FileStreamTests(WatchTestCase):
 class SliceTests(WatchTestCase):
     """Many streams, which get a change over several turns."""
 
-    def test_only_some_are_told_in_a_turn(self) -> None:
+    def test_only_some_watchers_are_notified_per_turn(self) -> None:
         """Answer other requests between the turns."""
         wires = [self.watch() for _ in range(2 * DONE_PER_TURN + 10)]
         self.change(43)
@@ -230,7 +230,7 @@ class SliceTests(WatchTestCase):
             self.clock.turn()
         assert told == [0, DONE_PER_TURN, DONE_PER_TURN, 10]
 
-    def test_who_comes_later_gets_the_latest(self) -> None:
+    def test_watchers_notified_later_get_the_latest_state(self) -> None:
         """Send a second change to the streams that come later, and then to the first ones. Never go back."""
         wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
         self.change(1)
@@ -241,7 +241,7 @@ class SliceTests(WatchTestCase):
         assert heard.count([1, 2]) == DONE_PER_TURN
         assert heard.count([2]) == 10
 
-    def test_there_is_a_pause_between_two_tellings(self) -> None:
+    def test_there_is_a_pause_between_two_rounds(self) -> None:
         """Pause after all streams have a change, and send later changes as one."""
         wires = [self.watch() for _ in range(DONE_PER_TURN)]
         self.change(1)
@@ -254,7 +254,7 @@ class SliceTests(WatchTestCase):
         self.settle()
         assert {tuple(self.heard(wire)) for wire in wires} == {(3,)}
 
-    def test_those_who_go_meanwhile_are_not_told(self) -> None:
+    def test_watchers_that_disconnect_meanwhile_are_skipped(self) -> None:
         """Skip streams that have ended, and go on with the others."""
         wires = [self.watch() for _ in range(DONE_PER_TURN + 10)]
         self.change(1)

@@ -53,7 +53,7 @@ class SlowTests(WatchTestCase):
         assert states[0].tag.encode() in wire.drain()
         assert states[2].tag.encode() in wire.drain()
 
-    def test_who_stays_behind_is_cut_off(self) -> None:
+    def test_a_client_that_stays_behind_is_disconnected(self) -> None:
         """Disconnect a client that does not read in time, but not one that does."""
         stuck, slow = self.stall(), self.stall()
         for value in range(20):
@@ -99,7 +99,7 @@ class SlowTests(WatchTestCase):
         self.node.clock.pump([SWEEP_INTERVAL_S] * int(BEHIND_TIME_MAX_S + 2))
         assert wire.lost
 
-    def test_what_a_watcher_sends_is_not_answered(self) -> None:
+    def test_input_from_a_watcher_is_ignored(self) -> None:
         """Do not answer a request that comes after the one for the stream."""
         wire = self.watch(WATCH + b"GET /set/7 HTTP/1.1\r\nHost: n1\r\n\r\n")
         self.settle()

@@ -86,7 +86,7 @@ class AckTests(SynchronousTestCase):
         response = only(Cluster("n2").put("?ack=majority"))
         assert (response.status, "--cluster-size" in response.json["detail"]) == (400, True)
 
-    def test_too_few_in_time_is_504_and_the_write_stands(self) -> None:
+    def test_too_few_acks_is_504_and_the_write_is_committed(self) -> None:
         """Return the state that was written, and how many nodes hold it."""
         cluster = Cluster("n2")
         wire = cluster.put("?ack=3&timeout=2")
@@ -99,7 +99,7 @@ class AckTests(SynchronousTestCase):
         assert response.json["written"]["tag"] == cluster.node.store.current.tag
         assert cluster.node.store.current.value == 7
 
-    def test_a_higher_generation_is_told(self) -> None:
+    def test_a_superseding_state_is_reported(self) -> None:
         """Return the newer state that the others hold."""
         cluster = Cluster("n2")
         wire = cluster.put("?ack=2")
@@ -117,7 +117,7 @@ class AckTests(SynchronousTestCase):
         response = only(wire)
         assert (response.status, response.json["winner"]["value"], response.json["written"]["value"]) == (409, 8, 7)
 
-    def test_what_is_no_ack_is_400_and_nothing_is_written(self) -> None:
+    def test_an_invalid_ack_is_400_and_nothing_is_written(self) -> None:
         """Refuse a wrong `ack`, a timeout out of range, and a parameter that is given twice."""
         cluster = Cluster("n2")
         for query in ("ack=0", "ack=-1", "ack=two", "ack=", "ack=10001", "ack=2&ack=3", "ack=%D9%A2"):
@@ -195,7 +195,7 @@ class ConfirmingTests(SynchronousTestCase):
         heard = decode_sync_message(only(wire).body)
         assert (heard.durable, heard.generation) == (False, 3)
 
-    def test_where_the_disk_is_in_trouble_nobody_waits_for_it(self) -> None:
+    def test_a_failing_disk_is_not_waited_for(self) -> None:
         """Answer at once if the disk has failed, or the state was refused."""
         journal = SlowJournal()
         node = WebNode(journal)
@@ -205,7 +205,7 @@ class ConfirmingTests(SynchronousTestCase):
         near = SyncMessage("n2", learning=False, state=State(Generation(3), 30), confirm=True)
         assert not decode_sync_message(node.request("POST", "/notify", encode_sync_message(near)).body).durable
 
-    def test_who_does_not_want_to_know_is_answered_at_once(self) -> None:
+    def test_a_write_without_ack_is_answered_at_once(self) -> None:
         """Answer at once without `confirm`."""
         node = WebNode(SlowJournal())
         response = node.request(

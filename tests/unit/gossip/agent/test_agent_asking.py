@@ -125,7 +125,7 @@ class AskingTests(EngineTestCase):
         asked = self.engine.query(QueryRequest("uptime"))
         self.turn()
         self.agent.wire.end()
-        assert "away" in self.failure_of(asked, AwayError)
+        assert "unavailable" in self.failure_of(asked, AwayError)
 
     def test_a_query_that_is_cancelled_is_forgotten(self) -> None:
         """Ignore answers that still come."""
@@ -174,7 +174,7 @@ class AskingTests(EngineTestCase):
         """Allow APART_MAX at once."""
         self.agent.silent = ["list-keys"]
         asked = [self.engine.change_keys("list", b"", 0) for _ in range(APART_MAX)]
-        assert "under way" in self.failure_of(self.engine.change_keys("list", b"", 0), BusyError)
+        assert "in progress" in self.failure_of(self.engine.change_keys("list", b"", 0), BusyError)
         for each in asked:
             each.addErrback(lambda failure: failure.trap(AwayError))
 

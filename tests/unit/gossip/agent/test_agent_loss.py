@@ -62,7 +62,7 @@ class LossTests(EngineTestCase):
         self.agent.silent = ["stats"]
         wire = self.agent.wire
         self.wait(POLL_S + REQUEST_TIME_MAX_S + 1)
-        assert "has not answered stats" in str(self.engine.problem())
+        assert "did not respond to stats" in str(self.engine.problem())
         assert not wire.open
         self.agent.silent = []
         self.wait(REQUEST_TIME_MAX_S + PAUSE_MAX_S)  # the attempt under way hangs too
@@ -94,7 +94,7 @@ class LossTests(EngineTestCase):
             self.agent.up = False
             self.agent.wire.send(nonsense)
             self.turn()
-            assert "does not speak as an agent does" in str(self.engine.problem())
+            assert "RPC protocol" in str(self.engine.problem())
             self.agent.up = True
             self.wait(PAUSE_MAX_S + 1)
 

@@ -40,14 +40,14 @@ class LeftOffTests(SynchronousTestCase):
         answer = self.node.request("PUT", f"/v1/value{query}", json.dumps(value).encode(), headers)
         assert answer.status == 200, answer.body
 
-    def told(self) -> list[dict[str, Any]]:
+    def listed(self) -> list[dict[str, Any]]:
         """Return what the status tells."""
         found: list[dict[str, Any]] = self.node.get("/v1/status").json["left_off"]
         return found
 
     def paths(self) -> list[str]:
         """Return which parts it names."""
-        return [each["path"] for each in self.told()]
+        return [each["path"] for each in self.listed()]
 
     def later(self, seconds: float) -> None:
         """Let so much time pass."""
@@ -58,13 +58,13 @@ class LeftOffTests(SynchronousTestCase):
         self.write({"checkout": True, "new": False})
         self.write({"checkout": False, "new": False}, "?message=INC-412")
         self.later(LEFT_OFF_S - 1)
-        assert self.told() == []
+        assert self.listed() == []
         self.later(1)
-        [told] = self.told()
-        assert (told["path"], told["names"], told["time"]) == (".checkout", ["checkout"], WALL_TIME_S + 2)
-        assert (told["origin"], told["message"], told["generation"]) == ("n1", "INC-412", 2)
+        [listed] = self.listed()
+        assert (listed["path"], listed["names"], listed["time"]) == (".checkout", ["checkout"], WALL_TIME_S + 2)
+        assert (listed["origin"], listed["message"], listed["generation"]) == ("n1", "INC-412", 2)
         self.later(MEANT_S - LEFT_OFF_S)
-        assert self.told() == []
+        assert self.listed() == []
 
     def test_only_what_was_true_before_counts(self) -> None:
         """Not what began as false, was a number, or came back after it was removed."""
@@ -89,14 +89,14 @@ class LeftOffTests(SynchronousTestCase):
         assert self.node.request("PUT", "/v1/rollout", body).status == 200
         assert self.paths() == []
 
-    def test_a_change_for_a_while_is_not_named(self) -> None:
+    def test_an_override_is_not_listed(self) -> None:
         """It ends by itself."""
         self.write({"checkout": True, "debug": False})
         self.write({"checkout": False, "debug": False}, f"?for={LEFT_OFF_S + 10}")
         self.later(LEFT_OFF_S)
-        assert self.told() == []
+        assert self.listed() == []
 
-    def test_the_end_of_a_change_for_a_while_is_not_named(self) -> None:
+    def test_an_expired_override_is_not_listed(self) -> None:
         """The part was false before."""
         self.write({"debug": False})
         self.write({"debug": True}, "?for=3600")
@@ -105,7 +105,7 @@ class LeftOffTests(SynchronousTestCase):
         self.successResultOf(ensureDeferred(context.writer.expire(*context_of(context.store.current).timers)))
         assert context.store.current.value == {"debug": False}
         self.later(LEFT_OFF_S)
-        assert self.told() == []
+        assert self.listed() == []
 
     def test_the_value_itself_may_be_the_switch(self) -> None:
         self.write(True)  # that is the value
@@ -124,7 +124,7 @@ class LeftOffTests(SynchronousTestCase):
         self.later(LEFT_OFF_S)
         assert self.paths() == [f".{name}" for name in reversed(names)]
         assert self.journal.readings == 2
-        assert len(self.told()) == len(names)
+        assert len(self.listed()) == len(names)
         assert self.journal.readings == 2
 
     def test_a_disk_that_hangs_does_not_hold_up_the_status(self) -> None:
