@@ -209,7 +209,7 @@ class ChallengeTests(SynchronousTestCase):
         assert text.headers["content-type"].startswith("text/plain")
         assert b"a read token is required" in text.body
         assert ask(with_tokens(BOTH), "HEAD", "/get").status == 401
-        assert "may only read" in ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
+        assert "read-only" in ask(with_tokens(BOTH), "PUT", "/v1/value", f"Bearer {READ}").json["detail"]
 
     def test_the_token_is_shown_nowhere(self) -> None:
         """Keep the token out of answers, headers and the log. Log and count the refusal."""

@@ -224,7 +224,7 @@ class KeyTests(ClusterTestCase):
         """Answer 409 if a member refuses, 504 if one does not reply, with all answers so far."""
         for result, status, words in [
             (self.result(errors=1, messages={"n2": "no"}), 409, "1 of 2 members refused"),
-            (self.result(answers=1), 504, "only 1 of 2 members answered"),
+            (self.result(answers=1), 504, "only 1 of 2 members responded"),
         ]:
             self.node.membership.key_result = Deferred()
             self.node.membership.key_result.callback(result)
