@@ -21,7 +21,6 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, VALUE_SIZE_MAX, Value
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.settings import LAN, LOCAL, WAN, SerfSettings, SpreadSettings, SwimSettings
 from onevalue.gossip.wire.schema import META_SIZE_MAX
-from onevalue.node.copy_paths import check_directory, check_path
 from onevalue.node.http_endpoint import everywhere, read_http
 from onevalue.node.option import (
     Option,
@@ -43,6 +42,7 @@ from onevalue.node.option import (
     web_origin,
     yes_or_no,
 )
+from onevalue.node.value_paths import check_directory, check_path
 from onevalue.replication.certificates import read_authorities
 from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, HISTORY_MAX_LIMIT
 

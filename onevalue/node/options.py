@@ -24,8 +24,8 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.node.config import AGENT_DEFAULT, OPTIONS, PROFILES, VOTERS_MIN, NodeConfig
-from onevalue.node.copy_paths import check_copies, refuse_overwriting
 from onevalue.node.option import Option
+from onevalue.node.value_paths import check_copies, refuse_overwriting
 
 LONGEST_HTTP_TAG = "https:65535"
 

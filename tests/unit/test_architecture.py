@@ -187,7 +187,7 @@ COMMANDS = (
     "__main__",
     "client",
     "cli",
-    *(f"features.rollouts.{name}" for name in ("command", "hosts", "rolling", "writes", "writes_by_id")),
+    *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
 )
 """What runs without a node."""
 

@@ -25,7 +25,7 @@ from onevalue.common.deferreds import Waiters
 from onevalue.common.logs import reason
 from onevalue.common.scheduler import cancel
 from onevalue.common.types import Reactor
-from onevalue.node.copy_paths import resolve_link
+from onevalue.node.value_paths import resolve_link
 from onevalue.store.journal.storage import daemon_thread_pool
 from onevalue.store.state import State
 from onevalue.store.store import Store
@@ -78,7 +78,7 @@ class ValueFile(Service):
     Args:
         reactor: delayed calls, and threads report to it.
         store: shared by all services.
-        path: from `node.copy_paths.check_path`.
+        path: from `node.value_paths.check_path`.
 
     Attributes:
         problem: why the file does not show the value; None if it does.

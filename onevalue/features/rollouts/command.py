@@ -32,7 +32,7 @@ from onevalue.document.values import Value, is_same
 from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
 )
-from onevalue.features.rollouts.rolling import BACK, STAGES_DEFAULT, RunningRollout
+from onevalue.features.rollouts.runner import BACK, STAGES_DEFAULT, RunningRollout
 from onevalue.features.rollouts.writes_by_id import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.state import State
@@ -105,16 +105,16 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         new = _new_value(options.value, assignments, before.value, err)
     except (UsageError, CommandError) as error:
         raise type(error)(_suggest_rollout(str(error))) from None
-    rolling = RunningRollout.prepare(nodes, before, new, options, err)
+    running = RunningRollout.prepare(nodes, before, new, options, err)
     warnings = io.StringIO()
-    warn_about_flags(rolling.new, "rolling out", warnings, before=before.value)
+    warn_about_flags(running.new, "rolling out", warnings, before=before.value)
     missed = warn_about_missed_flags(assignments, before.value, warnings)
     others = [each for each in assignments if each not in missed]
     warnings.writelines(
         f"onevalue: rolling out, and {each}\n" for each in mistakes_in(others, before.value, new_keys=False)
     )
     err.write(_suggest_rollout(warnings.getvalue()))
-    return rolling.run()
+    return running.run()
 
 
 def roll_back(nodes: Nodes, message: str | None) -> None:

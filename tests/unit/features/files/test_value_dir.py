@@ -16,7 +16,7 @@ from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.files.value_dir import ValueDir, files_of, replace_files
 from onevalue.features.files.value_file import LOOK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
-from onevalue.node.copy_paths import check_directory
+from onevalue.node.value_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.unit.features.files.test_value_file import Folder, Followed, state

@@ -36,7 +36,7 @@ from onevalue.features.files.value_file import (
     replace_text,
     write_synced,
 )
-from onevalue.node.copy_paths import check_path
+from onevalue.node.value_paths import check_path
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.certificates import Authority

@@ -9,7 +9,7 @@ from onevalue.client.failover import Lost
 from onevalue.client.responses import HostIdentity, reading_of
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.rollouts.rolling import RunningRollout
+from onevalue.features.rollouts.runner import RunningRollout
 from onevalue.store.stage import ROLLOUT, Stage, staged
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Source
