@@ -143,6 +143,12 @@ class StatusTests(CommandTestCase):
             found = self.lines(*problems)
             assert (found["health"], found.get("mend")) == (health, remedy)
 
+    def test_the_remedy_is_labelled_fix_on_a_terminal_and_mend_in_a_pipe(self) -> None:
+        fleet = FLEET | {"health": {"level": "bad", "troubles": [N2_IS_DOWN]}}
+        self.script = {"GET /v1/fleet": [answer(200, fleet)] * 2}
+        assert self.at_terminal("status")[1].splitlines()[1] == "fix      start n2 again"
+        assert self.run_("status")[1].splitlines()[1] == "mend     start n2 again"
+
     def test_any_node_names_the_unhealthy_host(self) -> None:
         """Ask with a token that may only read."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
