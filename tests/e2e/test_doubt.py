@@ -38,7 +38,9 @@ async def test_a_node_that_stood_still_calls_nobody_failed(house: House) -> None
 
     async def has_logged_both() -> bool:
         # The refutation is a datagram and the stall warning comes from a timer, so either may be first.
-        return all(line in sleeper.output[before:] for line in (f"{suspect.name} is no longer suspected", "stalled for"))
+        return all(
+            line in sleeper.output[before:] for line in (f"{suspect.name} is no longer suspected", "stalled for")
+        )
 
     await eventually(has_logged_both, 10, "the sleeper logs the refutation and its own stall")
     assert f"member failed: {suspect.name} " not in sleeper.output[before:]
