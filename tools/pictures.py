@@ -139,7 +139,7 @@ def healthy(cluster: Cluster, camera: Camera) -> None:
     for value, author, message in WRITES:
         cluster.write(value, author, message)
         time.sleep(0.3)
-    camera.shoot("healthy", cluster.url(1), "All 3 hosts have it.")
+    camera.shoot("healthy", cluster.url(1), "3 of 3 hosts in sync.")
     camera.shoot("undo", cluster.url(1), "INC-412", "document.querySelector('#history button').click()")
     camera.shoot("edit", cluster.url(1), "INC-412", "document.querySelector('#edit').click()")
     cluster.write(42, "anna", "a number alone")
@@ -152,7 +152,7 @@ def suspect(cluster: Cluster, camera: Camera) -> None:
     for value, author, message in WRITES:
         cluster.write(value, author, message)
     camera.browser.open(cluster.url(1))
-    wait_until(camera.says("All 3 hosts have it."), "all is well")
+    wait_until(camera.says("3 of 3 hosts in sync."), "all is well")
     cluster.nodes[3].send_signal(signal.SIGSTOP)
     wait_until(camera.says("may be down"), "web-3 is suspected")
     camera.keep("suspect")
@@ -160,12 +160,12 @@ def suspect(cluster: Cluster, camera: Camera) -> None:
     time.sleep(12)
     camera.shoot("down", cluster.url(1), "web-3 has been down")
     cluster.nodes[3].send_signal(signal.SIGCONT)
-    wait_until(camera.says("All 3 hosts have it."), "web-3 is back")
+    wait_until(camera.says("3 of 3 hosts in sync."), "web-3 is back")
     cluster.kill(1)
     cluster.start(1)
-    camera.shoot("restarted", cluster.url(1), "This host was started")
+    camera.shoot("restarted", cluster.url(1), "This host restarted")
     cluster.kill(2, 3)
-    camera.shoot("isolated", cluster.url(1), "No other member answers")
+    camera.shoot("isolated", cluster.url(1), "No other member is reachable")
     camera.browser.open(cluster.url(1))
     wait_until(camera.says("No other member"), "the page is there")
     cluster.kill(1)
@@ -178,13 +178,13 @@ def learning(cluster: Cluster, camera: Camera) -> None:
     """The node waits for the others; then it is alone."""
     cluster.options = ("--join-timeout", "600", *cluster.options)
     cluster.start(1, ready=False)
-    camera.shoot("learning", cluster.url(1), "asking the others")
+    camera.shoot("learning", cluster.url(1), "is fetching the value")
 
 
 def single(cluster: Cluster, camera: Camera) -> None:
     """One node alone, and then its disk is full."""
     cluster.start(1, join="")
-    camera.shoot("single", cluster.url(1), "There is no other.")
+    camera.shoot("single", cluster.url(1), "Single node")
     cluster.write(7, "anna", "before the disk was full")
     resource.prlimit(cluster.nodes[1].pid, resource.RLIMIT_FSIZE, (1, 1))
     for _ in range(2):
@@ -192,7 +192,7 @@ def single(cluster: Cluster, camera: Camera) -> None:
             cluster.write(8)
         except OSError:
             time.sleep(0.5)
-    camera.shoot("disk", cluster.url(1), "disk of this host")
+    camera.shoot("disk", cluster.url(1), "is not writable")
 
 
 def tokens(cluster: Cluster, camera: Camera) -> None:
@@ -323,7 +323,7 @@ def film(cluster: Cluster, camera: Camera) -> None:
     size = {"width": FILM_SIZE[0], "height": FILM_SIZE[1], "deviceScaleFactor": 1, "mobile": False}
     driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
     driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": []})  # things move
-    wait_until(camera.says("All 3 hosts have it."), "the page knows three hosts")
+    wait_until(camera.says("3 of 3 hosts in sync."), "the page knows three hosts")
     time.sleep(3)
     frames = Film(camera.browser)
     frames.shoot(HOLD_MS)
@@ -332,7 +332,7 @@ def film(cluster: Cluster, camera: Camera) -> None:
         frames.shoot(FRAME_MS)
     frames.shoot(HOLD_MS)
     cluster.kill(3)
-    wait_until(camera.says("2 of 3 hosts have it. web-3"), "the page misses web-3")
+    wait_until(camera.says("2 of 3 hosts in sync. web-3"), "the page misses web-3")
     time.sleep(SETTLE_S)
     frames.shoot(2 * HOLD_MS)
     frames.save(FILM)

@@ -1,6 +1,6 @@
-"""What a program on this host says about the value that it reads: it is applied, or it has failed.
+"""Track whether a program on this host has applied the value.
 
-`onevalue watch --exec` reports each run. Other members learn the last report by a query (`health/node_status.py`).
+`onevalue watch --exec` reports each run. Other members get the last report by a query (`node_status.py`).
 """
 
 from collections.abc import Callable
@@ -18,14 +18,10 @@ SERVED_TAGS_MAX = 16_384
 
 
 class Applied:
-    """Keeps the last report of this host, and its verdict on the rollout.
+    """Keeps this host's last report, and its verdict on the rollout.
 
     Writes to other keys change the tag of a rollout's new value, possibly faster than a program can apply it. A report
     therefore counts for the rollout if it names any value that this host has served as part of it.
-
-    Args:
-        seconds: of the reactor.
-        store: the value.
 
     Attributes:
         report: the last report; None before the first, and when the program has exited.
@@ -68,7 +64,7 @@ class Applied:
         if before != self._read:
             if self._unreported_since_s is None:
                 self._unreported_since_s = now
-            # Under a steady writer no value is current for SILENT_S.
+            # With frequent writes, no value stays current for SILENT_S.
             is_silent = now - self._since_s >= SILENT_S or now - self._unreported_since_s >= STUCK_AFTER_S
             if self.report is not None and self.report.etag != before and is_silent:
                 self.report = None
@@ -78,7 +74,7 @@ class Applied:
     def _follow_stage(self) -> None:
         stage = self._store.current.stage
         if stage is None or self._store.host not in stage.on:
-            if self.verdict is None or self.verdict.ok:  # a failure stays, so that the command can say who failed
+            if self.verdict is None or self.verdict.ok:  # a failure is kept, so the command can name the host
                 self.rollout_id, self.verdict = "", None
             self._stage_key, self._served = "", {}
             return

@@ -1,4 +1,4 @@
-"""Judge how a node and its fleet are. All who tell it, from `/readyz` to the live page, print this one report."""
+"""Evaluate the health of a node and its fleet. Every view, from `/readyz` to the page, renders this one report."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,31 +11,30 @@ from onevalue.gossip.swim.unreadable import OTHER_LABEL
 from onevalue.health.hosts import Hosts
 
 RESTART_TIME_MAX_S = 60.0
-"""A host that leaves may be back in this time, as its node is replaced. After that it is missed."""
+"""A host that left less than this long ago may just be restarting. After that it counts as missing."""
 
 _UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 3600), ("min", 60, 60), ("s", 1, 10))
-"""Name, length in seconds, and the shortest time that is given in this unit."""
+"""Each unit's name, its length in seconds, and the shortest duration that uses it."""
 
 
 _ABSENT = {HAS_LEFT, NOT_JOINED, NOT_FOUND}
-"""What is said of hosts that are not there. All else means that one has another key or label."""
+"""The reasons for a host that is simply absent. Any other reason is a mismatch of key, label or cluster name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalHealth:
-    """How this node itself is.
+    """The health of this node.
 
     Attributes:
-        name: of the node.
-        learning: it does not know yet which value the others have.
-        not_ready: why it takes no writes, its disk apart; None if it does.
-        isolated: a sentence that says why it hears nothing of the others; None if it does.
-        unreached: a clause that says who does not reach whom at an advertised address; None if all do.
-        missed: a clause that says which newer state it cannot get, and from where; None if it has the newest.
-        disk: why its disk takes no writes; None if it does.
-        problems: what the checks of other components have found (`HealthReport.checks`).
-        up_s: for how many seconds it is up, if that is news; else None.
-        voters: the nodes that decide the writes of a strict cluster; none in an open one.
+        learning: the initial sync is not finished.
+        not_ready: why it rejects writes, apart from disk problems; None if it accepts them.
+        isolated: a sentence that says why it has no contact with other members; None if it has.
+        unreached: a clause that says which advertised address is unreachable, and for whom; None if there is none.
+        missed: a clause that says which newer state it cannot fetch, and from where; None if it is up to date.
+        disk: why the journal cannot write; None if it can.
+        problems: the findings of other components (`HealthReport.checks`).
+        up_s: the uptime after a recent restart; else None.
+        voters: the voters of a strict cluster; empty in an open one.
     """
 
     name: str = ""
@@ -51,18 +50,18 @@ class LocalHealth:
 
 
 class ObservedProblem(Problem):
-    """A problem of another host that only this host can see, so it reports it to the others."""
+    """A problem of another host that only this host can see, and therefore reports to the others."""
 
 
 class Health(NamedTuple):
-    """How the fleet is.
+    """The health of the fleet.
 
     Attributes:
         level: "good", "wait" or "bad".
-        text: the first sentence for people.
-        more: what else to know.
-        problems: all that is wrong, the worst first; nothing if the level is "good".
-        hosts: the hosts that were judged.
+        text: the headline.
+        more: further sentences.
+        problems: the worst first; empty if the level is "good".
+        hosts: the hosts that were evaluated.
     """
 
     level: str
@@ -72,104 +71,101 @@ class Health(NamedTuple):
     hosts: Hosts
 
 
-def judge(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
-    """Return how a node and its fleet are.
-
-    Args:
-        here: how the node is.
-        hosts: the hosts as it knows them.
-        asked: the hosts have been asked, so it matters if one has not said what it holds.
-    """
-    strangers = [f"{host} {why}." for host, why in hosts.absent.items() if why not in _ABSENT]
-    faults = [*_own(here, strangers=bool(strangers)), *_faults(here.name, hosts)]
-    problems = sorted([*faults, *_old(here, hosts), *_missing(hosts, asked=asked)], key=lambda problem: problem.waits)
+def evaluate(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
+    """Return the health of a node and its fleet. A silent host is a problem only if the hosts were `asked`."""
+    mismatches = [f"{host} {why}." for host, why in hosts.absent.items() if why not in _ABSENT]
+    faults = [*_local_problems(here, mismatches=bool(mismatches)), *_host_problems(here.name, hosts)]
+    problems = sorted(
+        [*faults, *_staleness(here, hosts), *_missing(hosts, asked=asked)], key=lambda problem: problem.waits
+    )
     level = "good" if not problems else "wait" if problems[0].waits else "bad"
-    return Health(level, *_told(here, hosts, faults, strangers), problems, hosts)
+    return Health(level, *_headline(here, hosts, faults, mismatches), problems, hosts)
 
 
-# What is wrong --------------------------------------------------------------------------------------------------------
+# Problems -------------------------------------------------------------------------------------------------------------
 
 
-def _own(here: LocalHealth, *, strangers: bool) -> Iterator[Problem]:
-    """Yield what is wrong with this node. `strangers`: other hosts have another key, which says why it is alone."""
+def _local_problems(here: LocalHealth, *, mismatches: bool) -> Iterator[Problem]:
+    """Yield this node's problems. `mismatches`: other hosts have another key, which explains why it is isolated."""
     if here.learning:
-        why = "it is asking the other hosts for the value"
-        yield Problem(f"this host takes no writes: {why}", here=True, waits=True)
+        yield Problem("this host rejects writes: it is fetching the value from the other hosts", here=True, waits=True)
         return
     if here.isolated is not None:
-        remedy = "" if strangers else "see whether the network and the other hosts work"
+        remedy = "" if mismatches else "check the network and the other hosts"
         yield Problem(_clause(here.isolated), remedy, here=True)
     if here.not_ready is not None:
-        yield Problem(f"this host takes no writes: {_clause(here.not_ready)}", here=True)
+        yield Problem(f"this host rejects writes: {_clause(here.not_ready)}", here=True)
     if here.missed is not None:
-        yield Problem(here.missed, "let the hosts reach that TCP port of each other", here=True)
+        yield Problem(here.missed, "open that TCP port between the hosts", here=True)
     if here.unreached is not None:
-        yield Problem(here.unreached, "give each node an --advertise address that all the others reach", here=True)
+        yield Problem(here.unreached, "give each node an --advertise address that all the others can reach", here=True)
     if here.disk is not None:
         yield _disk_problem(here.name, here.disk, here=True)
     yield from here.problems
 
 
-def _faults(name: str, hosts: Hosts) -> Iterator[Problem]:
-    """Yield what is wrong with hosts that are up."""
+def _host_problems(name: str, hosts: Hosts) -> Iterator[Problem]:
+    """Yield the problems of hosts that are up."""
     for shared, addresses in hosts.namesakes.items():
-        who = f"{len(addresses)} machines are called {shared}: {', '.join(addresses[:NAMED_MAX])}"
-        yield Problem(who, "give all but one a --name and a --data-dir of their own", here=shared == name)
+        who = f"{len(addresses)} machines are named {shared}: {', '.join(addresses[:NAMED_MAX])}"
+        yield Problem(who, "give each its own --name and --data-dir", here=shared == name)
     disks = [_disk_problem(host, why) for host, why in hosts.stuck.items()]
-    yield from _few(disks, "the disks of {} hosts take no writes", "make room there")
+    yield from _summarized(disks, "the disks of {} hosts are not writable", "free disk space on them")
     failing = [
         Problem(
-            f"a program on {host} failed with the value{why and f': {_clause(why)}'}",
-            "see why in its log there, or take the change back: onevalue undo",
+            f"a program on {host} failed to apply the value{why and f': {_clause(why)}'}",
+            "check its log on that host, or revert the change: onevalue undo",
             here=host == name,
         )
         for host, why in hosts.failing.items()
     ]
-    yield from _few(failing, "programs on {} hosts failed with the value", "take the change back: onevalue undo")
-    yield from _few(
-        [Problem(text, f"see `onevalue status` on {host}") for host, text in hosts.uneasy.items()],
-        "{} hosts have other trouble",
+    yield from _summarized(
+        failing, "programs on {} hosts failed to apply the value", "revert the change: onevalue undo"
+    )
+    yield from _summarized(
+        [Problem(text, f"see `onevalue status` on {host}") for host, text in hosts.warnings.items()],
+        "{} hosts have other problems",
         "see `onevalue members`",
     )
 
 
-def _old(here: LocalHealth, hosts: Hosts) -> Iterator[Problem]:
-    """Yield that others have a newer value, unless this node knows why it lacks that."""
+def _staleness(here: LocalHealth, hosts: Hosts) -> Iterator[Problem]:
+    """Yield a problem if other hosts have a newer value, unless the cause is already reported."""
     if hosts.ahead and here.missed is None and not here.learning:
         yield Problem(
-            _are_ahead(hosts.ahead), "if that lasts, see whether TCP passes between the hosts", here=True, waits=True
+            _are_ahead(hosts.ahead), "if this persists, check TCP connectivity between the hosts", here=True, waits=True
         )
 
 
 def _missing(hosts: Hosts, *, asked: bool) -> Iterator[Problem]:
-    """Yield which hosts are away, or lack the value."""
-    replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # by others, so nobody misses them
+    """Yield a problem for hosts that are down, absent or out of sync."""
+    replaced = hosts.cluster_size is not None and hosts.up >= hosts.cluster_size  # then absent hosts were replaced
     if not replaced:
         down = [
             Problem(_is_down(host, hosts.down[host]), f"{_check(host)}, {_or_forget(host)}")
-            for host in _last(hosts.down)
-            if host not in hosts.absent  # which says more
+            for host in _latest_first(hosts.down)
+            if host not in hosts.absent  # that entry is more specific
         ]
-        yield from _few(down, "{} hosts are down", "`onevalue members` lists them")
+        yield from _summarized(down, "{} hosts are down", "`onevalue members` lists them")
         absent = [_absent_problem(host, why, hosts.left.get(host)) for host, why in hosts.absent.items()]
         remedy = "check whether they are running and reachable, or remove them from --join"
-        mismatches = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
-        yield from _few(absent, "{} hosts that --join names are missing", mismatches[0] if mismatches else remedy)
+        fixes = [_fix_mismatch(why) for why in hosts.absent.values() if why not in _ABSENT]
+        yield from _summarized(absent, "{} hosts that --join names are missing", fixes[0] if fixes else remedy)
     if hosts.never_seen:
         who = f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet"
         remedy = "check whether all hosts are running and reachable, or correct --cluster-size"
         yield Problem(who, remedy, waits=True)
     silent = _silent(hosts) if asked else []
     for names, one, many in (
-        (hosts.suspect, "does not answer, and may be down", "do not answer, and may be down"),
+        (hosts.suspect, "is not responding, and may be down", "are not responding, and may be down"),
         (hosts.behind, "has an older value", "have an older value"),
-        (silent, "has not said which value it has", "have not said which value they have"),
+        (silent, "has not reported its state", "have not reported their state"),
     ):
-        yield from _few([Problem(f"{host} {one}", waits=True) for host in sorted(names)], f"{{}} hosts {many}")
+        yield from _summarized([Problem(f"{host} {one}", waits=True) for host in sorted(names)], f"{{}} hosts {many}")
 
 
-def _few(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[Problem]:
-    """Yield these troubles, which are of one kind; or one that counts them, if they are many."""
+def _summarized(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[Problem]:
+    """Yield problems of one kind, or a single summary if there are many."""
     if len(problems) <= NAMED_MAX:
         yield from problems
     else:
@@ -178,8 +174,9 @@ def _few(problems: Sequence[Problem], many: str, remedy: str = "") -> Iterator[P
 
 
 def _disk_problem(host: str, why: str, *, here: bool = False) -> Problem:
-    remedy = f"make room on {host}, or mend its disk: the node goes on by itself"
-    return Problem(f"the disk of {host} takes no writes: {why.partition('. ')[0].rstrip('.')}", remedy, here)
+    remedy = f"free disk space on {host}, or repair its disk; the node recovers automatically"
+    # This must not begin with the host's name: scripts count such lines in the output of `onevalue members`.
+    return Problem(f"the disk of {host} is not writable: {why.partition('. ')[0].rstrip('.')}", remedy, here)
 
 
 def _check(host: str) -> str:
@@ -201,61 +198,57 @@ def _fix_mismatch(why: str) -> str:
 
 
 def _or_forget(host: str) -> str:
-    # Without --prune, a host that --join names would be missed as one that has left.
+    # Without --prune, a host that --join names would still be reported as having left.
     return f"or if it is gone permanently: onevalue force-leave {host} --prune"
 
 
 def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
-    """Return the trouble with a host that `--join` names. `for_s`: since it has left, if it has."""
+    """Return the problem for an absent host that `--join` names. `for_s` is the time since it left, if it did."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
         return Problem(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
     if why == NOT_JOINED:
         return Problem(f"{host} {why}", f"{_check(host)}, or remove it from --join", waits=True)
     if why == NOT_FOUND:
-        return Problem(f"{host} {why}", "correct --join, or the name server")
+        return Problem(f"{host} {why}", "correct --join or the DNS record")
     return Problem(f"{host} {why}", _fix_mismatch(why))
 
 
-# What people read first -----------------------------------------------------------------------------------------------
+# The headline ---------------------------------------------------------------------------------------------------------
 
 
-def _told(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], strangers: Sequence[str]) -> tuple[str, str]:
-    """Return the first sentence, and what else to know."""
+def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismatches: Sequence[str]) -> tuple[str, str]:
+    """Return the headline and the further sentences."""
     if here.learning:
-        wait = "Until one answers, this host takes no writes, and its value may be old."
-        return "This host is asking the others for the value.", wait
+        wait = "Until one responds, it rejects writes, and its value may be stale."
+        return "This host is fetching the value from the other hosts.", wait
     if here.isolated is not None:
-        write = "Nobody can write here" if here.voters else "What you write here reaches nobody"
-        return here.isolated, " ".join([*strangers[:NAMED_MAX], f"The value may be old. {write} until they answer."])
-    started = [] if here.up_s is None else [f"This host was started {_span(here.up_s) or 'some seconds'} ago."]
+        write = "Writes are rejected" if here.voters else "Writes stay on this host"
+        return here.isolated, " ".join(
+            [*mismatches[:NAMED_MAX], f"The value may be stale. {write} until it reconnects."]
+        )
+    started = [] if here.up_s is None else [f"This host restarted {_duration(here.up_s) or 'a few seconds'} ago."]
     away = [name for name in here.voters if name in hosts.down]
-    first = [_sentence(problem.text, [here.name, *hosts.uneasy]) for problem in faults]
+    first = [_sentence(problem.text, [here.name, *hosts.warnings]) for problem in faults]
     if away and 2 * len(away) >= len(here.voters):
-        first = [f"Nobody can write, as {len(away)} of {len(here.voters)} voters are down.", *first]
-    held = _held(hosts, "the value" if first else "it")  # behind a full disk, "all have it" would alarm
-    sentences = [*first, held, *_more(hosts), *started]
+        first = [f"Writes are unavailable: {len(away)} of {len(here.voters)} voters are down.", *first]
+    sentences = [*first, _in_sync(hosts), *_more(hosts), *started]
     return sentences[0], " ".join(sentences[1:])
 
 
-def _held(hosts: Hosts, it: str) -> str:
-    """Return how many hosts have the value, which is called `it`."""
+def _in_sync(hosts: Hosts) -> str:
+    """Return a sentence that counts the hosts in sync."""
     have, count = hosts.have, hosts.count
-    if hosts.in_stage:  # "it" could be the old value or the new one
-        know = f"{have} of {count} hosts know{'s' * (have == 1)} of the rollout."
-        return know if have < count else f"A rollout is under way on {hosts.in_stage} of {_counted(count)}."
+    if hosts.in_stage:  # "in sync" would suggest that all hosts read the same value
+        know = f"{have} of {count} hosts {_has(have)} received the rollout."
+        return know if have < count else f"A rollout is in progress on {hosts.in_stage} of {_counted(count)}."
     if hosts.unasked:
-        some = f"{have} of the {hosts.asked}" if have < hosts.asked else f"All {have}"
-        return f"{some} hosts that were asked {_has(have)} {it}, of {_counted(count)}."
-    if have < count:
-        return f"{have} of {count} hosts {_has(have)} {it}."
-    return {1: f"This host has {it}. There is no other.", 2: f"Both hosts have {it}."}.get(
-        count, f"All {count} hosts have {it}."
-    )
+        return f"{have} of {hosts.asked} sampled hosts in sync ({count} in total)."
+    return "Single node." if have == count == 1 else f"{have} of {_counted(count)} in sync."
 
 
 def _more(hosts: Hosts) -> list[str]:
-    """Return a sentence about each kind of host that is away or lacks the value."""
+    """Return a sentence for each kind of host that is absent or out of sync."""
     sentences = []
     if hosts.down:
         sentences.append(_down(hosts.down))
@@ -265,37 +258,34 @@ def _more(hosts: Hosts) -> list[str]:
     absent = {name: why for name, why in hosts.absent.items() if why != HAS_LEFT}
     sentences += [f"{name} {why}." for name, why in [*absent.items()][:NAMED_MAX]]
     if hosts.suspect:
-        sentences.append(f"{_named(hosts.suspect)} {_does(len(hosts.suspect))} not answer, and may be down.")
+        sentences.append(f"{_named(hosts.suspect)} {_is(len(hosts.suspect))} not responding, and may be down.")
     if hosts.never_seen:
         sentences.append(f"{_counted(hosts.never_seen)} {_has(hosts.never_seen)} not joined yet.")
     if hosts.behind:
-        it = "know of it" if hosts.in_stage else "have it"
-        sentences.append(f"{_named(hosts.behind)} {_does(len(hosts.behind))} not {it} yet.")
+        sentences.append(f"{_named(hosts.behind)} {_is(len(hosts.behind))} behind.")
     if hosts.ahead:
         sentences.append(f"{_are_ahead(hosts.ahead)}.")
     if silent := _silent(hosts):
-        sentences.append(f"{_named(silent)} {_has(len(silent))} not said yet.")
+        sentences.append(f"{_named(silent)} {_has(len(silent))} not reported yet.")
     return sentences
 
 
 def _down(down: Mapping[str, float | None]) -> str:
     """Name the hosts that went down last."""
-    back = (
-        f"{'It catches' if len(down) == 1 else 'They catch'} up when {'it is' if len(down) == 1 else 'they are'} back."
-    )
-    last = _last(down)
+    back = "It will catch up when it returns." if len(down) == 1 else "They will catch up when they return."
+    last = _latest_first(down)
     if len(last) == 1:
         return f"{_is_down(last[0], down[last[0]])}. {back}"
-    named = [name + (f" for {span}" if (span := _span(down[name])) else "") for name in last[:NAMED_MAX]]
+    named = [name + (f" for {span}" if (span := _duration(down[name])) else "") for name in last[:NAMED_MAX]]
     more = [f"{len(last) - NAMED_MAX} more"] if len(last) > NAMED_MAX else []
     return f"{len(last)} hosts are down: {_listed([*named, *more])}. {back}"
 
 
-# Words ----------------------------------------------------------------------------------------------------------------
+# Formatting -----------------------------------------------------------------------------------------------------------
 
 
-def _last(down: Mapping[str, float | None]) -> list[str]:
-    """Return the names of these hosts, those that went down last first."""
+def _latest_first(down: Mapping[str, float | None]) -> list[str]:
+    """Return the names of these hosts, the most recent failure first."""
     return sorted(down, key=lambda name: (inf if (for_s := down[name]) is None else for_s, name))
 
 
@@ -309,15 +299,15 @@ def _are_ahead(names: Sequence[str]) -> str:
 
 
 def _is_down(name: str, for_s: float | None) -> str:
-    return f"{name} has been down for {span}" if (span := _span(for_s)) else f"{name} is down"
+    return f"{name} has been down for {span}" if (span := _duration(for_s)) else f"{name} is down"
 
 
 def _has_left(name: str, for_s: float | None) -> str:
-    return f"{name} left {span} ago" if (span := _span(for_s)) else f"{name} has left"
+    return f"{name} left {span} ago" if (span := _duration(for_s)) else f"{name} has left"
 
 
-def _span(seconds: float | None) -> str:
-    """Return "5 min", or "" for a short time. Round, since each new text goes to every page."""
+def _duration(seconds: float | None) -> str:
+    """Return e.g. "5 min", or "" for a short time. It is coarse, because each change is pushed to every open page."""
     for unit, length, least in _UNITS:
         if seconds is not None and seconds >= least:
             whole = int(seconds / length)
@@ -326,12 +316,12 @@ def _span(seconds: float | None) -> str:
 
 
 def _sentence(clause: str, names: Sequence[str]) -> str:
-    """Return a clause with a full stop, and with a capital unless it begins with one of these names."""
+    """Turn a clause into a sentence, without capitalizing a leading host name."""
     return f"{clause}." if clause.partition(" ")[0] in names else f"{clause[0].upper()}{clause[1:]}."
 
 
 def _clause(text: str) -> str:
-    """Return a sentence without its end."""
+    """Strip a sentence's final period."""
     return text.rstrip(". ")
 
 
@@ -339,16 +329,16 @@ def _named(names: Sequence[str]) -> str:
     return _listed(sorted(names)) if len(names) <= NAMED_MAX else _counted(len(names))
 
 
-def _listed(texts: Sequence[str]) -> str:
-    return texts[0] if len(texts) == 1 else f"{', '.join(texts[:-1])} and {texts[-1]}"
+def _listed(items: Sequence[str]) -> str:
+    return items[0] if len(items) == 1 else f"{', '.join(items[:-1])} and {items[-1]}"
 
 
 def _counted(count: int) -> str:
     return "1 host" if count == 1 else f"{count} hosts"
 
 
-def _does(count: int) -> str:
-    return "does" if count == 1 else "do"
+def _is(count: int) -> str:
+    return "is" if count == 1 else "are"
 
 
 def _has(count: int) -> str:

@@ -1,7 +1,7 @@
-"""The fleet as this node knows it: which hosts should be there, which are, and what each of them holds.
+"""This node's view of the fleet: which hosts are expected, which are up, and which are in sync.
 
-Whoever tells of the fleet asks here: the live page, `GET /v1/fleet`, `/v1/status`, metrics and systemd. Members that
-run another program, such as a Serf agent, have no value, and do not count as hosts.
+It is the single source for the page, `GET /v1/fleet`, `/v1/status`, metrics and systemd. Members that run another
+program, such as a Serf agent, have no value and do not count as hosts.
 """
 
 from collections.abc import Callable, Collection
@@ -23,50 +23,47 @@ if TYPE_CHECKING:
     from onevalue.replication.core import Replicator
 
 ALL_ASKED_MAX = 100
-"""Largest number of hosts that are all asked what they hold. Of more hosts some speak for all."""
+"""Up to this many hosts, all are queried for their state. A larger fleet is sampled."""
 
-HEARD_MAX = 1000
-"""Hosts whose last answer is kept."""
+RESPONSES_KEPT_MAX = 1000
+"""The most hosts whose last response is kept."""
 
-HEARD_TIME_MAX_S = 60.0
-"""Seconds for which the trouble that a host has told counts. While somebody looks, hosts are asked more often."""
+RESPONSE_AGE_MAX_S = 60.0
+"""How long a problem that a host reported stays valid. While a client watches, hosts are polled more often."""
 
 FOLLOWING_S = 1.0
-"""Seconds after a write of a host has come in which it may be ahead. One that writes all the time always is."""
+"""How long a host may be ahead after its last write arrived. A host that writes constantly always is."""
 
 
 @dataclass(frozen=True, slots=True)
 class LastResponse:
-    """The last answer of a host.
+    """A host's last response.
 
     Attributes:
-        holding: what it said.
-        generation: of the state that it held.
-        at: when the answer came, in seconds of the reactor.
-        since: when the host got that state; None if it did not say.
+        generation: of the host's state.
+        at: when the response arrived, in reactor time.
+        since: when the host received that state; None if it did not say.
     """
 
-    holding: HostStatus
+    status: HostStatus
     generation: Generation
     at: float
     since: float | None
 
     def holds(self, state: State) -> bool:
-        """Return whether the host held this state, or one of a higher generation."""
-        return self.holding.tag == state.tag or self.generation > state.generation
+        """Return whether the host had this state, or one of a higher generation."""
+        return self.status.tag == state.tag or self.generation > state.generation
 
 
 class Fleet:
-    """Knows the hosts.
+    """Tracks the state and condition of each host.
 
     Args:
-        seconds: of the reactor.
-        store, spread, membership: those of this node.
-        report: returns what a program on this host has said last; None if none has.
-        cluster_size: how many hosts there should be (`--cluster-size`); None if not given.
+        report: returns the last report of a local program, if any.
+        cluster_size: `--cluster-size`, if given.
 
     Attributes:
-        spokesmen: the hosts of a large cluster that are asked for all.
+        sample: the hosts that are queried on behalf of a large fleet.
     """
 
     def __init__(
@@ -80,15 +77,15 @@ class Fleet:
         cluster_size: int | None = None,
     ) -> None:
         self.cluster_size = cluster_size
-        self.spokesmen: Collection[str] = ()
+        self.sample: Collection[str] = ()
         self._seconds = seconds
         self._store = store
         self._replicator = replicator
         self._membership = membership
         self._report = report
         self._absences = Absences()
-        self._heard: dict[str, LastResponse] = {}
-        self._since_s = -inf  # when the newest state came
+        self._responses: dict[str, LastResponse] = {}
+        self._since_s = -inf  # when the current state arrived
         store.observe(self._changed)
         membership.observe_members(self._members_changed)
 
@@ -97,53 +94,55 @@ class Fleet:
 
     def _members_changed(self) -> None:
         members = self._membership.members()
-        self._absences.look([*members, *self._membership.lost()], self._seconds())
-        if self._heard:
-            self._heard = {each.name: self._heard[each.name] for each in members if each.name in self._heard}
+        self._absences.update([*members, *self._membership.lost()], self._seconds())
+        if self._responses:
+            self._responses = {
+                each.name: self._responses[each.name] for each in members if each.name in self._responses
+            }
 
-    # What each host holds ---------------------------------------------------------------------------------------------
+    # The state of each host -------------------------------------------------------------------------------------------
 
-    def hear(self, name: str, holding: HostStatus, at: float, trip_s: float = 0.0) -> None:
-        """Take the answer of a host, which came at `at` and was `trip_s` on its way. Ignore a malformed tag."""
+    def record(self, name: str, status: HostStatus, at: float, trip_s: float = 0.0) -> None:
+        """Record a response that arrived at `at`, after `trip_s` in transit. Ignore it if its tag is malformed."""
         try:
-            generation = generation_of(holding.tag)
+            generation = generation_of(status.tag)
         except RemoteProtocolError:
             return
-        before = self._heard.get(name)
-        if before is not None and before.holding.tag != holding.tag and before.at > at:
-            return  # an old answer: answers are handled all at once, and the host has sent a newer state since
-        # Without the trip of the answer, a change would seem to need no time from its origin to here.
-        since = None if holding.held_s is None else at - holding.held_s - trip_s
-        if before is not None and before.holding.tag == holding.tag and before.since is not None:
+        before = self._responses.get(name)
+        if before is not None and before.status.tag != status.tag and before.at > at:
+            return  # stale: responses are processed in batches, and the host has sent a newer state since
+        # Subtract the transit time, or a change would seem to travel from its origin in no time.
+        since = None if status.held_s is None else at - status.held_s - trip_s
+        if before is not None and before.status.tag == status.tag and before.since is not None:
             since = before.since if since is None else min(since, before.since)
-        if before is not None or len(self._heard) < HEARD_MAX:
-            self._heard[name] = LastResponse(holding, generation, at, since)
+        if before is not None or len(self._responses) < RESPONSES_KEPT_MAX:
+            self._responses[name] = LastResponse(status, generation, at, since)
 
-    def heard_of(self, name: str) -> LastResponse | None:
-        """Return the last answer of a host; None if there is none."""
-        return self._heard.get(name)
+    def last_response(self, name: str) -> LastResponse | None:
+        """Return a host's last response, if any."""
+        return self._responses.get(name)
 
     def holds(self, member: Member) -> bool | None:
-        """Return whether a member has the newest state; None if that is not known."""
+        """Return whether a member is in sync; None if that is unknown."""
         if not member.is_present or self._replicator.learning:
             return None
         if member.name == self._membership.local_name:
             return True
-        current, heard, exchanged = (
+        current, response, exchanged = (
             self._store.current,
-            self._heard.get(member.name),
+            self._responses.get(member.name),
             self._replicator.holds(member.name),
         )
-        if exchanged or (heard is not None and heard.holding.tag == current.tag):
+        if exchanged or (response is not None and response.status.tag == current.tag):
             return True
-        # A higher generation says nothing: it may be that of another side, which lacks what was written here.
-        lacks = heard is not None and heard.at >= self._since_s and heard.generation <= current.generation
+        # A higher generation proves nothing: it may come from across a partition, and lack this node's writes.
+        lacks = response is not None and response.at >= self._since_s and response.generation <= current.generation
         if exchanged is False or lacks:
             return False
         return True if member.name == current.origin and not current.is_merged else None
 
     def condition(self, member: Member) -> str:
-        """Return how a member is, a word of CONDITIONS."""
+        """Return a member's condition, a key of CONDITIONS."""
         match member.status:
             case Status.FAILED:
                 return "down"
@@ -156,28 +155,28 @@ class Fleet:
             case Status.LEAVING | Status.LEFT:
                 return "leaving" if member.is_present else "left"
 
-    # Who is there -----------------------------------------------------------------------------------------------------
+    # Membership -------------------------------------------------------------------------------------------------------
 
     def up(self) -> list[Member]:
-        """Return the hosts that are up, this one among them."""
+        """Return the hosts that are up, including this one."""
         return [member for member in self._membership.members() if member.is_present and self._is_host(member)]
 
     def _is_host(self, member: Member) -> bool:
         return is_ours(member) or member.name == self._membership.local_name
 
     def members(self) -> list[Member]:
-        """Return all members, and those that are down and only remembered."""
+        """Return all members, including lost ones."""
         down = self._absences.missing(self._seconds())
         return [*self._membership.members(), *(member for member in self._membership.lost() if member.name in down)]
 
     def away_s(self, name: str) -> float | None:
-        """Return for how many seconds a member has been down or gone; None if that is not known."""
+        """Return how long ago a member failed or left; None if that is unknown."""
         return self._absences.away_s(name, self._seconds())
 
     def hosts(self) -> Hosts:
-        """Return how the hosts are."""
+        """Return a summary of all hosts."""
         now, up = self._seconds(), self.up()
-        asked = up if len(up) <= ALL_ASKED_MAX else [member for member in up if self._speaks(member.name)]
+        asked = up if len(up) <= ALL_ASKED_MAX else [member for member in up if self._is_sampled(member.name)]
         held: dict[bool | None, list[str]] = {True: [], False: [], None: []}
         for member in asked:
             held[self.holds(member)].append(member.name)
@@ -185,7 +184,9 @@ class Fleet:
         down, left = self._absences.missing(now), self._absences.missing(now, Status.LEFT)
         ours = {member.name for member in self.members() if is_ours(member)} if down or left else set()
         others = {member.name for member in up} - {self._membership.local_name}
-        fresh = {name: a.holding for name, a in self._heard.items() if name in others and now - a.at < HEARD_TIME_MAX_S}
+        fresh = {
+            name: a.status for name, a in self._responses.items() if name in others and now - a.at < RESPONSE_AGE_MAX_S
+        }
         return Hosts(
             have=len(held[True]),
             behind=held[False],
@@ -198,31 +199,35 @@ class Fleet:
             namesakes=self._membership.namesakes(),
             failing={member.name: why for member in asked if (why := self.why_failed(member.name)) is not None},
             stuck={name: each.problem for name, each in fresh.items() if each.problem},
-            uneasy={name: each.warning for name, each in fresh.items() if each.warning},
+            warnings={name: each.warning for name, each in fresh.items() if each.warning},
             in_stage=0 if stage is None else len(stage.on),
             cluster_size=self.cluster_size,
             unasked=len(up) - len(asked),
         )
 
     def _is_ahead(self, name: str, now: float) -> bool:
-        """Return whether a host has named a newer state than that of this node, and its writes do not keep coming."""
+        """Return whether a host reported a newer state than this node's, unless its writes are still arriving."""
         current = self._store.current
         follows = name == current.origin and now - self._since_s < FOLLOWING_S
-        return self._heard[name].generation > current.generation and not follows
+        return self._responses[name].generation > current.generation and not follows
 
-    def _speaks(self, name: str) -> bool:
-        """Return whether a host of a large cluster is asked, or has spoken since the newest state came."""
-        heard = self._heard.get(name)
+    def _is_sampled(self, name: str) -> bool:
+        """Return whether a host of a large fleet is sampled, or has responded since the current state arrived."""
+        response = self._responses.get(name)
         return (
             name == self._membership.local_name
-            or name in self.spokesmen
-            or (heard is not None and heard.at >= self._since_s)
+            or name in self.sample
+            or (response is not None and response.at >= self._since_s)
         )
 
     def why_failed(self, name: str) -> str | None:
-        """Return why a program on a host has failed with the value that it reads now; None if none has."""
-        heard = self._heard.get(name)
+        """Return why a program on a host failed to apply the value that it now reads; None if none did."""
+        response = self._responses.get(name)
         report = (
-            self._report() if name == self._membership.local_name else None if heard is None else heard.holding.report
+            self._report()
+            if name == self._membership.local_name
+            else None
+            if response is None
+            else response.status.report
         )
         return report.reason if report is not None and fails_on(self._store.current, name, report) else None

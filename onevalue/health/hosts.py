@@ -1,4 +1,4 @@
-"""The hosts that should be there: which are down, which have left, and how each is that is up."""
+"""The expected hosts: which are down, which have left, and the condition of those that are up."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -7,24 +7,24 @@ from typing import NamedTuple
 from onevalue.common.members import HTTP_TAG, Member, Status
 
 MISSED_MAX_S = 24 * 3600.0
-"""Seconds after which a member that is down counts no more: somebody has probably removed the host."""
+"""A member that has been down this long no longer counts, since the host was probably decommissioned."""
 
 CONDITIONS = {
-    "absent": "this node was told to join it, and it is no member",
-    "down": "it does not answer any more",
-    "suspect": "it did not answer just now, and may be down",
+    "absent": "--join names it, but it is not a member",
+    "down": "it has stopped responding",
+    "suspect": "it missed a probe, and may be down",
     "behind": "it has an older value",
     "leaving": "it is stopping",
-    "unknown": "it has not said yet which value it has, or has a newer one",
-    "has it": "it has the current value",
+    "unknown": "it has not reported its state yet, or has a newer one",
+    "has it": "it is in sync",
     "other": "it runs another program, such as a Serf agent, which has no value",
     "left": "it has left the cluster",
 }
-"""How a member can be, the urgent conditions first, and what each means."""
+"""The conditions of a member, the most urgent first, with their descriptions."""
 
 
 def is_ours(member: Member) -> bool:
-    """Return whether the member runs this program. Serf agents and original programs do not say what they hold."""
+    """Return whether the member runs OneValue. Serf agents and the original program do not report their state."""
     return HTTP_TAG in member.tags
 
 
@@ -37,14 +37,14 @@ class Absence(NamedTuple):
 
 
 class Absences:
-    """The members that are down or have left. Call `look` whenever the members have changed."""
+    """The members that are down or have left. Call `update` after each membership change."""
 
     def __init__(self) -> None:
         self._present: set[str] = set()
         self._absent: dict[str, Absence] = {}
 
-    def look(self, members: Iterable[Member], now: float) -> None:
-        """Note which members are absent. `members` must include those that only the journal remembers."""
+    def update(self, members: Iterable[Member], now: float) -> None:
+        """Record which members are absent. `members` must include those that only the journal remembers."""
         before, self._present, absent = self._present, set(), {}
         for member in members:
             if member.is_present:
@@ -55,10 +55,7 @@ class Absences:
         self._absent = absent
 
     def missing(self, now: float, status: Status = Status.FAILED) -> dict[str, float | None]:
-        """Return for how many seconds each member has been down, or has been away with another status, by name.
-
-        None: it was so already when this node started.
-        """
+        """Return the seconds that each member has had this status, by name; None if it predates this node's start."""
         return {
             name: now - absence.noticed_s if absence.was_alive else None
             for name, absence in self._absent.items()
@@ -66,31 +63,33 @@ class Absences:
         }
 
     def away_s(self, name: str, now: float) -> float | None:
-        """Return for how many seconds a member has been absent; None if that is not known."""
+        """Return how many seconds a member has been absent; None if that is unknown."""
         absence = self._absent.get(name)
         return now - absence.noticed_s if absence is not None and absence.was_alive else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hosts:
-    """The hosts that should be there, as this node knows them.
+    """A summary of the expected hosts, as this node sees them.
+
+    `ahead`, `suspect`, `failing`, `stuck` and `warnings` overlap with the first three groups.
 
     Attributes:
-        have: number of hosts that have the current value.
-        behind: names of hosts that are up and have an older value.
-        silent: names of hosts that are up, and of which that is not known.
-        ahead: names of hosts that have a newer value than this one. They are also among those above.
-        suspect: names of hosts that do not answer, and may be down soon. They are also among those above.
-        down: seconds for which each missing host has been down, by name; None if not known.
-        left: seconds since other hosts have left, by name. They count only if they are among `absent`.
-        absent: hosts that `--join` names and that are no members, each with what is said of it: "has another key".
-        namesakes: the addresses of the machines that have the same name, by this name.
-        failing: the reason why a program has failed with the current value, by host. They are also among those above.
-        stuck: the reason why the disk of another host takes no writes, likewise.
-        uneasy: what else other hosts say of themselves, likewise.
-        in_stage: number of hosts of the stage, which have a new value before all others; 0 without one.
-        cluster_size: how many hosts there should be (`--cluster-size`); None if only those that are known count.
-        unasked: number of hosts of a large cluster that are up, and that nobody has asked. The others speak for them.
+        have: the number of hosts in sync.
+        behind: hosts that are up and have an older value.
+        silent: hosts that are up, and whose state is unknown.
+        ahead: hosts that have a newer value than this one.
+        suspect: hosts that are not responding, and may soon be declared down.
+        down: the seconds that each failed host has been down; None if unknown.
+        left: the seconds since each host left. It counts as missing only if it is also in `absent`.
+        absent: hosts that `--join` names and that are not members, each with a predicate such as "has another key".
+        namesakes: for each duplicate name, the addresses that use it.
+        failing: why a program failed to apply the current value, by host.
+        stuck: why another host cannot write to disk, by host.
+        warnings: any further problem that another host reports, by host.
+        in_stage: the number of hosts in the rollout's stage; 0 without a rollout.
+        cluster_size: `--cluster-size`; if None, only known hosts count.
+        unasked: the number of hosts in a large fleet that are up but not in the sample.
     """
 
     have: int
@@ -104,30 +103,30 @@ class Hosts:
     namesakes: Mapping[str, Sequence[str]] = field(default_factory=dict)
     failing: Mapping[str, str] = field(default_factory=dict)
     stuck: Mapping[str, str] = field(default_factory=dict)
-    uneasy: Mapping[str, str] = field(default_factory=dict)
+    warnings: Mapping[str, str] = field(default_factory=dict)
     in_stage: int = 0
     cluster_size: int | None = None
     unasked: int = 0
 
     @property
     def asked(self) -> int:
-        """How many hosts are up, without those that nobody has asked."""
+        """The number of hosts that are up and in the sample."""
         return self.have + len(self.behind) + len(self.silent)
 
     @property
     def up(self) -> int:
-        """How many hosts are up."""
+        """The number of hosts that are up."""
         return self.asked + self.unasked
 
     @property
     def count(self) -> int:
-        """How many hosts should be there."""
+        """The number of expected hosts."""
         known = self.up + len(self._away)
         return known if self.cluster_size is None else max(self.up, self.cluster_size)
 
     @property
     def never_seen(self) -> int:
-        """How many hosts should be there, and are neither up, nor down, nor named by `--join`."""
+        """The number of expected hosts that are not up, down or named by `--join`."""
         return max(0, self.count - self.up - len(self._away))
 
     @property

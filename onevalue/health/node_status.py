@@ -1,7 +1,7 @@
-"""What each node answers to the query `onevalue`: the state that it holds, and how it and its programs are.
+"""The response to the `onevalue` query: a node's state, its health, and that of its programs.
 
-To the query PROBLEM_QUERY_NAME the same answer comes only from nodes where something is wrong, or that hold another
-state than the one whose tag the query has. So thousands of nodes can be asked.
+The query PROBLEM_QUERY_NAME gets the same response, but only from nodes that have a problem or whose tag differs from
+the query's. That scales to thousands of nodes.
 """
 
 import json
@@ -13,26 +13,26 @@ from onevalue.store.reports import Report, report_from_json
 from onevalue.store.state import State, shortened
 
 PROBLEM_QUERY_NAME = "onevalue-trouble"
-"""Name of the query that only nodes with trouble answer."""
+"""The query to which only nodes with a problem respond."""
 
 ANSWER_SIZE_MAX = 768
-"""Largest answer, in bytes. With its envelope the answer must fit a packet, also when it is relayed."""
+"""In bytes. With its envelope, a response must fit in one packet even when it is relayed."""
 
 PROBLEM_SIZE_MAX = 120
-"""Bytes of a reason that an answer has room for."""
+"""The longest problem description in a response, in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
 class HostStatus:
-    """What a node says of itself.
+    """A node's report about itself.
 
     Attributes:
-        tag: of the state that it holds.
-        report: what a program on its host has said last; None if none has.
-        problem: why its disk takes no writes; "" if it does, or if the node does not say.
-        warning: what else is wrong on its host, in words that name the host; "" if nothing is.
-        held_s: for how long it has had the state; None if it does not say.
-        knows_stages: False for early versions.
+        tag: of its state.
+        report: the last report of a program on its host, if any.
+        problem: why it cannot write to disk; "" if it can, or does not say.
+        warning: any other problem, worded to name the host; "" if there is none.
+        held_s: how long it has had the state; None if it does not say.
+        knows_stages: False for early releases.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
         works: whether a program there works with that rollout; None if none has reported.
     """
@@ -58,13 +58,12 @@ def encode_host_status(
     rollout: str = "",
     works: bool | None = None,
 ) -> bytes:
-    """Return the answer of this node, as JSON of at most ANSWER_SIZE_MAX bytes.
+    """Return this node's status as JSON of at most ANSWER_SIZE_MAX bytes.
 
-    A value or an origin that is too long is left out. The tag is always there, so that answers can be compared.
-    `applied` is what a program on this host has reported last, and null if none has. Nodes that do not know stages
-    answer without it.
+    A value or origin that does not fit is omitted. The tag is always present, so that responses can be compared.
+    `applied` is the last report of a local program, or null. Releases without rollouts omit it.
     """
-    answer: dict[str, Value] = {
+    response: dict[str, Value] = {
         "applied": None if report is None else report.to_json(),
         "generation": state.generation,
         "held_s": round(max(0.0, held_s), 4),
@@ -72,41 +71,41 @@ def encode_host_status(
         "tag": state.tag,
     }
     if rollout:
-        answer |= {"rollout": rollout, "works": works}
+        response |= {"rollout": rollout, "works": works}
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
-            answer[name] = shortened(text, PROBLEM_SIZE_MAX)
-    parts: list[dict[str, Value]] = [{"origin": state.origin, "time": state.time}]
+            response[name] = shortened(text, PROBLEM_SIZE_MAX)
+    extras: list[dict[str, Value]] = [{"origin": state.origin, "time": state.time}]
     if len(state.text) <= ANSWER_SIZE_MAX:
-        parts.append({"value": state.whole})
-    for more in parts:
-        if len(canonical({**answer, **more})) <= ANSWER_SIZE_MAX:
-            answer |= more
-    return canonical(answer)
+        extras.append({"value": state.whole})
+    for more in extras:
+        if len(canonical({**response, **more})) <= ANSWER_SIZE_MAX:
+            response |= more
+    return canonical(response)
 
 
 def decode_host_status(payload: bytes | str) -> HostStatus | None:
-    """Read the answer of a member. Return None if it is not from a node of this program: anybody may answer."""
+    """Parse a member's response. Return None if it is malformed, since any Serf member can respond."""
     try:
-        told = json.loads(payload)
+        obj = json.loads(payload)
     except (ValueError, RecursionError):
         return None
-    if not isinstance(told, dict) or not isinstance(tag := told.get("tag"), str):
+    if not isinstance(obj, dict) or not isinstance(tag := obj.get("tag"), str):
         return None
-    held_s = told.get("held_s")
+    held_s = obj.get("held_s")
     if isinstance(held_s, bool) or not isinstance(held_s, int | float) or not 0 <= held_s < inf:
         held_s = None
     return HostStatus(
         tag,
-        report_from_json(told.get("applied")),
-        _text(told.get("trouble")),
-        _text(told.get("worry")),
+        report_from_json(obj.get("applied")),
+        _short_string(obj.get("trouble")),
+        _short_string(obj.get("worry")),
         held_s,
-        "applied" in told,
-        _text(told.get("rollout")),
-        works if isinstance(works := told.get("works"), bool) else None,
+        "applied" in obj,
+        _short_string(obj.get("rollout")),
+        works if isinstance(works := obj.get("works"), bool) else None,
     )
 
 
-def _text(obj: object) -> str:
+def _short_string(obj: object) -> str:
     return shortened(obj, PROBLEM_SIZE_MAX) if isinstance(obj, str) else ""

@@ -1,4 +1,4 @@
-"""Ask the hosts what they hold, while somebody looks. An idle fleet asks nothing."""
+"""Poll the hosts for their state while a client is watching. An idle fleet sends no queries."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -20,25 +20,17 @@ from onevalue.health.node_status import PROBLEM_QUERY_NAME, decode_host_status
 from onevalue.store.store import Store
 
 ANSWER_TIME_MAX_S = 1.0
-"""Seconds to wait for the answers to one question."""
+"""How long to wait for the responses to one query."""
 
 PAUSE_MIN_S = 0.02
-"""Pause before hosts that lacked the newest state are asked again. By then a healthy fleet has it. It doubles."""
+"""The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. It doubles."""
 
 NAMES_SIZE_MAX = 700
-"""Bytes of names in a question to some hosts, which must fit a query of Serf."""
+"""The bytes of host names in a filtered query, which must fit Serf's size limit."""
 
 
 class FleetPoller:
-    """Asks questions, and gives the answers to the fleet. Those who look at the same time share a question.
-
-    Args:
-        clock: delayed calls.
-        membership: asks.
-        fleet: takes the answers.
-        store: has the newest state.
-        rng: chooses hosts that speak for all of a large fleet.
-    """
+    """Queries the hosts and passes their responses to `Fleet`. Concurrent callers share one query."""
 
     _log = Logger(namespace="onevalue")
 
@@ -49,18 +41,18 @@ class FleetPoller:
         self._store = store
         self._rng = rng
         self._waiters: Waiters[None] = Waiters()
-        self._asking: Deferred[Any] | None = None
+        self._polling: Deferred[Any] | None = None
 
     def ask(self, time_max_s: float = ANSWER_TIME_MAX_S) -> Deferred[None]:
-        """Ask all hosts, or some of a large fleet. The result fires when they have answered, or time is up."""
+        """Query all hosts, or a sample of a large fleet. Fire when they have responded, or at the timeout."""
         waiter = self._waiters.wait().addErrback(self._cancelled)
-        if self._asking is None:
-            self._asking = DeferredList([self._answered(each) for each in self._questions(time_max_s)])
-            self._asking.addCallback(self._over)
+        if self._polling is None:
+            self._polling = DeferredList([self._send(each) for each in self._queries(time_max_s)])
+            self._polling.addCallback(self._finished)
         return waiter
 
     async def settle(self, time_max_s: float) -> None:
-        """Ask until all have said that they hold the newest state. End after a time in any case."""
+        """Poll until all hosts are in sync, for at most `time_max_s`."""
         until, backoff = self._clock.seconds() + time_max_s, Backoff(PAUSE_MIN_S, time_max_s)
         while True:
             await self.ask(min(ANSWER_TIME_MAX_S, until - self._clock.seconds()))
@@ -70,50 +62,50 @@ class FleetPoller:
             await deferLater(self._clock, pause_s)
 
     def _cancelled(self, failure: Failure) -> Failure:
-        """Cancel the query if nobody waits for it any more."""
-        if not self._waiters and self._asking is not None:
-            self._asking.cancel()
+        """Cancel the query when its last waiter is gone."""
+        if not self._waiters and self._polling is not None:
+            self._polling.cancel()
         return failure
 
-    def _over(self, _: object) -> None:
-        self._asking = None
+    def _finished(self, _: object) -> None:
+        self._polling = None
         self._waiters.fire(None)
 
-    def _questions(self, time_max_s: float) -> list[QueryRequest]:
+    def _queries(self, time_max_s: float) -> list[QueryRequest]:
         others = [member.name for member in self._fleet.up() if member.name != self._membership.local_name]
         if not others:
             return []
         if len(others) < ALL_ASKED_MAX:
             return [QueryRequest(EVENT_NAME, timeout_s=time_max_s, expected=len(others) + 1)]
-        self._fleet.spokesmen = some = self._some(others)
+        self._fleet.sample = sample = self._sample(others)
         tag = self._store.current.tag.encode()
         return [
-            QueryRequest(EVENT_NAME, nodes=some, timeout_s=time_max_s, expected=len(some)),
-            QueryRequest(PROBLEM_QUERY_NAME, tag, timeout_s=time_max_s),  # who is well and has this state says nothing
+            QueryRequest(EVENT_NAME, nodes=sample, timeout_s=time_max_s, expected=len(sample)),
+            QueryRequest(PROBLEM_QUERY_NAME, tag, timeout_s=time_max_s),  # healthy hosts in sync stay silent
         ]
 
-    def _some(self, names: Sequence[str]) -> list[str]:
-        """Return so many random names as fit a question."""
-        some: list[str] = []
+    def _sample(self, names: Sequence[str]) -> list[str]:
+        """Return as many random names as fit in a query."""
+        sample: list[str] = []
         size = 0
         for name in self._rng.sample(names, ALL_ASKED_MAX):
-            size += len(name.encode()) + 3  # the header of a text in MessagePack
+            size += len(name.encode()) + 3  # MessagePack's string header
             if size > NAMES_SIZE_MAX:
                 break
-            some.append(name)
-        return some
+            sample.append(name)
+        return sample
 
-    def _answered(self, request: QueryRequest) -> Deferred[None]:
-        return maybeDeferred(self._membership.query, request).addCallback(self._hear).addErrback(self._failed)
+    def _send(self, request: QueryRequest) -> Deferred[None]:
+        return maybeDeferred(self._membership.query, request).addCallback(self._record).addErrback(self._failed)
 
-    def _hear(self, result: QueryResult) -> None:
+    def _record(self, result: QueryResult) -> None:
         membership = self._membership
         for (name, payload), at in zip(result.answers, result.times, strict=True):
-            holding = decode_host_status(payload)
-            if holding is not None:
+            status = decode_host_status(payload)
+            if status is not None:
                 trip_s = (membership.rtt_s(membership.local_name, name) or 0.0) / 2
-                self._fleet.hear(name, holding, at, trip_s)
+                self._fleet.record(name, status, at, trip_s)
 
     def _failed(self, failure: Failure) -> None:
-        if failure.check(CancelledError, LocalProtocolError) is None:  # such as too many queries at the same time
-            self._log.failure("asking the hosts what they hold failed, and goes on", failure)
+        if failure.check(CancelledError, LocalProtocolError) is None:  # e.g. too many concurrent queries
+            self._log.failure("internal error while polling the hosts", failure)

@@ -1,4 +1,4 @@
-"""Respond to status queries from members, pages and commands, in the format of `node_status.py`."""
+"""Respond to status queries, in the format of `node_status.py`."""
 
 from collections.abc import Callable
 
@@ -17,13 +17,7 @@ from onevalue.store.store import Change, Store
 
 
 class StatusResponder:
-    """Says which state this node holds since when, how its host is, and what a program here has reported.
-
-    Args:
-        seconds: of the reactor.
-        membership: asks for the answers.
-        store, spread, applied, journal, health: those of this node.
-    """
+    """Reports this node's state and its age, the host's problems, and the last report of a local program."""
 
     def __init__(
         self,
@@ -51,7 +45,7 @@ class StatusResponder:
         self._since_s = self._seconds()
 
     def answer(self, _payload: bytes) -> bytes:
-        """Return the answer."""
+        """Return this node's status."""
         return encode_host_status(
             self._store.current,
             learning=self._replicator.learning,
@@ -64,7 +58,7 @@ class StatusResponder:
         )
 
     def answer_problem_query(self, payload: bytes) -> bytes:
-        """Return the answer if something is wrong here, or if this node holds another state than that of this tag."""
+        """Return the status if this node has a problem or its tag differs from `payload`; otherwise b""."""
         current, report = self._store.current, self._applied.report
         has_problem = self._journal.problem or self._health.warning() or fails_on(current, self._store.host, report)
         return self.answer(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
@@ -75,5 +69,5 @@ class StatusResponder:
             is_ahead = generation_of(tag) < current.generation
         except RemoteProtocolError:
             return False
-        # A write may have overtaken the question. Then all hosts are ahead for a moment, and that is no trouble.
+        # A write may have overtaken the query, which briefly puts all hosts ahead. That is not a problem.
         return self._seconds() - self._since_s >= FOLLOWING_S if is_ahead else tag != current.tag

@@ -64,7 +64,7 @@ def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: boo
     `is_voter` says whether this node is a voter of a strict cluster.
     """
     contents = journal.contents
-    mismatch, state = home.stranger(contents.home), state_at_start(contents)
+    mismatch, state = home.differences(contents.home), state_at_start(contents)
     has_strict_vote = bool(contents.vote and json.loads(contents.vote)["era"]["voters"])
     if mismatch and has_strict_vote and is_voter and state is not None:
         _LOG.warn(
@@ -80,7 +80,7 @@ def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: boo
         else:  # no write depends on a vote of an open epoch, but its base state would return at the next start
             journal.save_vote("").addErrback(lambda failure: failure.trap(JournalError) and None)
     if mismatch and state is not None:
-        is_same_node = not replace(home, machine="").stranger(contents.home)
+        is_same_node = not replace(home, machine="").differences(contents.home)
         _LOG.warn(
             "this data directory was last used {where}: its value is used only if no other node has one{unless}",
             where=shown(mismatch),

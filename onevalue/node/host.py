@@ -121,7 +121,7 @@ def _open_journal(config: NodeConfig, reactor: Reactor) -> Journal:
         return memory_journal(reactor, config.history_max)
     warn(renamed(config))
     journal = open_journal(config.data_dir, reactor, config.history_max)
-    if config.join and identity_of(config).stranger(journal.contents.home):
+    if config.join and identity_of(config).differences(journal.contents.home):
         journal.contents = replace(journal.contents, peers=())  # they may belong to another cluster
     warning = close_to_writers(config.data_dir)
     warn([] if warning is None else [warning])

@@ -39,7 +39,7 @@ class Separation:
         self._log = LimitedLog(Logger(namespace="onevalue"), seconds)
         kept = journal.contents
         is_empty = not kept.peers and (kept.state is None or not kept.state.generation)
-        is_new = is_empty or bool(replace(home, machine="").stranger(kept.home))
+        is_new = is_empty or bool(replace(home, machine="").differences(kept.home))
         self.name = ClusterName(home.node, home.cluster, is_new=is_new, is_lenient=not (is_new or kept.enforced))
         self.name.on_refused = self._warn
         self.name.on_mode = self._mode_changed

@@ -1,7 +1,7 @@
-"""Confirmations: wait until other members hold a write on their disks, for writers that ask for it with `?ack=`.
+"""Write acknowledgements (`?ack=`): wait until other members have a write on disk.
 
-A member confirms a write when the state on its disk contains that write. A member that holds less, or does not answer,
-is asked again until the writer's time is up.
+A member confirms a write when its durable state contains it. A member that lags or does not respond is retried until
+the client's deadline.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,28 +16,27 @@ from onevalue.store.crdt.merging import contains, stands
 from onevalue.store.state import State
 
 CONFIRMATIONS_MAX = 256
-"""Writes that may wait for confirmations at the same time."""
+"""The most writes that may await confirmation at once."""
 
 PARALLEL_MAX = 16
-"""Members that are asked at the same time."""
+"""The most members that are queried concurrently."""
 
 SPARE = 1
-"""Members that are asked beyond those that are needed, so that one slow member does not hold up a write."""
+"""Extra members to query, so that a single slow one does not delay a write."""
 
 PAUSE_S = 0.2
-"""Pause before a member that did not confirm is asked again."""
+"""The pause before retrying a member that did not confirm."""
 
 
 @dataclass(frozen=True, slots=True)
 class Confirmed:
-    """Result of a wait.
+    """The outcome of waiting for confirmations.
 
     Attributes:
-        held: number of nodes that have the write on their disks.
-        needed: number of nodes that were asked for.
-        superseded_by: a state in which a part of the write has lost against another one; None if there is none.
-        winner: another value of the same generation that won against the whole write; None if there is none. The
-            written value disappears from all nodes then.
+        held: the number of nodes that have the write on disk.
+        needed: the number that the client asked for.
+        superseded_by: a state in which a concurrent write overwrote some of the write's keys, if any.
+        winner: a state of the same generation that beat the whole write, if any. The write then disappears everywhere.
     """
 
     held: int
@@ -47,28 +46,23 @@ class Confirmed:
 
 
 class PendingAcks:
-    """The writes of this node that wait for confirmations.
-
-    Args:
-        rng: whom to ask first.
-        writer: how pasts name this node.
-    """
+    """The local writes that await confirmation. `writer` is this node's id in causal contexts."""
 
     def __init__(self, rng: Rng, writer: str) -> None:
         self._writer = writer
         self._rng = rng
         self._waiting: list[_Waiting] = []
-        self._asked: dict[str, Generation] = {}  # members that are being asked, with the generation we announced
-        self._not_before: dict[str, float] = {}  # time to ask a member again
+        self._asked: dict[str, Generation] = {}  # requests in flight, with the generation that we announced
+        self._not_before: dict[str, float] = {}  # when each member may be retried
 
     @property
     def full(self) -> bool:
-        """True if no more writes may wait now."""
+        """Whether no more writes may wait."""
         return len(self._waiting) >= CONFIRMATIONS_MAX
 
     @property
     def deadline(self) -> float | None:
-        """When a writer's time is up or a member may be asked again, in seconds of `now`; None if nothing waits."""
+        """The time of the next timeout or retry; None if nothing is pending."""
         return min([*(each.until for each in self._waiting), *self._not_before.values()], default=None)
 
     def begin(
@@ -81,58 +75,58 @@ class PendingAcks:
         done: Callable[[Confirmed], None],
         here: int,
     ) -> None:
-        """Wait until enough nodes hold a state, until another value wins, or until the time is up.
+        """Wait until enough nodes have a state on disk, another value wins, or the deadline passes.
 
         Args:
             state: the state that this node wrote.
-            needed: number of nodes that are to hold the state, this node included; 1 or more.
-            names: names of the members that count; None if all members count.
-            until: time to give up, in seconds of `now`.
-            current: the state that this node holds now.
+            needed: how many nodes must have it, including this one; at least 1.
+            names: the members that count; None for all.
+            until: the deadline.
+            current: this node's current state.
             done: called once with the result. It must not raise.
-            here: 1 if this node has the state on its disk, else 0.
+            here: 1 if this node has the state on disk, else 0.
 
         Raises:
-            BusyError: CONFIRMATIONS_MAX writes wait already. `done` is not called.
+            BusyError: CONFIRMATIONS_MAX writes are already waiting. `done` is not called.
         """
         if self.full:
-            raise BusyError(f"{CONFIRMATIONS_MAX} writes wait for confirmation already")
+            raise BusyError(f"{CONFIRMATIONS_MAX} writes are already waiting for confirmation")
         counted = None if names is None else dict.fromkeys(names)
         waiting = _Waiting(state, self._writer, needed, counted, until, done, here)
-        waiting.sees(current)
+        waiting.update(current)
         self._waiting.append(waiting)
         self._finish()
 
-    def holds_now(self, current: State) -> None:
-        """Note that this node holds `current` now."""
+    def state_changed(self, current: State) -> None:
+        """Record this node's new current state."""
         for waiting in self._waiting:
-            waiting.sees(current)
+            waiting.update(current)
         self._finish()
 
-    def whom_to_ask(self, idle: Sequence[Contact], announced: Generation, now: float) -> list[Contact]:
-        """Return the members to ask now, out of those that are `idle`. They will hear the generation `announced`."""
+    def choose_targets(self, idle: Sequence[Contact], announced: Generation, now: float) -> list[Contact]:
+        """Choose which `idle` members to query now. The request will announce the generation `announced`."""
         self._not_before = {name: at for name, at in self._not_before.items() if at > now and self._waiting}
         wanted = max((waiting.missing() for waiting in self._waiting), default=0)
         room = min(PARALLEL_MAX, wanted + SPARE) - len(self._asked)
         if wanted <= 0 or room <= 0:
             return []
-        start = self._rng.randrange(len(idle)) if idle else 0  # so that not the same members are asked each time
-        useful = (c for part in (idle[start:], idle[:start]) for c in part if self._helps(c.name))
+        start = self._rng.randrange(len(idle)) if idle else 0  # spread the load over the members
+        useful = (c for span in (idle[start:], idle[:start]) for c in span if self._helps(c.name))
         chosen = list(islice(useful, room))
         for contact in chosen:
             self._asked[contact.name] = announced
         return chosen
 
-    def holds(self, name: str, told: SyncMessage, current: State) -> None:
-        """Note that a member has the state that it has told on its disk. `current` is the state of this node."""
-        known = current if told.digest == current.digest else told.state
+    def holds(self, name: str, message: SyncMessage, current: State) -> None:
+        """Record that a member has the state in its message on disk. `current` is this node's state."""
+        known = current if message.digest == current.digest else message.state
         for waiting in self._waiting:
-            if waiting.counts(name) and waiting.is_in(told, known):
+            if waiting.counts(name) and waiting.is_in(message, known):
                 waiting.held[name] = None
         self._finish()
 
     def ended(self, name: str, now: float) -> None:
-        """Note that an exchange is over. A member that could have confirmed a write, and did not, gets a pause."""
+        """Record the end of an exchange. Back off from a member that could have confirmed a write but did not."""
         announced = self._asked.pop(name, None)
         if announced is None:
             return
@@ -140,7 +134,7 @@ class PendingAcks:
             self._not_before[name] = now + PAUSE_S
 
     def expire(self, now: float) -> None:
-        """End the waits whose time is up, each with the result so far."""
+        """End the waits that have timed out, each with its partial result."""
         self._end([waiting for waiting in self._waiting if now >= waiting.until])
 
     def _finish(self) -> None:
@@ -157,7 +151,7 @@ class PendingAcks:
 
 @dataclass(eq=False)
 class _Waiting:
-    """One write that waits. See the arguments of `PendingAcks` and `PendingAcks.begin`."""
+    """One pending write. See the arguments of `PendingAcks` and `PendingAcks.begin`."""
 
     state: State
     writer: str
@@ -176,22 +170,22 @@ class _Waiting:
 
     @property
     def is_over(self) -> bool:
-        """True if enough nodes have confirmed the write, or another value has won."""
+        """Whether enough nodes have confirmed the write, or another value has won."""
         return self.winner is not None or self.missing() <= 0
 
     def counts(self, name: str) -> bool:
         """Return whether a confirmation by this member would count."""
         return name not in self.held and (self.names is None or name in self.names)
 
-    def is_in(self, told: SyncMessage, known: State | None) -> bool:
-        """Return whether the state that a member has told contains the write. `known` is that state, if it is known."""
+    def is_in(self, message: SyncMessage, known: State | None) -> bool:
+        """Return whether the state that a member reported contains the write. `known` is that state, if available."""
         if known is not None:
             return contains(known, self.state, self.writer)
-        # The members of an older version, and of a strict cluster, tell no digest. There a larger state counts.
-        return told.tag == self.state.tag or (not told.digest and told.generation > self.state.generation)
+        # Older releases and strict clusters send no digest. For them, a higher generation counts.
+        return message.tag == self.state.tag or (not message.digest and message.generation > self.state.generation)
 
-    def sees(self, current: State) -> None:
-        """Note that this node holds `current` now."""
+    def update(self, current: State) -> None:
+        """Record this node's new current state."""
         if self.state < current and not stands(self.state, self.writer, current):
             if current.generation == self.state.generation:
                 self.winner = current

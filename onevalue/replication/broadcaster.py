@@ -1,7 +1,7 @@
-"""Broadcaster: the service that carries out what `Replicator` decides.
+"""The I/O shell around the pure `Replicator`.
 
-The broadcaster passes members, events and answers to `Replicator`, and starts a round of anti-entropy at each interval.
-Whenever `Replicator` has something to do, the broadcaster starts the exchanges, sends the rumours and makes the writes.
+It feeds in members, events and responses, and starts an anti-entropy round at each interval. When woken, it performs
+the exchanges, events and writes that `Replicator` has decided on.
 """
 
 from collections.abc import Callable
@@ -28,29 +28,26 @@ from onevalue.store.store import Condition, Source
 from onevalue.store.writer import Writer
 
 EXCHANGE_TIME_MAX_S = 2.0
-"""Longest time for one exchange, from dialling to the last byte of the answer."""
+"""The deadline of one exchange, from dialling to the last byte of the response."""
 
 TIMER_PAUSE_MIN_S = 0.001
-"""Shortest wait for a deadline, so that a deadline in the past cannot keep the reactor busy."""
+"""The shortest timer, so that a deadline in the past cannot make the reactor spin."""
 
 FAULT_PAUSE_S = 1.0
-"""Wait after an unexpected error, so that an error that repeats does not fill the log."""
+"""The pause after an unexpected error, so that a recurring one does not flood the log."""
 
 ExchangeStates = Callable[[Exchange, SyncMessage], "Deferred[SyncMessage | None]"]
-"""Type of `http_exchange.exchange_states`, without its client and signer."""
+"""The type of `http_exchange.exchange_states`, with its client and signer bound."""
 
 
 class Broadcaster(Service):
-    """Keeps this node's value and the values of the other members the same.
+    """The service that keeps this node in sync with the other members.
 
     Args:
-        reactor: clock and delayed calls.
-        exchange_states: exchanges statements with one member.
-        replicator: decides what to do.
-        membership: knows the members and sends value events.
-        writer: writes a value again to end a tie with an original program.
-        interval_s: time between two rounds of anti-entropy.
-        has_peers: True if the node must learn the value before it takes writes.
+        exchange_states: exchanges sync messages with one member.
+        writer: rewrites a value to break a tie with the original program.
+        interval_s: the time between anti-entropy rounds.
+        has_peers: whether the node must learn the value before it accepts writes.
     """
 
     name = "broadcaster"
@@ -78,28 +75,28 @@ class Broadcaster(Service):
         self._rounds.clock = reactor
         self._pumping: IDelayedCall | None = None
         self._timer: IDelayedCall | None = None
-        self._under_way = InFlight()
+        self._in_flight = InFlight()
         self._refusals = LimitedLog(self.log, reactor.seconds)
-        self._silent: dict[str, bool] = {}  # members that do not answer. True: the log calls them unproven
+        self._failing: dict[str, bool] = {}  # failing members; True if the logged failure was of authentication
 
     def startService(self) -> None:
-        """Start to learn the value, and begin a round of anti-entropy at each interval."""
+        """Start the initial sync and the anti-entropy rounds."""
         super().startService()
         self._replicator.wake = self._wake
-        self._replicator.tell_refused = self._tell_refused
-        self._replicator.tell_whole = self._tell_whole
+        self._replicator.on_refused = self._log_refused
+        self._replicator.on_whole = self._log_whole
         self._membership.observe_members(self._members_changed)
         self._membership.observe_events(lambda events: self._replicator.receive_events(events, self._reactor.seconds()))
         self._membership.observe_addresses_tried(self._addresses_tried)
-        self._membership.compare_held(lambda: self._replicator.held_mark, self._replicator.compare)
+        self._membership.compare_held(lambda: self._replicator.ack_digest, self._replicator.compare)
         if self._has_peers:
-            self._replicator.observe_ready(self._tell_ready)
-            self.log.info("takes no writes yet: first this node asks the other members for the value")
+            self._replicator.observe_ready(self._log_ready)
+            self.log.info("not accepting writes yet: fetching the value from the other members")
         self._replicator.start(self._reactor.seconds(), has_peers=self._has_peers)
-        self._rounds.start(self._interval_s, now=False).addErrback(self._failed, "a round")
+        self._rounds.start(self._interval_s, now=False).addErrback(self._failed, "an anti-entropy round")
 
     def stopService(self) -> Deferred[object]:
-        """Cancel all exchanges. The Deferred fires when they have ended; no delayed call is left then."""
+        """Cancel all exchanges and timers, and fire when the exchanges have ended."""
         super().stopService()
         self._replicator.wake = lambda: None
         self._replicator.give_up_confirming()
@@ -107,29 +104,29 @@ class Broadcaster(Service):
             self._rounds.stop()
         for call in (self._pumping, self._timer):
             cancel(call)
-        return DeferredList(self._under_way.cancel(), consumeErrors=True).addCallback(lambda _: None)
+        return DeferredList(self._in_flight.cancel(), consumeErrors=True).addCallback(lambda _: None)
 
     def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
-        """Ask the member that made a write which state stood before it; None if the member is gone or does not know."""
+        """Ask a write's origin for the state that preceded it; None if that member is gone or does not know."""
         contact = self._replicator.contact_of(origin)
         if contact is None:
             return succeed(None)
-        question = replace(self._replicator.sync_message(), before=tag)
-        asked = self._exchange(Exchange(contact, Source.ANTI_ENTROPY), question)
+        request = replace(self._replicator.sync_message(), before=tag)
+        asked = self._exchange(Exchange(contact, Source.ANTI_ENTROPY), request)
         return asked.addCallbacks(_state_before, lambda _: None)
 
     def _members_changed(self) -> None:
         members = self._membership.members()
-        if self._silent:
+        if self._failing:
             names = {member.name for member in members}
-            self._silent = {name: unproven for name, unproven in self._silent.items() if name in names}
+            self._failing = {name: unauthenticated for name, unauthenticated in self._failing.items() if name in names}
         self._replicator.members_changed(members, self._reactor.seconds())
 
     def _addresses_tried(self, nobody_else: bool) -> None:
         self._replicator.addresses_tried(self._reactor.seconds(), nobody_else=nobody_else)
 
     def _wake(self) -> None:
-        """Call `_pump` in the next turn of the reactor: once, however many changes there are in this turn."""
+        """Schedule one `_pump` for the next reactor turn, however many changes this turn brings."""
         if self._pumping is None and self.running:
             self._pumping = self._reactor.callLater(0, self._pump)
 
@@ -137,11 +134,11 @@ class Broadcaster(Service):
         try:
             self._replicator.round(self._reactor.seconds())
             self._wake()
-        except Exception:  # noqa: BLE001  # a LoopingCall would end at its first error
-            self._failed(Failure(), "a round")
+        except Exception:  # noqa: BLE001  # a LoopingCall stops at its first error
+            self._failed(Failure(), "an anti-entropy round")
 
     def _pump(self) -> None:
-        """Carry out all that `Replicator` has decided, and wait for its next deadline."""
+        """Perform everything that `Replicator` has decided, and wait for its next deadline."""
         cancel(self._pumping)
         self._pumping = None
         now, faultless = self._reactor.seconds(), True
@@ -152,15 +149,15 @@ class Broadcaster(Service):
             for exchange in self._replicator.exchanges_to_start():
                 self._start(exchange)
             for state in self._replicator.writes_to_make(now):
-                # No client writes this: the state is there already. So the schema must not refuse it.
-                self._writer.write(state.value, Condition.of(state.tag), force=True).addErrback(self._not_raised)
-        except Exception:  # noqa: BLE001  # the node must go on after any error
-            self._failed(Failure(), "spreading")
+                # The value is already current, so the schema must not reject it.
+                self._writer.write(state.value, Condition.of(state.tag), force=True).addErrback(self._tie_not_broken)
+        except Exception:  # noqa: BLE001  # the node must survive any error
+            self._failed(Failure(), "replication")
             faultless = False
         self._arm(self._replicator.next_deadline() if faultless else now + FAULT_PAUSE_S)
 
     def _arm(self, deadline: float | None) -> None:
-        """Replace the delayed call by one for this deadline."""
+        """Reset the timer to this deadline."""
         cancel(self._timer)
         if deadline is not None and self.running:
             wait_s = max(TIMER_PAUSE_MIN_S, deadline - self._reactor.seconds())
@@ -175,71 +172,71 @@ class Broadcaster(Service):
             self._membership.copy_value_event(rumour.direct, rumour.raw)
 
     def _start(self, exchange: Exchange) -> None:
-        """Exchange states with a member, and pass the answer or the failure to `Replicator`."""
-        # Every error must reach `Replicator`, also one before the first Deferred: otherwise the member stays busy.
+        """Exchange states with a member, and pass the response or failure to `Replicator`."""
+        # Every error must reach `Replicator`, even a synchronous one, or the member would stay busy forever.
 
         def ended(result: SyncMessage | Failure | None) -> None:
             now = self._reactor.seconds()
             if isinstance(result, Failure):
                 if result.check(UndecipherableError):
                     self._replicator.counters["answers_unauthenticated"] += 1
-                self._tell_silent(exchange.contact, result)
+                self._log_failure(exchange.contact, result)
                 self._replicator.failed(exchange, now)
             else:
-                self._tell_answering(exchange.contact.name)
+                self._log_recovery(exchange.contact.name)
                 self._membership.exchanged(exchange.contact.name)
                 self._replicator.answered(exchange, result, now)
 
-        asked = self._exchange(exchange, self._replicator.statement_for(exchange))
+        asked = self._exchange(exchange, self._replicator.request_for(exchange))
         asked.addBoth(ended).addErrback(self._failed, "an exchange")
 
     def _exchange(self, exchange: Exchange, sync_message: SyncMessage) -> "Deferred[SyncMessage | None]":
-        """Exchange states with a member within EXCHANGE_TIME_MAX_S, unless the service stops meanwhile."""
-        under_way = maybeDeferred(self._exchange_states, exchange, sync_message)
-        return self._under_way.add(under_way.addTimeout(EXCHANGE_TIME_MAX_S, self._reactor, _no_answer))
+        """Exchange states with a member. This is cancelled after EXCHANGE_TIME_MAX_S, or when the service stops."""
+        started = maybeDeferred(self._exchange_states, exchange, sync_message)
+        return self._in_flight.add(started.addTimeout(EXCHANGE_TIME_MAX_S, self._reactor, _timed_out))
 
-    def _tell_ready(self) -> None:
-        not_ready = self._writer.not_ready  # other than learning, that is for want of voters
+    def _log_ready(self) -> None:
+        not_ready = self._writer.not_ready  # at this point, only for lack of voters
         ready = "ready for writes" if not_ready is None else "the value is known"
         self.log.info("{ready}: {why}", ready=ready, why=self._replicator.ready_because)
 
-    def _tell_refused(self, who: str, why: str) -> None:
-        self._refusals.info("a state that {who} pushed was refused: {why}", who=who or "somebody", why=why)
+    def _log_refused(self, who: str, why: str) -> None:
+        self._refusals.info("rejected a state that {who} pushed: {why}", who=who or "an unknown node", why=why)
 
-    def _tell_whole(self, state: State) -> None:
-        line = "{name} did not say what led to its value, so that was taken whole: changes of this moment may be lost"
+    def _log_whole(self, state: State) -> None:
+        line = "took the whole value of {name}, as its causal context is unavailable: concurrent changes may be lost"
         self._refusals.info(line, name=shown(state.origin))
 
-    def _tell_silent(self, contact: Contact, failure: Failure) -> None:
+    def _log_failure(self, contact: Contact, failure: Failure) -> None:
         name = contact.name
-        unproven = failure.check(UndecipherableError) is not None
-        # A member that starts is often silent first. If its certificate is refused after that, somebody must mend it.
-        if self.running and (name not in self._silent or unproven > self._silent[name]):
-            self._silent[name] = unproven
+        unauthenticated = failure.check(UndecipherableError) is not None
+        # A starting member often times out first. Still log a later authentication failure, which needs an operator.
+        if self.running and (name not in self._failing or unauthenticated > self._failing[name]):
+            self._failing[name] = unauthenticated
             line = "no exchange with {name}: {reason} ({url})"
             self.log.info(line, name=shown(name), reason=failure.getErrorMessage(), url=contact.url)
 
-    def _tell_answering(self, name: str) -> None:
-        if name in self._silent:
-            del self._silent[name]
-            self.log.info("{name} exchanges states again", name=shown(name))
+    def _log_recovery(self, name: str) -> None:
+        if name in self._failing:
+            del self._failing[name]
+            self.log.info("exchanges with {name} work again", name=shown(name))
 
-    def _not_raised(self, failure: Failure) -> None:
-        if failure.check(ConflictError):  # a newer state has ended the tie
+    def _tie_not_broken(self, failure: Failure) -> None:
+        if failure.check(ConflictError):  # a newer state has broken the tie
             return
         if failure.check(WriteRefusedError):
-            self.log.info("the tie with an original program stands: {reason}", reason=failure.getErrorMessage())
+            self.log.info("cannot break the tie with the original program: {reason}", reason=failure.getErrorMessage())
         else:
-            self._failed(failure, "raising the generation above an original's")
+            self._failed(failure, "breaking a tie with the original program")
 
     def _failed(self, failure: Failure, what: str) -> None:
-        self.log.failure("{what} failed, and goes on", failure, what=what)
+        self.log.failure("internal error in {what}; continuing", failure, what=what)
 
 
-def _state_before(answer: SyncMessage | None) -> State | None:
-    before = None if answer is None else answer.before
+def _state_before(response: SyncMessage | None) -> State | None:
+    before = None if response is None else response.before
     return before if isinstance(before, State) else None
 
 
-def _no_answer(_: object, timeout_s: float) -> NoReturn:
-    raise RemoteProtocolError(f"it did not answer within {timeout_s:g} s")
+def _timed_out(_: object, timeout_s: float) -> NoReturn:
+    raise RemoteProtocolError(f"it did not respond within {timeout_s:g} s")

@@ -1,7 +1,7 @@
-"""Check the certificates of other members: an authority that this node trusts must have signed them for their address.
+"""Verify members' TLS certificates: a trusted CA (`--ca-file`) must have issued them for the member's IP address.
 
-This module also reads the file of `--ca-file`. Twisted has a check of its own, but it accepts a certificate without any
-name in it (seen with Twisted 26.10 and service-identity 24.1). Here, a certificate that cannot be verified is refused.
+Twisted's own check accepts a certificate that contains no name at all (seen with Twisted 26.10 and service-identity
+24.1). This one rejects any certificate that it cannot verify.
 """
 
 from collections.abc import Callable, Sequence
@@ -23,20 +23,20 @@ from onevalue.common.logs import reason
 from onevalue.common.text_files import certificates_in
 
 CA_FILE_SIZE_MAX = 1 << 20
-"""Largest file of certificates, in bytes."""
+"""In bytes."""
 
 _WHY = {
-    SSL.X509VerificationCodes.ERR_CERT_HAS_EXPIRED: "it has expired, or the certificate of its authority has",
-    SSL.X509VerificationCodes.ERR_CERT_NOT_YET_VALID: "it, or its authority's, is not valid yet (is the clock right?)",
+    SSL.X509VerificationCodes.ERR_CERT_HAS_EXPIRED: "it or its CA's certificate has expired",
+    SSL.X509VerificationCodes.ERR_CERT_NOT_YET_VALID: "it or its CA's certificate is not valid yet (check the clock)",
 }
-_UNTRUSTED = "no authority that this node trusts has signed it (--ca-file)"
+_UNTRUSTED = "it is not signed by a trusted CA (--ca-file)"
 
 
 def read_authorities(path: Path) -> Sequence[Certificate]:
     """Return the certificates in the PEM file that `--ca-file` names.
 
     Raises:
-        ConfigError: the file cannot be read or is too large, has no certificate in it, or a broken one.
+        ConfigError: the file is unreadable or too large, or contains no certificate or a malformed one.
     """
     try:
         with path.open("rb") as file:
@@ -44,35 +44,33 @@ def read_authorities(path: Path) -> Sequence[Certificate]:
     except OSError as error:
         raise ConfigError(f"--ca-file: {path} cannot be read: {reason(error)}") from None
     if len(data) > CA_FILE_SIZE_MAX:
-        raise ConfigError(f"--ca-file: {path} has more than {CA_FILE_SIZE_MAX} bytes. Leave only certificates in it")
+        raise ConfigError(
+            f"--ca-file: {path} is larger than {CA_FILE_SIZE_MAX} bytes. It should hold only certificates"
+        )
     try:
         found = load_pem_x509_certificates(certificates_in(data).encode())
         return [Certificate.loadPEM(each.public_bytes(Encoding.PEM)) for each in found]
     except ValueError:
         raise ConfigError(
-            f"--ca-file: {path} holds no certificate in PEM, or a broken one. Put the certificate of the authority that"
-            " signed the nodes' certificates into it, from -----BEGIN CERTIFICATE----- on"
+            f"--ca-file: {path} contains no PEM certificate, or a malformed one. It needs the certificate of the CA"
+            " that signed the nodes' certificates, starting with -----BEGIN CERTIFICATE-----"
         ) from None
 
 
 class Authorities:
-    """Makes TLS connections that fail unless the other side proves its address.
-
-    Args:
-        authorities: certificates of the trusted authorities; None for those that the platform trusts.
-    """
+    """Creates TLS connections that verify the peer's address against these CAs, or by default the platform's."""
 
     def __init__(self, authorities: Sequence[Certificate] | None = None) -> None:
         self._authorities = authorities
         self._context: SSL.Context | None = None
 
     def connection_to(self, address: str) -> "Verified":
-        """Return what Twisted needs for a connection to this numeric address, IPv4 or IPv6."""
-        if self._context is None:  # only now: to read the platform's authorities takes a while, and few nodes need them
+        """Return a connection creator for this IPv4 or IPv6 address."""
+        if self._context is None:  # lazily: loading the platform's CAs is slow, and few nodes need them
             known = self._authorities
             trusted = platformTrust() if known is None else trustRootFromCertificates(known)
             self._context = CertificateOptions(trustRoot=trusted).getContext()
-            # Trust an authority that is named also if another one has signed it, as the client and curl do.
+            # Accept a listed intermediate CA as a trust anchor, as the client and curl do.
             store: crypto.X509Store = self._context.get_cert_store()  # type: ignore[assignment]  # each context has one
             store.set_flags(crypto.X509StoreFlags.PARTIAL_CHAIN)
         return Verified(self._context, address)
@@ -80,12 +78,7 @@ class Authorities:
 
 @implementer(IOpenSSLClientConnectionCreator)
 class Verified:
-    """Makes TLS connections to one address.
-
-    Args:
-        context: has the trusted authorities.
-        address: numeric address. The certificate must have it as a subject alternative name (RFC 9525).
-    """
+    """Creates TLS connections to one IP address, which must be a subject alternative name (RFC 9525)."""
 
     def __init__(self, context: SSL.Context, address: str) -> None:
         self._context = context
@@ -110,9 +103,9 @@ class Verified:
         return verify
 
     def _wrong_address(self, certificate: crypto.X509) -> str | None:
-        """Return why a certificate is not for the address; None if it is."""
+        """Return why a certificate does not match the address; None if it does."""
         try:
             verify_certificate_ip_address(certificate.to_cryptography(), self._address)
-        except Exception:  # noqa: BLE001  # a certificate that causes any error proves nothing
+        except Exception:  # noqa: BLE001  # any error means that it is not verified
             return "it is not for this address, which must be among its subject alternative names"
         return None

@@ -130,7 +130,7 @@ class ClusterName:
         return self._refuse(member.name, f"{member.name} ({member.address})", token)
 
     def members_changed(self, members: Sequence[Member], lost: Sequence[Member]) -> None:
-        """Take the current members, including this node, and the lost ones."""
+        """Update the current members, including this node, and the lost ones."""
         before = self.unenforced()
         others = [each for each in members if each.name != self._node]
         named = [each for each in others if CLUSTER_TAG in each.tags]

@@ -42,19 +42,13 @@ class DeltaBase:
 
 
 class KnownBases:
-    """The states on which events may build, at one node.
-
-    Args:
-        host: name of the node.
-        start: see Store.
-        current: the state that it holds.
-    """
+    """The recent states that one node can use as delta bases. `host` and `start` are as in `Store`."""
 
     def __init__(self, host: str, start: str, current: State) -> None:
         self._start = start
         self._writer = writer_of(host, start)
-        self._shared = current  # the newest state that others have from this node, or it from them
-        self._known: deque[State] = deque(maxlen=KNOWN_MAX)  # digests take time, so they are made when an event comes
+        self._shared = current  # the newest state that was sent to or received from others
+        self._known: deque[State] = deque(maxlen=KNOWN_MAX)  # digests are costly, so they are computed on demand
         self.note(current)
 
     def note(self, *states: State) -> None:
@@ -64,7 +58,7 @@ class KnownBases:
                 self._known.append(state)
 
     def share(self, current: State) -> None:
-        """Note that others have all that led to this state."""
+        """Record that other nodes have everything that led to this state."""
         self._shared = current
 
     @property
@@ -77,11 +71,11 @@ class KnownBases:
         return next((each for each in self._known if each.digest == basis.on), None) if basis.on else None
 
     def has_led_to(self, current: State, write: State) -> bool:
-        """Return whether a write of this node is part of a state."""
+        """Return whether a state includes a local write."""
         return leads_to(write, self._writer, current)
 
     def basis_of(self, state: State) -> DeltaBase | None:
-        """Return what the event of an own write says about its context; None in a strict cluster."""
+        """Return the delta base for the event of a local write; None in a strict cluster."""
         if state.context is None:
             return None
         basis = DeltaBase(self._shared.digest, self._start, intent_of(self._shared, state, self._writer))
@@ -94,12 +88,12 @@ class KnownBases:
         return basis if is_own and _derived(self._shared, state, basis).context == state.context else basis.bare
 
     def derived(self, state: State, basis: DeltaBase) -> State | None:
-        """Return the state of an event with its past; None if this node does not know the base."""
+        """Return an event's state with its derived causal context; None if the base is unknown."""
         base = self.base_of(basis)
         if base is None:
             return None
         self._known.remove(base)
-        self.note(base)  # others may have built on it, too
+        self.note(base)  # keep it, since other events may use it too
         return _derived(base, state, basis)
 
 
@@ -108,8 +102,8 @@ def _derived(base: State, state: State, basis: DeltaBase) -> State:
     return apply_write(base, state, writer_of(state.origin, basis.start), intent)
 
 
-def basis_texts(basis: DeltaBase) -> dict[str, bytes]:
-    """Return a basis as fields of an event, each as canonical JSON. Release 0.2 only reads `on`, not `base`."""
+def basis_fields(basis: DeltaBase) -> dict[str, bytes]:
+    """Serialize a delta base as event fields in canonical JSON. Release 0.2 only reads `on`, not `base`."""
     intent = basis.intent
     optional: dict[str, Value] = {
         "also": stamps_to_json(intent.also),
@@ -123,11 +117,7 @@ def basis_texts(basis: DeltaBase) -> dict[str, bytes]:
 
 
 def basis_from_json(obj: Mapping[str, Value]) -> DeltaBase | None:
-    """Return the basis in an event; None for an event of a release before 0.2.
-
-    Raises:
-        RemoteProtocolError: it is malformed.
-    """
+    """Parse an event's delta base; None for a release before 0.2. Raise RemoteProtocolError if it is malformed."""
     if "on" not in obj and "base" not in obj:
         return None
     on, start = obj.get("base", obj.get("on")), obj.get("start", "")

@@ -1,19 +1,18 @@
-"""Compare states by the acks of probes, which come anyway. An exchange over HTTP takes two nodes some 3 ms together.
+"""Piggyback state digests on SWIM probe acks, which saves HTTP exchanges of about 3 ms of CPU each, both sides summed.
 
-Gossip probes a member every second. Its ack carries a mark of the state that it holds. If this node holds another one,
-it exchanges states with the member at once. If it holds the same, the next round of anti-entropy calls one member less.
+Gossip probes one member per second, and the ack carries the digest of its state. If that differs from ours, an exchange
+starts immediately. If it matches, the next anti-entropy round contacts one member fewer.
 """
 
 from onevalue.store.state import State
 
 CALLED_EVERY = 10
-"""Each tenth round calls as many members as without acks. So it is known that a member takes no calls before a value
-depends on it.
+"""Every tenth round ignores the acks, to discover that a member is unreachable over HTTP before a value depends on it.
 """
 
 
-def mark_of(state: State) -> bytes:
-    """Return the name of state and past together. States without a past, of earlier releases, have only their tag."""
+def ack_digest_of(state: State) -> bytes:
+    """Return the digest of a state and its causal context, or just the tag if an earlier release wrote it."""
     return (state.digest or state.tag).encode()
 
 
@@ -24,10 +23,10 @@ class DigestComparison:
         self._compared = self._rounds = 0
 
     def compared(self) -> None:
-        """Count one."""
+        """Count one comparison."""
         self._compared += 1
 
     def left(self, wanted: int) -> int:
-        """Begin a round that is to compare `wanted` members; return how many it must call."""
+        """Start a round that should cover `wanted` members, and return how many it must still contact."""
         compared, self._compared, self._rounds = self._compared, 0, self._rounds + 1
         return max(0, wanted - compared) if self._rounds % CALLED_EVERY else wanted

@@ -44,14 +44,14 @@ class Dissemination:
         rng: Rng,
         cluster: ClusterName,
         contacts: Contacts,
-        agenda: PendingExchanges,
+        pending_exchanges: PendingExchanges,
         counters: dict[str, int],
         wake: Callable[[], None],
         on_whole: Callable[[State], None],
         on_refused: Callable[[str, str], None],
     ) -> None:
         self._name, self._store, self._rng, self._cluster = name, store, rng, cluster
-        self._contacts, self._pending_exchanges, self._counters = contacts, agenda, counters
+        self._contacts, self._pending_exchanges, self._counters = contacts, pending_exchanges, counters
         self._wake, self._on_whole, self._on_refused = wake, on_whole, on_refused
         self._next_pull = 0.0
         self._bases = KnownBases(name, store.start, store.current)
@@ -65,11 +65,11 @@ class Dissemination:
         return any(member.name == name and member.is_present for member in self.members)
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
-        """Take the newest of these value events: one that came by gossip, or all those of a push/pull."""
+        """Process the newest of these value events: one that arrived by gossip, or all those of a push/pull."""
         admitted = [(news, event) for event in events if (news := self._admitted(event, now)) is not None]
         states = [(news, event) for news, event in admitted if isinstance(news, FullState)]
         tags = [(news, event) for news, event in admitted if isinstance(news, Announced)]
-        # DEPARTURE (newest-only): Serf relays all events; here one that has been overtaken is dropped.
+        # DEPARTURE (newest-only): Serf relays all events, whereas a superseded one is dropped here.
         if states:
             newest, event = max(states, key=lambda pair: pair[0].state.order)
             if self._take_state(newest, now, is_fresh=event.relay_wanted):
@@ -85,8 +85,8 @@ class Dissemination:
                 self._relay(event)
 
     def changed(self, change: Change) -> None:
-        """Announce an own write, or the merge after a partition."""
-        self.fetching.holds_now(change.new)
+        """Announce a local write, or the merge after a partition."""
+        self.fetching.state_changed(change.new)
         self._bases.note(with_context(change.got), change.new)
         if change.source in {Source.SET, Source.VOTE}:
             self.outgoing.written(change.got)
@@ -107,11 +107,11 @@ class Dissemination:
         if news.basis is not None and not state.is_strict:
             derived = self._bases.derived(state, news.basis)
             if derived is None and state <= current:
-                return state == current  # of two nodes, the one with the smaller state asks
+                return state == current  # the node with the lower state does the fetching
             if derived is None:
                 value = state if is_fresh and self._contacts.needs_http_port(news.holder) else None
                 if value is not None and self.is_present(news.holder) and not self._contacts.tagged_named(news.holder):
-                    self.take_whole(value)  # the holder cannot be called
+                    self.take_whole(value)  # the holder is unreachable over HTTP
                     return True
                 few = bool(news.basis.on)  # otherwise no base yields the context, and all nodes fetch it
                 return self.fetch(state.tag, [news.holder], Source.EVENT, now, value, at_once=few)
@@ -125,7 +125,7 @@ class Dissemination:
         if outcome in {PatchResult.KEPT, PatchResult.WRONG}:
             current, count, kept = self._store.current, len(self.members), outcome is PatchResult.KEPT
             holders = [patched.holder]
-            is_newest = self.fetching.heard(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
+            is_newest = self.fetching.announced(patched.tag, holders, Source.EVENT, current, count, now, has_patch=kept)
         if event.relay_wanted:
             self.outgoing.relay_patch(event.raw, self.members, is_newest=is_newest)
         self._wake()
@@ -136,7 +136,7 @@ class Dissemination:
             self._on_whole(state)
 
     def _admitted(self, event: UserEvent, now: float) -> FullState | Patched | Announced | None:
-        """Return what a value event carries; None if the event is another one, malformed or refused."""
+        """Decode a value event; None if it is another kind of event, malformed or rejected."""
         if event.name != EVENT_NAME:
             return None
         try:
@@ -154,16 +154,16 @@ class Dissemination:
         return PushOutcome(changed, refused)
 
     def refuse(self, generation: Generation, sender: str, now: float) -> str | None:
-        """Return why a pushed state of this generation is refused; None if it may be merged.
+        """Return why a pushed state of this generation is rejected; None if it may be merged.
 
-        After a refusal, ask some members which generation the cluster has.
+        A rejection triggers a query of some members for the cluster's real generation.
         """
         refused = refuse_pushed(generation, self._store.current.generation)
         if refused is None:
             return None
         self._counters["states_refused"] += 1
         era = self._store.current.era
-        if generation // ERA_SIZE != era + 1 + era % 2:  # else the next strict era has begun, and we ask for its state
+        if generation // ERA_SIZE != era + 1 + era % 2:  # the start of the next strict era is not an error
             self._on_refused(sender, refused)
         if now >= self._next_pull:
             self._next_pull = now + PULL_PAUSE_S
@@ -183,9 +183,9 @@ class Dissemination:
         *,
         at_once: bool = False,
     ) -> bool:
-        """Fetch the state with this tag from its holders. Return False if the state is not newer than all known."""
+        """Fetch the state with this tag from its holders. Return False unless it is the newest known."""
         current, count = self._store.current, len(self.members)
-        news = self.fetching.heard(tag, holders, source, current, count, now, value, at_once=at_once)
+        news = self.fetching.announced(tag, holders, source, current, count, now, value, at_once=at_once)
         if news:
             self._wake()
         return news

@@ -1,4 +1,7 @@
-"""Send the calls of a guest to its kind on other nodes. `web/routes/feature_calls.py` answers them."""
+"""The client side of RPCs between instances of a feature on different nodes.
+
+`web/routes/feature_calls.py` serves them.
+"""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -15,22 +18,22 @@ from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, Signer
 
 CALL_TIME_MAX_S = 1.0
-"""Seconds that a member has for its answer."""
+"""How long a member may take to respond."""
 
 ANSWER_SIZE_MAX = 3 * VALUE_SIZE_MAX
-"""Bytes of an answer. It may have two values."""
+"""The largest response, in bytes. It may contain two values."""
 
 
 class CallMember(Protocol):
-    """Type of `call_member`, without its clients and signer."""
+    """The type of `call_member`, with its clients and signer bound."""
 
     def __call__(self, contact: Contact, body: bytes, *, once: bool, path: str = "/strict") -> "Deferred[bytes]":
-        """See there."""
+        """See `call_member`."""
 
 
 @dataclass(frozen=True, slots=True)
 class MemberCalls:
-    """Calls to members, by their names."""
+    """Calls members by name."""
 
     replicator: Replicator
     call_member: CallMember
@@ -39,11 +42,11 @@ class MemberCalls:
         """Call a member as `call_member` does. Fail with ConnectError if there is none of this name."""
         contact = self.replicator.contact_of(name)
         if contact is None:
-            return fail(ConnectError(string=f"{name} is no member"))
+            return fail(ConnectError(string=f"{name} is not a member"))
         return self.call_member(contact, body, once=once)
 
     def is_present(self, name: str) -> bool:
-        """Return whether gossip calls the member alive."""
+        """Return whether gossip considers the member alive."""
         return self.replicator.is_present(name)
 
 
@@ -57,27 +60,27 @@ def call_member(
     once: bool,
     path: str = "/strict",
 ) -> Deferred[bytes]:
-    """Send a call of a guest to a member. The Deferred fires with the body of the answer.
+    """Send a feature's request to a member, and fire with the body of the response.
 
-    It fails as that of `exchange_states`, and with NotReadyError if the member has refused to do anything. With `once`,
-    a call that fails is not made again, so it gets a connection of its own. Other calls go by connections that are
-    kept, which saves a third of the time.
+    It fails like `exchange_states`, or with NotReadyError if the member rejected the request without acting on it. With
+    `once`, the request gets its own connection and is never retried. Other requests use persistent connections, which
+    saves a third of the time.
     """
     signed = signer.request(body)
 
-    def understand(answer: CallResponse) -> bytes:
-        if answer.status != 200:
-            if did_nothing(answer.status):
-                raise NotReadyError(answer.why, 1.0)
-            raise RemoteProtocolError(f"the answer has status {answer.status}: {answer.why}")
-        signer.check_answer(signed.get(NONCE_HEADER), answer.signature, answer.body)
-        return answer.body
+    def check(response: CallResponse) -> bytes:
+        if response.status != 200:
+            if did_nothing(response.status):
+                raise NotReadyError(response.why, 1.0)
+            raise RemoteProtocolError(f"the response has status {response.status}: {response.why}")
+        signer.check_answer(signed.get(NONCE_HEADER), response.signature, response.body)
+        return response.body
 
     chosen = client if once else keeping
     asked = call(chosen, signer.envelope, contact, path, body, signed, size_max=ANSWER_SIZE_MAX)
-    return asked.addCallback(understand)
+    return asked.addCallback(check)
 
 
 def did_nothing(status: int) -> bool:
-    """Return whether a member that answers a call with this HTTP status has refused to do anything."""
+    """Return whether this HTTP status guarantees that the member did not act on the request."""
     return 400 <= status < 500 or status == 503

@@ -1,11 +1,12 @@
-"""Fetching: get a state of which this node knows only the tag, because the value is too large for an event.
+"""Fetch a state that was announced but not delivered.
 
-Or it knows the value and not the past, because it lacks the base of the event (bases.py). Where calls need an HTTP
-port, and nobody tells the past in time, the value counts without one.
+Either the value was too large for an event, so only its tag is known, or the event's delta base is missing
+(delta_bases.py), so its causal context is unknown. In the second case, if calls depend on an HTTP port and no member
+supplies the context in time, the value is merged without it.
 
-The node asks one member at a time: first the members that announced the state, then random ones. Any exchange of
-statements will do, because a member with a newer state answers with the whole of it. All nodes that hear an
-announcement at once start at different random times, so that they do not all call its sender in the same moment.
+Members are queried one at a time: first those that announced the state, then random ones. Any exchange will do, because
+a member with a newer state responds with all of it. The first query is jittered, so that the receivers of an
+announcement do not all hit its sender at once.
 """
 
 from collections.abc import Sequence
@@ -18,39 +19,40 @@ from onevalue.store.state import State, generation_of
 from onevalue.store.store import Source
 
 SPACING_S = 0.002
-"""The first question waits for a random time of up to this much for each member of the cluster. So the sender of an
-announcement gets about 500 questions a second.
-"""
+"""The jitter before the first query, per cluster member. The sender then gets about 500 queries per second."""
 
 WAIT_MAX_S = 1.0
-"""Longest wait before the first question."""
+"""The longest jitter before the first query."""
 
 REORDER_S = 0.1
 """Extra wait before fetching the state of a patch whose base is missing. The base is usually still in transit."""
 
 PATIENCE_S = 5.0
-"""Seconds after the first question until a value counts without its past. Otherwise one lost event would freeze a node
-whose calls a firewall stops.
+"""How long after the first query a value is merged without its context.
+
+Otherwise one lost event would freeze a node whose calls a firewall blocks.
 """
 
 LATE_S = 1.0
-"""Seconds after which it is clear that this node has stood still, perhaps with its whole host. Answers may have come
-meanwhile, and nobody has read them yet. So patience begins anew: without the past, changes of this node may be lost.
+"""A timer that fires this late shows that the process or host was paused, and responses may be waiting unread.
+
+PATIENCE_S then restarts, because merging without the context may lose local changes.
 """
 
 PAUSE_S = 0.25
-"""Pause before the next member is asked."""
+"""The pause before the next member is queried."""
 
 ATTEMPTS_MAX = 12
-"""Members that are asked for one state. After that, anti-entropy brings the state."""
+"""The most members to query for one state. After that it is left to anti-entropy."""
 
 GIVE_UP_S = 30.0
-"""After ATTEMPTS_MAX members did not have a state, new announcements of it are ignored for this long. A member that
-holds the state notices in anti-entropy that this node lacks it, and sends it.
+"""After ATTEMPTS_MAX failures, announcements of the same state are ignored for this long.
+
+Its holder will notice in anti-entropy that this node lacks it, and push it.
 """
 
 HOLDERS_MAX = 8
-"""Members that are remembered as holders of a state, to be asked first."""
+"""The most known holders of a state. They are queried first."""
 
 
 @dataclass(slots=True)
@@ -58,12 +60,12 @@ class _Wanted:
     """A state to fetch.
 
     Attributes:
-        source: how this node heard of the state.
-        holders: names of the members to ask first.
-        next_at: time of the next question.
-        attempts: number of members that were asked.
-        value: the state without its past, if that is known.
-        until: when that counts.
+        source: how it was announced.
+        holders: the members to query first.
+        next_at: the time of the next query.
+        attempts: the number of members queried so far.
+        value: the state without its causal context, if known.
+        until: when to merge `value` without the context.
     """
 
     tag: str
@@ -76,19 +78,18 @@ class _Wanted:
     until: float = inf
 
     def add(self, holders: Sequence[str]) -> None:
-        """Ask the first of these members too, if there is room for it."""
+        """Add the first of these members to the holders, if there is room."""
         if len(self.holders) < HOLDERS_MAX:
             self.holders += [name for name in holders[:1] if name not in self.holders]
 
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """A newer state that this node has heard of and has not got.
+    """A newer state that was announced but has not arrived.
 
     Attributes:
-        generation: of the state.
-        holder: name of a member that has announced it.
-        since_s: when this node first heard of such a state, in seconds of `now`.
+        holder: a member that announced it.
+        since_s: when this node first fell behind.
     """
 
     generation: Generation
@@ -97,31 +98,31 @@ class Missed:
 
 
 class Fetcher:
-    """The newest state that this node has heard of and does not hold.
+    """Fetches the newest announced state that this node lacks.
 
     Attributes:
-        missed: the same, also after all attempts to get it have failed; None if this node has the newest state.
+        missed: that state, even after all attempts have failed; None if this node is up to date.
     """
 
     def __init__(self, rng: Rng) -> None:
         self.missed: Missed | None = None
         self._rng = rng
         self._wanted: _Wanted | None = None
-        self._rival: _Wanted | None = None  # another state of the same generation: only the values tell which one wins
-        self._asked: str | None = None  # name of the member that is being asked
-        self._compared = ""  # tag of the last state that was fetched; it may have lost against ours
-        self._given_up = ""  # tag of the last state that no member had
+        self._rival: _Wanted | None = None  # another state of that generation: only the values decide which wins
+        self._asked: str | None = None  # the member being queried
+        self._compared = ""  # the last tag fetched; it may have lost to ours
+        self._given_up = ""  # the last tag that no member supplied
         self._given_up_until = 0.0
 
     @property
     def deadline(self) -> float | None:
-        """When to ask the next member or to call `overdue`, in seconds of `now`; None if nothing is due."""
+        """When to query the next member or call `overdue`; None if nothing is due."""
         if self._wanted is None:
             return None
         deadline = min(self._wanted.until, inf if self._asked is not None else self._wanted.next_at)
         return None if deadline == inf else deadline
 
-    def heard(
+    def announced(
         self,
         tag: str,
         holders: Sequence[str],
@@ -134,17 +135,17 @@ class Fetcher:
         at_once: bool = False,
         has_patch: bool = False,
     ) -> bool:
-        """Fetch the state `tag`, which these members hold. Return False if it is known, or older than another one.
+        """Schedule a fetch of the state `tag`. Return False if it is already known, or superseded.
 
         Args:
-            tag: tag of the state.
-            holders: names of members that hold the state.
-            source: how this node heard of the state.
-            current: the state that this node holds.
-            members: number of members in the cluster.
-            now: seconds.
-            value: the state without its past, if only that is missing.
-            at_once: few nodes lack the state, so that none has to wait for the others.
+            tag: the state's tag.
+            holders: members that have the state.
+            source: how it was announced.
+            current: this node's state.
+            members: the size of the cluster.
+            now: the current time.
+            value: the state without its causal context, if only that is missing.
+            at_once: skip the jitter, because few nodes lack the state.
             has_patch: a patch for the state is kept, so that no fetch is needed if its base arrives.
         """
         generation = generation_of(tag)
@@ -174,16 +175,16 @@ class Fetcher:
             self.missed = Missed(generation, first[0], now if self.missed is None else self.missed.since_s)
         return True
 
-    def holds_now(self, current: State) -> None:
-        """Note that this node holds `current` now, and drop what is not newer."""
+    def state_changed(self, current: State) -> None:
+        """Record this node's new state, and drop the fetches that it makes obsolete."""
         if self.missed is not None and self.missed.generation <= current.generation:
             self.missed = None
-        for _ in range(2):  # the rival takes the place of the first, and may be old as well
+        for _ in range(2):  # the rival moves up, and may be obsolete too
             if self._wanted is not None and _is_over(self._wanted, current):
                 self._wanted, self._rival = self._rival, None
 
     def overdue(self, now: float) -> State | None:
-        """Return the value whose past has not come in time, and want it no more; None if there is none."""
+        """Give up on a context that has not arrived in time, and return its value; None if none is overdue."""
         if self._wanted is None or now < self._wanted.until:
             return None
         if now > self._wanted.until + LATE_S:
@@ -192,15 +193,15 @@ class Fetcher:
         value, self._wanted, self._rival = self._wanted.value, self._rival, None
         return value
 
-    def whom_to_ask(self, idle: Sequence[Contact], now: float) -> tuple[Contact, Source] | None:
-        """Return the member to ask now, out of those that are `idle`, and how this node heard of the state."""
+    def choose_targets(self, idle: Sequence[Contact], now: float) -> tuple[Contact, Source] | None:
+        """Choose which `idle` member to query now, and return it with the source of the announcement."""
         wanted = self._wanted
         if wanted is None or self._asked is not None or now < wanted.next_at:
             return None
         if wanted.attempts >= ATTEMPTS_MAX:
             self._given_up, self._given_up_until = wanted.tag, now + GIVE_UP_S
             self._wanted, self._rival = self._rival, None
-            return self.whom_to_ask(idle, now)
+            return self.choose_targets(idle, now)
         wanted.attempts += 1
         wanted.next_at = now + PAUSE_S
         contact = self._choose(wanted, idle)
@@ -210,7 +211,7 @@ class Fetcher:
         return contact, wanted.source
 
     def ended(self, name: str, tag: str | None, now: float) -> None:
-        """Note that an exchange with a member is over. The member holds the state `tag`; None if it did not answer."""
+        """Record the end of an exchange. `tag` is the member's state; None if it did not respond."""
         if name != self._asked:
             return
         self._asked = None

@@ -1,7 +1,7 @@
-"""Exchange statements with another member over HTTP: both the calling side and the answering side of `POST /notify`.
+"""Exchange sync messages over HTTP: the client and the server side of `POST /notify`.
 
-`exchange_states` makes the call. `answer_statement` and `understand_answer` have no HTTP in them, because the simulator
-uses them too. `call` makes all calls between nodes, also those of strict clusters.
+`exchange_states` is the client. `handle_sync_request` and `parse_sync_response` are independent of HTTP, so that the
+simulator can use them. `call` carries all requests between nodes, including those of consensus.
 """
 
 from collections.abc import Mapping, Sequence
@@ -39,9 +39,9 @@ from onevalue.replication.sync_messages import (
     Exchange,
     SyncMessage,
     decode_sync_message,
-    encode_answer,
+    encode_response,
     encode_sync_message,
-    stating,
+    state_fields,
 )
 from onevalue.replication.undo import layered_line, state_before
 from onevalue.store.journal.journal import Journal
@@ -56,13 +56,9 @@ def quiet_client(
     *,
     keeps: bool = False,
 ) -> HTTPClient:
-    """Return a client that writes no log line for each connection.
+    """Return an HTTP client that does not log each connection.
 
-    Args:
-        reactor: sockets and clock.
-        connect_time_max_s: longest time to connect.
-        authorities: certificates of the authorities to trust with https; None for those that the platform trusts.
-        keeps: keep connections open for a while; see `QuietPool`.
+    `authorities` are the CAs to trust; None for the platform's. `keeps` enables persistent connections (`QuietPool`).
     """
     endpoints = NumericEndpoints(reactor, connect_time_max_s, authorities)
     return HTTPClient(Agent.usingEndpointFactory(reactor, endpoints, QuietPool(reactor, persistent=keeps)))
@@ -70,7 +66,7 @@ def quiet_client(
 
 @implementer(IAgentEndpointFactory)
 class NumericEndpoints:
-    """Connects to numeric addresses, without the resolver thread that Twisted's own factory would ask."""
+    """Connects to IP addresses directly, without the resolver thread that Twisted's own factory uses."""
 
     def __init__(
         self, reactor: Any, connect_time_max_s: float, authorities: Sequence[Certificate] | None = None
@@ -90,7 +86,7 @@ class NumericEndpoints:
 
 
 class CallResponse(NamedTuple):
-    """The answer to a call: its status, what it says, and the header with its signature."""
+    """A member's response: its status, body and signature header."""
 
     status: int
     body: bytes
@@ -98,7 +94,7 @@ class CallResponse(NamedTuple):
 
     @property
     def why(self) -> str:
-        """What an answer of another status than 200 says, for people."""
+        """The body of an error response, made printable."""
         return shown(self.body.decode("utf-8", "replace").strip())
 
 
@@ -112,16 +108,16 @@ def call(
     *,
     size_max: int = SYNC_MESSAGE_SIZE_MAX,
 ) -> Deferred[CallResponse]:
-    """Post to a member. The Deferred fails if there is no whole answer; to cancel it closes the connection.
+    """POST to a member. The Deferred fails without a complete response, and cancelling it closes the connection.
 
     Args:
-        client: opens a connection, or keeps one.
-        envelope: goes around request and answer at the port of gossip.
+        client: the HTTP client.
+        envelope: wraps request and response on the gossip port.
         contact: the member.
-        path: with its query.
+        path: including the query string.
         body: JSON, if any.
-        signed: the headers that sign it.
-        size_max: bytes of the answer that are read.
+        signed: the signature headers.
+        size_max: the largest response, in bytes.
     """
     content: dict[str, Any] = {}
     if body is not None:
@@ -132,10 +128,10 @@ def call(
 
     def answered(response: IResponse) -> Deferred[CallResponse]:
         room = size_max + ENVELOPE_SIZE_MAX if contact.sealed else size_max
-        return read_body(response, room).addCallback(understand, response)
+        return read_body(response, room).addCallback(parse, response)
 
-    def understand(answer: bytes, response: IResponse) -> CallResponse:
-        if contact.sealed and response.code == 200:  # a refusal is plain: the member may have another key
+    def parse(answer: bytes, response: IResponse) -> CallResponse:
+        if contact.sealed and response.code == 200:  # errors are plaintext: the member may have another key
             answer = envelope.open_reply(answer)
         signatures = response.headers.getRawHeaders(SIGNATURE_HEADER)
         return CallResponse(response.code, answer, None if signatures is None else ",".join(signatures))
@@ -147,17 +143,17 @@ def call(
 def exchange_states(
     client: HTTPClient, signer: Signer, exchange: Exchange, sync_message: SyncMessage
 ) -> Deferred[SyncMessage | None]:
-    """Send a statement to a member. The Deferred fires with the member's answer; None from an original program.
+    """Send a sync message to a member, and fire with its response; None from the original program.
 
-    The Deferred fails with UndecipherableError if the signature, the key or the certificate is refused, and with other
-    errors if there is no valid answer. To cancel the Deferred closes the connection.
+    Fail with UndecipherableError if the signature, key or certificate is rejected, and with other errors if there is no
+    valid response. Cancelling closes the connection.
     """
     contact = exchange.contact
-    signed: dict[str, str] = {}  # an original's form has no body to sign
+    signed: dict[str, str] = {}  # the original format has no body to sign
     notifier = quote(sync_message.name, safe="")
     if contact.original:
         state = sync_message.state
-        assert state is not None, "originals get integers only, and an integer is in every statement"
+        assert state is not None, "originals get integers only, and an integer is in every sync message"
         path = f"/notify/{state.value}/{state.generation}?notifier={notifier}"
         asked = call(client, signer.envelope, contact, path)
     else:
@@ -166,20 +162,20 @@ def exchange_states(
         path = "/notify" if contact.sealed else f"/notify?notifier={notifier}"
         asked = call(client, signer.envelope, contact, path, body, signed)
 
-    def understand(answer: CallResponse) -> SyncMessage | None:
+    def parse(answer: CallResponse) -> SyncMessage | None:
         if answer.status != 200:
             raise RemoteProtocolError(
-                f"the answer has status {answer.status}" + (f": {answer.why}" if answer.why else "")
+                f"the response has status {answer.status}" + (f": {answer.why}" if answer.why else "")
             )
-        return understand_answer(answer.body, signed, answer.signature, contact, signer)
+        return parse_sync_response(answer.body, signed, answer.signature, contact, signer)
 
-    return asked.addCallback(understand)
+    return asked.addCallback(parse)
 
 
 def raise_reason(failure: Failure) -> NoReturn:
-    """Raise the error inside one of Twisted's ResponseFailed errors.
+    """Unwrap Twisted's ResponseFailed errors, and raise the cause.
 
-    `addTimeout` needs to see the CancelledError, and the log needs the words of the real reason.
+    `addTimeout` needs to see the CancelledError, and the log needs the real reason.
     """
     error = failure.value
     if isinstance(error, RequestTransmissionFailed | ResponseFailed):
@@ -187,14 +183,18 @@ def raise_reason(failure: Failure) -> NoReturn:
             if each.check(UndecipherableError):
                 each.raiseException()
             if each.check(SSL.Error):
-                why = ", ".join(part for *_, part in each.value.args[0]) if each.value.args else "it broke off"
+                why = (
+                    ", ".join(part for *_, part in each.value.args[0])
+                    if each.value.args
+                    else "the connection was closed"
+                )
                 raise RemoteProtocolError(f"no TLS connection: {why}")
         if error.reasons:
             error.reasons[0].raiseException()
     failure.raiseException()
 
 
-def answer_statement(
+def handle_sync_request(
     replicator: Replicator,
     signer: Signer,
     journal: Journal,
@@ -203,22 +203,14 @@ def answer_statement(
     body: bytes,
     now: float,
 ) -> "Deferred[tuple[bytes, dict[str, str]]]":
-    """Take another node's statement. The Deferred fires with the body and the headers of the answer.
+    """Handle another node's sync message, and fire with the body and headers of the response.
 
-    If the other node asks for a confirmation, the answer waits until this node's state is on its disk.
-
-    Args:
-        replicator: takes the statement.
-        signer: checks the request and signs the answer.
-        journal: knows what is on the disk.
-        nonce: header of the request.
-        signature: header of the request.
-        body: body of the request.
-        now: seconds.
+    If the sender asks for confirmation, the response waits until this node's state is on disk. `nonce` and `signature`
+    are the request's headers.
 
     Raises:
         UndecipherableError: the signature is missing or wrong. Nothing has changed.
-        RemoteProtocolError: the body is no statement. Nothing has changed.
+        RemoteProtocolError: the body is not a valid sync message. Nothing has changed.
     """
     signer.check_request(nonce, signature, body)
     sync_message = decode_sync_message(body)
@@ -227,17 +219,17 @@ def answer_statement(
 
     def answer(before: State | None = None) -> tuple[bytes, dict[str, str]]:
         durable = sync_message.confirm and journal.durable is not None and held <= journal.durable
-        told = replicator.answer_to(sync_message, held, durable=durable)
-        if before is not None:  # a node does not read two large values in one answer
-            told = replace(told, before=before, **stating(held, whole=False))
-        encoded = encode_answer(told, changed=outcome.changed, refused=outcome.refused)
+        response_message = replicator.answer_to(sync_message, held, durable=durable)
+        if before is not None:  # two large values would exceed the size limit
+            response_message = replace(response_message, before=before, **state_fields(held, whole=False))
+        encoded = encode_response(response_message, changed=outcome.changed, refused=outcome.refused)
         return encoded, signer.answer(nonce, encoded)
 
     if isinstance(sync_message.before, str) and outcome.refused is None:
         return journal.history(HISTORY_MAX_LIMIT).addBoth(_state_before, sync_message.before).addCallback(answer)
     if not sync_message.confirm or outcome.refused is not None or journal.problem is not None:
         return succeed(answer())
-    # Answer after a failure too: the answer then lacks `durable`.
+    # Respond after a failure too, but without `durable`.
     return journal.when_durable(held).addBoth(lambda _: answer())
 
 
@@ -245,27 +237,22 @@ def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | 
     return None if isinstance(history, Failure) else state_before(layered_line(history), write)
 
 
-def understand_answer(
+def parse_sync_response(
     body: bytes, signed: Mapping[str, str], signature: str | None, contact: Contact, signer: Signer
 ) -> SyncMessage | None:
-    """Return the statement in a member's answer; None if the member answered as the original program does.
+    """Verify and parse a member's response; None if it is that of the original program.
 
-    Args:
-        body: body of the answer.
-        signed: the signing headers of the request.
-        signature: header of the answer.
-        contact: the member that was called.
-        signer: checks the signature.
+    `signed` has the request's signature headers, and `signature` is that of the response.
 
     Raises:
         UndecipherableError: the signature is missing or wrong, or another node made it.
-        RemoteProtocolError: the body is no statement.
+        RemoteProtocolError: the body is not a valid sync message.
     """
     signer.check_answer(signed.get(NONCE_HEADER), signature, body)
     if contact.original and not body:
         return None
     sync_message = decode_sync_message(body)
     if signer.requires_signatures and sync_message.name != contact.name:
-        # Without this check, somebody between the nodes could pass our request on to another member, or back to us.
-        raise UndecipherableError(f"the answer is signed by {shown(sync_message.name)}, who was not asked")
+        # Otherwise a man in the middle could redirect our request to another member, or back to us.
+        raise UndecipherableError(f"the response is signed by {shown(sync_message.name)}, not by the node called")
     return sync_message

@@ -1,12 +1,12 @@
-"""The other members as peers: how to call them (`Contacts`), and the state that each of them holds (`PeerStates`).
+"""Peers: how to reach the other members (`Contacts`), and which state each has (`PeerStates`).
 
-Nodes call each other by HTTP. A member with the tag `ov-calls` takes calls at its port of gossip, so that one port is
-enough between hosts. Older nodes, and nodes beside a Serf agent, take them where programs read the value: their tag
-`http` has scheme and port, `http:8080` say, or `-` if others cannot reach it. The host is the member's address.
+Nodes call each other over HTTP. A member with the tag `ov-calls` accepts calls on its gossip port, so hosts need only
+one open port. Older nodes, and nodes that use a Serf agent, accept them on the client API. Their tag `http` gives its
+scheme and port, e.g. `http:8080`, or `-` if other hosts cannot reach it. The host is the member's address.
 
-A member without the tag `http` is either a Serf agent or a node of the original program on port 8080. The member list
-does not say which, so the node tries such a member once a minute until it answers as the original program does. With
-`SpreadSettings.encrypted`, every member without the tag is a Serf agent and gets no calls.
+A *plain* member has no `http` tag. It is either a Serf agent or the original program on port 8080. The member list does
+not say which, so it is tried once a minute until it responds like the original program. With
+`SpreadSettings.encrypted`, every plain member is a Serf agent and is never called.
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,17 +18,18 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.store.state import State, generation_of
 
 PLAIN_TRIALS_PER_ROUND = 1
-"""Members without the tag that one round tries. They come on top of the round's picks, so that Serf agents, which never
-answer, do not take the places of nodes that do.
+"""The plain members that one round tries.
+
+They are in addition to the round's picks, so that Serf agents, which never respond, do not displace real peers.
 """
 
 
 class Contact(NamedTuple):
-    """Where a member takes calls.
+    """Where a member accepts calls.
 
-    `original` is True for a member without the tag `http`: it gets the original program's form of `/notify`. `sealed`
-    is True at the port of gossip, where the envelope of gossip is around each body. This is a tuple because thousands
-    are made in one turn of the reactor, and tuples are cheap.
+    `original` marks a plain member, which gets the original program's form of `/notify`. `sealed` marks the gossip
+    port, where each body is wrapped in the gossip envelope. This is a tuple because thousands are created in one
+    reactor turn.
     """
 
     name: str
@@ -46,12 +47,7 @@ class Contact(NamedTuple):
 
 
 def contact_of(member: Member, *, encrypted: bool = False) -> Contact | None:
-    """Return how to call a member; None if there is no way.
-
-    Args:
-        member: another one.
-        encrypted: see SpreadSettings.
-    """
+    """Return how to call another member; None if that is impossible. See SpreadSettings for `encrypted`."""
     programs = programs_contact(member)
     if CALLS_TAG not in member.tags or (programs is not None and programs.scheme == "https" and not encrypted):
         return programs
@@ -59,7 +55,7 @@ def contact_of(member: Member, *, encrypted: bool = False) -> Contact | None:
 
 
 def programs_contact(member: Member) -> Contact | None:
-    """Return where a member serves programs; None if its tag says that others cannot reach that, or is malformed."""
+    """Return a member's client API; None if its tag is malformed or says that other hosts cannot reach it."""
     tag = member.tags.get(HTTP_TAG)
     if tag is None:
         return Contact(member.name, member.address, HTTP_PORT_DEFAULT, "http", original=True)
@@ -77,7 +73,7 @@ def http_url(member: Member) -> str | None:
 
 
 class Contacts:
-    """The other members that can be called, and which of them are being called now."""
+    """The members that can be called, and which of them are being called."""
 
     def __init__(self, name: str, settings: SpreadSettings, rng: Rng) -> None:
         self._name = name
@@ -88,12 +84,12 @@ class Contacts:
         self._plain: list[Contact] = []  # contacts without a tag
         self._seen: dict[str, Member] = {}  # members at the last update
         self._known: dict[str, Contact | None] = {}  # their contacts; reused, as most members stay the same
-        self._confirmed: dict[str, Contact] = {}  # plain members that have answered as the original program does
-        self._next_trial: dict[str, float] = {}  # time to try a plain member again
+        self._confirmed: dict[str, Contact] = {}  # plain members that responded like the original program
+        self._next_trial: dict[str, float] = {}  # when to retry each plain member
         self._in_flight: dict[str, Contact] = {}
 
     def update(self, members: Sequence[Member]) -> None:
-        """Take the new list of members, and forget all others."""
+        """Replace the list of members."""
         seen, known = self._seen, self._known
         self._known = {
             m.name: known.get(m.name) if seen.get(m.name) is m else self._contact_of(m) if m.is_present else None
@@ -118,11 +114,11 @@ class Contacts:
         return None if contact is None or contact.original else contact
 
     def any_plain(self) -> bool:
-        """Return whether some member may be an original program. Those never answer with their state."""
+        """Return whether any member may be the original program, which never responds with its state."""
         return bool(self._plain)
 
     def own_names(self) -> list[str]:
-        """Return the names of the other members that run OneValue, also of those that cannot be called."""
+        """Return the names of the other OneValue members, including those that cannot be called."""
         return [m.name for m in self._seen.values() if m.name != self._name and HTTP_TAG in m.tags and m.is_present]
 
     def knows(self, name: str) -> bool:
@@ -130,48 +126,48 @@ class Contacts:
         return name in self._contacts
 
     def reaches_us(self, contact: Contact) -> bool:
-        """Return whether this member can call this node, by what our tags say. An old member reads only `http`."""
+        """Return whether this member can call this node, according to our tags. An old member reads only `http`."""
         own = self._seen.get(self._name)
         return own is None or (contact_of if contact.sealed else programs_contact)(own) is not None
 
     def needs_http_port(self, name: str) -> bool:
-        """Return whether this node and a member can call each other only at their HTTP ports, if at all.
+        """Return whether this node and a member can call each other only on their HTTP ports, if at all.
 
-        Those may be closed for good. The port of gossip is open, or they would not have joined.
+        Those may be permanently blocked, whereas the gossip port must be open, or they could not have joined.
         """
         contacts = [self._contact_of(self._seen[each]) for each in (self._name, name) if each in self._seen]
         return bool(contacts) and not any(contact and contact.sealed for contact in contacts)
 
     @property
     def originals(self) -> int:
-        """Number of members that answer as the original program does."""
+        """The number of members known to be the original program."""
         return len(self._confirmed)
 
     def pick(self, count: int, now: float, *, originals: bool = True) -> list[Contact]:
-        """Return up to `count` random contacts that answer, and a plain member if it is time to try one.
+        """Return up to `count` random peers, plus a plain member if one is due for a trial.
 
-        With `originals` False, return only members that run OneValue.
+        With `originals` False, return only OneValue members.
         """
         confirmed = self._confirmed if originals else {}
-        answering = [
+        responsive = [
             c
             for c in self._contacts.values()
             if (not c.original or c.name in confirmed) and c.name not in self._in_flight
         ]
         due = [c for c in self._plain if self._trial_due(c.name, now)] if originals else []
-        picks = self._rng.sample(answering, min(count, len(answering)))
+        picks = self._rng.sample(responsive, min(count, len(responsive)))
         trials = self._rng.sample(due, min(PLAIN_TRIALS_PER_ROUND, len(due)))
         for contact in trials:
             self._next_trial[contact.name] = now + self._settings.plain_member_retry_s
         return picks + trials
 
     def confirm_original(self, contact: Contact) -> None:
-        """Count this member as an original program, because it answered as one."""
+        """Mark this member as the original program, because it responded like one."""
         if self._contacts.get(contact.name) == contact:
             self._confirmed[contact.name] = contact
 
     def doubt_original(self, contact: Contact) -> None:
-        """Count this member as plain again, because it did not answer as the original program does."""
+        """Mark this member as plain again, because it did not respond like the original program."""
         self._confirmed.pop(contact.name, None)
 
     def begin(self, contact: Contact) -> None:
@@ -183,7 +179,7 @@ class Contacts:
         self._in_flight.pop(contact.name, None)
 
     def busy(self, contact: Contact) -> bool:
-        """Return whether an exchange with this member is under way."""
+        """Return whether an exchange with this member is in progress."""
         return contact.name in self._in_flight
 
     def _contact_of(self, member: Member) -> Contact | None:
@@ -194,33 +190,33 @@ class Contacts:
 
 
 class PeerStates:
-    """What each member holds, so that a large value is sent only to members that need it.
+    """Tracks each member's state, so that a large value is sent only to members that need it.
 
-    For each member there are two tags: of the state that it last named, and of the state that this node had announced
-    to it by then.
+    It keeps two tags per member: the one that the member last reported, and the one that this node had announced to it
+    by then.
     """
 
     def __init__(self) -> None:
-        self._answers: dict[str, tuple[str, str]] = {}
+        self._tags: dict[str, tuple[str, str]] = {}
 
     def answered(self, name: str, tag: str, our_tag: str) -> None:
-        """Note that a member holds the state `tag`, and knows that this node held the state `our_tag`."""
-        self._answers[name] = (tag, our_tag)
+        """Record that a member has the state `tag`, and knows that this node had `our_tag`."""
+        self._tags[name] = (tag, our_tag)
 
     def keep(self, names: Iterable[str]) -> None:
         """Forget all members but these."""
-        self._answers = {name: self._answers[name] for name in names if name in self._answers}
+        self._tags = {name: self._tags[name] for name in names if name in self._tags}
 
     def has(self, name: str, current: State) -> bool:
-        """Return whether the member named the state that this node holds now."""
-        return self._answers.get(name, ("", ""))[0] == current.tag
+        """Return whether the member reported this node's current state."""
+        return self._tags.get(name, ("", ""))[0] == current.tag
 
     def lacks(self, name: str, current: State) -> bool:
-        """Return True if the member still named an older state after this node had announced its present one.
+        """Return whether the member still reported an older state after this node announced its current one.
 
-        To announce the state again is no use then: the member must fetch the whole state, or be sent it.
+        Announcing it again is then useless: the member must fetch the whole state, or have it pushed.
         """
-        tag, our_tag = self._answers.get(name, ("", ""))
+        tag, our_tag = self._tags.get(name, ("", ""))
         return our_tag == current.tag != tag and generation_of(tag) <= current.generation
 
     def holds(self, name: str, current: State) -> bool | None:

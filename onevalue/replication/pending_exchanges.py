@@ -1,4 +1,4 @@
-"""The exchanges with other members: those that are to begin, and those under way. Each member has one at a time."""
+"""Scheduled and running exchanges with other members: at most one per member."""
 
 from dataclasses import replace
 
@@ -9,47 +9,47 @@ from onevalue.store.store import Source
 
 
 class PendingExchanges:
-    """The exchanges of one node, with the members that `contacts` knows.
+    """One node's exchanges.
 
     Attributes:
-        begun: number of exchanges since the start.
+        begun: the number of exchanges since the start.
     """
 
     def __init__(self, contacts: Contacts) -> None:
         self.begun = 0
         self._contacts = contacts
         self._wanted: list[Exchange] = []
-        self._questions: dict[str, None] = {}  # names of the members that are asked while this node learns
+        self._queries: dict[str, None] = {}  # the members being queried for the initial sync
 
     @property
-    def questions(self) -> int:
-        """Number of members that are being asked."""
-        return len(self._questions)
+    def queries(self) -> int:
+        """The number of members being queried for the initial sync."""
+        return len(self._queries)
 
     def idle(self) -> list[Contact]:
-        """Return the members that run OneValue and have no exchange."""
+        """Return the OneValue members that have no exchange."""
         return [contact for contact in self._contacts.tagged() if not self._contacts.busy(contact)]
 
     def want(self, contact: Contact, source: Source, *, confirm: bool = False) -> None:
-        """Begin an exchange with this member, unless one is under way."""
+        """Schedule an exchange with this member, unless there already is one."""
         if not self._contacts.busy(contact):
             self._contacts.begin(contact)
             self._wanted.append(Exchange(contact, source, confirm))
 
     def ask(self, contact: Contact) -> None:
-        """Do so to learn the value."""
+        """Schedule an exchange for the initial sync."""
         self.want(contact, Source.JOIN)
-        self._questions[contact.name] = None
+        self._queries[contact.name] = None
 
     def end(self, exchange: Exchange) -> None:
-        """Note that an exchange is over."""
+        """Record the end of an exchange."""
         self._contacts.end(exchange.contact)
-        self._questions.pop(exchange.contact.name, None)
+        self._queries.pop(exchange.contact.name, None)
 
     def take_wanted(self, current: State) -> list[Exchange]:
-        """Return the exchanges to start now, for a node that holds this state."""
+        """Return the exchanges to start now, given this node's state."""
         wanted, self._wanted = self._wanted, []
-        if not current.is_integer:  # an original program takes integers only
+        if not current.is_integer:  # the original program accepts only integers
             for exchange in wanted:
                 if exchange.contact.original:
                     self.end(exchange)

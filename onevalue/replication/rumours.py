@@ -1,14 +1,14 @@
-"""Rumours: the value event that carries a new state, the members that get it directly, and the rate of sending.
+"""Value events (rumours): their encoding, their direct fan-out, and their rate limits.
 
-A value event is a Serf user event named `onevalue`. It spreads by gossip, so Serf agents pass it on too. To be faster,
-the node that wrote the state also sends the event directly by UDP:
+A value event is a Serf user event named `onevalue`. It spreads by gossip, so Serf agents relay it too. To cut latency,
+the origin also sends it directly by UDP:
 
-- to all members, if there are at most `direct_members_max` of them;
-- else to a part of them: the sorted member list is cut into about sqrt(N) slices, and the node sends the event to the
-  first member of each slice, its head. The head sends the event on to the rest of the slice.
+- to all members, if there are at most `direct_members_max`;
+- otherwise along a two-level tree: the sorted member list is split into about sqrt(N) slices, and the origin sends the
+  event to the first member of each, its *head*, which forwards it to the rest of the slice.
 
-Two token buckets bound the rate: of events that this node makes, and of direct copies. Many writes a second become few
-events, because only the newest state is sent.
+Two token buckets limit the rates of new events and of direct copies. A burst of writes is coalesced, because only the
+newest state is sent.
 
 An event carries the value if that fits, else a patch (patches.py), else only the tag (fetching.py).
 """
@@ -25,43 +25,46 @@ from onevalue.common.types import Generation, Rng
 from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, is_deeper, object_text
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.replication.cluster_name import ClusterName
-from onevalue.replication.delta_bases import DeltaBase, KnownBases, basis_from_json, basis_texts
+from onevalue.replication.delta_bases import DeltaBase, KnownBases, basis_fields, basis_from_json
 from onevalue.replication.patches import PATCHES_KEPT_MAX, Patched, make_patch
 from onevalue.replication.sync_messages import load_json
 from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_text, state_from_json
 
 EVENT_SIZE_MAX = 512
-"""Largest payload of a value event that is taken, in bytes; Serf's limit for user events (UserEventSizeLimit). The
-newest value event goes before all other gossip in a packet, and must leave room for it.
+"""The largest payload that is accepted, in bytes: Serf's UserEventSizeLimit.
+
+The newest value event precedes all other gossip in a packet, and must leave room for it.
 """
 
 OWN_EVENT_SIZE_MAX = 448
-"""Largest payload that this node makes, in bytes. With name, time and envelope the event has at most 512 bytes."""
+"""The largest payload that this node creates. With name, time and envelope, the event has at most 512 bytes."""
 
 DIRECT_COPIES_BURST = 256
-"""Direct copies that may leave at once: enough for the heads and one slice among 16,000 members. More copies leave at
-`direct_copies_per_s`.
+"""The burst of direct copies: enough for the heads and one slice of 16,000 members.
+
+Further copies are paced at `direct_copies_per_s`.
 """
 
 TOKEN_PAUSE_MIN_S = 0.005
-"""Shortest wait for a token. To wake the process costs more than to send a copy, so some copies leave together."""
+"""The shortest wait for a token. Waking the process costs more than sending a copy, so copies are batched."""
 
 CLOCK_GRAIN_S = 1e-6
-"""Added to each wait for a token. The reactor's seconds are floats near 1.7e9, with steps of 0.2 us: without this
-margin a wait may end before its token is there, and the next wait, too short for the clock, would not end at all.
+"""Added to each wait for a token.
+
+Reactor times are floats near 1.7e9, with a resolution of 0.2 us. Without this margin a wait could end just before its
+token, and the next one would be too short to advance the clock.
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Rumour:
-    """A value event to send now.
+    """A value event to send now. If `payload` and `raw` are both None, the newest event goes to `direct` only.
 
     Attributes:
-        payload: payload of a new event; None if this node does not make one.
-        raw: bytes of another node's event, to be passed on by gossip unchanged; None if there is none.
-            If both are None, the newest event goes to the members in `direct` only.
-        direct: members that get a copy at once.
-        is_gossiped: False if `raw` goes to the members in `direct` only, and does not replace the newest event.
+        payload: the payload of a new event from this node.
+        raw: another node's event, to be relayed unchanged.
+        direct: the members that get an immediate copy.
+        is_gossiped: False if `raw` goes to `direct` only, and does not replace the newest event.
     """
 
     payload: bytes | None
@@ -74,14 +77,12 @@ class OutgoingRumour:
     """The value events that this node has to send.
 
     Args:
-        name: of this node.
-        settings: rates.
-        rng: whom to send to first.
-        bases: know what others hold.
+        name: this node's name.
+        bases: supplies the delta base.
         cluster: provides the token that marks the events of this cluster.
 
     Attributes:
-        sent: number of events that this node has made since its start.
+        sent: the number of events that this node has created since its start.
     """
 
     def __init__(self, name: str, settings: SpreadSettings, rng: Rng, bases: KnownBases, cluster: ClusterName) -> None:
@@ -91,7 +92,7 @@ class OutgoingRumour:
         self._name = name
         self._settings = settings
         self._rng = rng
-        self._own: State | None = None  # the newest state that this node wrote, until its event has left
+        self._own: State | None = None  # the newest local write, until its event is sent
         self._events = TokenBucket(settings.events_per_s, settings.events_burst)
         self._event_wait: float | None = None
         self._copies = TokenBucket(settings.direct_copies_per_s, DIRECT_COPIES_BURST)
@@ -101,20 +102,20 @@ class OutgoingRumour:
 
     @property
     def waits(self) -> bool:
-        """Whether a state of this node has no event yet."""
+        """Whether a local write is still waiting for its event."""
         return self._own is not None
 
     @property
     def deadline(self) -> float | None:
-        """When to call `to_send` next, in seconds of `now`; None if nothing waits."""
+        """When to call `to_send` next; None if nothing is pending."""
         return earliest(self._event_wait, self._copies_wait)
 
     def written(self, state: State) -> None:
-        """Send this state, which this node has written, in place of any older one that waits."""
+        """Queue a local write, replacing any older one that is still waiting."""
         self._own = state
 
     def relay(self, raw: bytes, members: Sequence[Member]) -> None:
-        """Pass on another node's event by gossip, and directly to the slice that this node heads, if any."""
+        """Relay another node's event by gossip, and directly to the slice that this node heads, if any."""
         self._newest = Rumour(None, raw, tuple(targets_of_head(members, self._name, self._settings.direct_members_max)))
 
     def relay_patch(self, raw: bytes, members: Sequence[Member], *, is_newest: bool) -> None:
@@ -125,22 +126,22 @@ class OutgoingRumour:
             self._newest = Rumour(None, raw, ())
 
     def to_send(self, current: State, members: Sequence[Member], now: float) -> list[Rumour]:
-        """Return the events to send now. `current` is the state that this node holds."""
+        """Return the events to send now, given this node's `current` state."""
         self._originate(current, members, now)
         self._copies_wait = None
         return self._copy_patches(now) + self._copy(now)
 
     def _originate(self, current: State, members: Sequence[Member], now: float) -> None:
-        """Make the event of the newest own state, if there is a token for it."""
+        """Create the event for the newest local write, if a token is available."""
         self._event_wait = None
         if self._own is None:
             return
         if self._own != current and (self._own.context is None or not self._bases.has_led_to(current, self._own)):
-            self._own = None  # another node's state has won whole, and that node sends it
+            self._own = None  # another node's state replaced it entirely, and that node announces its own
         elif self._events.take(1, now):
             targets = targets_of_origin(members, self._name, self._settings.direct_members_max)
-            # A newer event cancels the copies that still wait. So start at a random member, or the end of the list
-            # might never get one.
+            # A newer event cancels the pending copies, so start at a random member, or the end of the list could
+            # starve.
             start = self._rng.randrange(len(targets)) if targets else 0
             self._newest = Rumour(self._payload(self._own), None, tuple(targets[start:] + targets[:start]))
             self._own = None
@@ -152,7 +153,7 @@ class OutgoingRumour:
     def _payload(self, state: State) -> bytes:
         base = self._bases.shared
         patch = canonical(make_patch(base.whole, state.whole))
-        fits = min(len(state.text), len(patch)) <= OWN_EVENT_SIZE_MAX  # else only the tag is sent, and needs no basis
+        fits = min(len(state.text), len(patch)) <= OWN_EVENT_SIZE_MAX  # a bare tag needs no delta base
         basis = self._bases.basis_of(state) if fits else None
         return encode_event(state, self._name, basis, patch, base.tag, cluster=self._cluster.event_token)
 
@@ -184,7 +185,7 @@ class OutgoingRumour:
 
 @dataclass(frozen=True, slots=True)
 class Announced:
-    """The tag of a state that is too large for an event. The member `holder` has the state."""
+    """The tag of a state that is too large for an event, and a member that has the state."""
 
     tag: str
     generation: Generation
@@ -193,7 +194,7 @@ class Announced:
 
 @dataclass(frozen=True, slots=True)
 class FullState:
-    """A state that has come with an event. Its past follows from `basis`; an older version says nothing of it."""
+    """A state that arrived whole in an event. `basis` yields its causal context; older releases send none."""
 
     state: State
     holder: str
@@ -236,12 +237,12 @@ def encode_event(
         bases = [basis, basis.bare] if basis is not None and (basis.intent.also or basis.intent.named) else [basis]
         for shorter in (state, state.changed(message=""), state.changed(message="", author="")):
             for known in bases:
-                more = source if known is None else source | basis_texts(known)
-                if len(payload := object_text(shorter.texts | more | named)) <= OWN_EVENT_SIZE_MAX:
+                more = source if known is None else source | basis_fields(known)
+                if len(payload := object_text(shorter.json_fields | more | named)) <= OWN_EVENT_SIZE_MAX:
                     return payload
     if patch and (state.is_strict or (basis is not None and basis.on and not state.is_merged)):
-        facts = {name: text for name, text in state.texts.items() if name not in {"value", "generation"}}
-        base = {"after": canonical(base_tag)} if basis is None else basis_texts(basis)
+        facts = {name: text for name, text in state.json_fields.items() if name not in {"value", "generation"}}
+        base = {"after": canonical(base_tag)} if basis is None else basis_fields(basis)
         payload = object_text(facts | base | named | {"tag": canonical(state.tag), "patch": patch})
         if len(payload) <= OWN_EVENT_SIZE_MAX and not is_deeper(patch, VALUE_DEPTH_MAX):
             return payload
@@ -256,7 +257,9 @@ def decode_event(payload: bytes, cluster: ClusterName | None = None) -> FullStat
         RemoteProtocolError: the payload exceeds EVENT_SIZE_MAX, is malformed, or belongs to another cluster.
     """
     if len(payload) > EVENT_SIZE_MAX:
-        raise RemoteProtocolError(f"a value event has at most {EVENT_SIZE_MAX} bytes of payload, not {len(payload)}")
+        raise RemoteProtocolError(
+            f"a value event may have at most {EVENT_SIZE_MAX} bytes of payload, not {len(payload)}"
+        )
     obj = load_json(payload, "a value event")
     news = _decode_fields(obj)
     token = obj.get("cluster", "") if isinstance(obj, dict) else ""
@@ -268,8 +271,8 @@ def decode_event(payload: bytes, cluster: ClusterName | None = None) -> FullStat
 def _decode_fields(obj: Value) -> FullState | Patched | Announced:
     if not isinstance(obj, dict) or "value" in obj or "tag" not in obj:
         state = state_from_json(obj)
-        told = obj if isinstance(obj, dict) else {}
-        return FullState(state, _holder(told.get("from", state.origin)), basis_from_json(told))
+        fields = obj if isinstance(obj, dict) else {}
+        return FullState(state, _holder(fields.get("from", state.origin)), basis_from_json(fields))
     if "patch" in obj and (patched := _decode_patched(obj)) is not None:
         return patched
     tag = obj["tag"]
@@ -290,12 +293,12 @@ def _decode_patched(obj: dict[str, Value]) -> Patched | None:
 
 def _holder(obj: object) -> str:
     if not is_text(obj, ORIGIN_LENGTH_MAX):
-        raise RemoteProtocolError(f"origin must be a text of at most {ORIGIN_LENGTH_MAX} characters")
+        raise RemoteProtocolError(f"origin must be a string of at most {ORIGIN_LENGTH_MAX} characters")
     return obj
 
 
 def targets_of_origin(members: Sequence[Member], name: str, direct_members_max: int) -> list[Member]:
-    """Return the members to which the node `name` sends its own event: all, or the heads and its own slice."""
+    """Return the targets of an event that `name` originates: all members, or the heads and its own slice."""
     others = [m for m in members if m.name != name and m.is_present]
     if len(others) <= direct_members_max:
         return others
@@ -304,7 +307,7 @@ def targets_of_origin(members: Sequence[Member], name: str, direct_members_max: 
 
 
 def targets_of_head(members: Sequence[Member], name: str, direct_members_max: int) -> list[Member]:
-    """Return the members to which the node `name` sends an event on: the rest of its slice, if it is the head."""
+    """Return the members to which `name` forwards an event: the rest of its slice, if it is the head."""
     present = _present(members, name)
     if len(present) <= direct_members_max + 1:
         return []
@@ -315,18 +318,18 @@ def targets_of_head(members: Sequence[Member], name: str, direct_members_max: in
 
 
 def slices(members: Sequence[Member]) -> list[Sequence[Member]]:
-    """Return the sorted members, cut into about sqrt(N) slices of about sqrt(N) members."""
+    """Split the sorted members into about sqrt(N) slices of about sqrt(N) members."""
     size = math.isqrt(max(0, len(members) - 1)) + 1
     return [members[start : start + size] for start in range(0, len(members), size)]
 
 
 def _present(members: Sequence[Member], name: str) -> list[Member]:
-    """Return the members that are sliced: the present ones and this node itself, so that all nodes slice alike."""
+    """Return the members to slice: the present ones and this node, so that all nodes get the same slices."""
     return [m for m in members if m.name == name or m.is_present]
 
 
 class TokenBucket:
-    """A rate limit: `burst` tokens at first, and `rate` new ones a second up to `burst`."""
+    """A rate limiter that starts with `burst` tokens, and refills at `rate` per second up to `burst`."""
 
     def __init__(self, rate: float, burst: float) -> None:
         self._rate = rate
@@ -338,12 +341,12 @@ class TokenBucket:
         """Take up to `most` tokens, and return their number."""
         if self._at is not None and now > self._at:
             self._tokens = min(self._burst, self._tokens + (now - self._at) * self._rate)
-        self._at = now  # also after the clock went back: there are no tokens for that time, and later ones come on time
+        self._at = now  # even if the clock jumped back, so that later tokens arrive on time
         taken = min(most, int(self._tokens))
         self._tokens -= taken
         return taken
 
     def next_token(self) -> float:
-        """Return when the next token is there, in the seconds of the last `take`: TOKEN_PAUSE_MIN_S later or more."""
+        """Return when the next token is available: at least TOKEN_PAUSE_MIN_S after the last `take`."""
         missing = max(0.0, 1.0 - self._tokens)
         return (self._at or 0.0) + max(TOKEN_PAUSE_MIN_S, missing / self._rate + CLOCK_GRAIN_S)

@@ -1,9 +1,8 @@
-"""Signatures of `POST /notify` between nodes, made with the cluster's gossip keys.
+"""Sign requests between nodes, such as `POST /notify`, with keys derived from the gossip keyring.
 
-A signature is an HMAC-SHA256 of the cluster's label, the direction (request or answer), the request's nonce, and the
-body. The nonce binds an answer to its request, and the direction keeps a request from being used as an answer. A node
-signs with a key derived from its primary key, and accepts a signature by any key of its keyring. Nonce and signature
-are HTTP headers.
+A signature is an HMAC-SHA256 of the cluster's label, the direction (request or response), the request's nonce, and the
+body. The nonce binds a response to its request, and the direction prevents reflecting a request as a response. A node
+signs with its primary key, and accepts any key of its keyring. Nonce and signature travel in HTTP headers.
 """
 
 import hmac
@@ -15,38 +14,38 @@ from onevalue.common.errors import LocalProtocolError, UndecipherableError
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 
 NONCE_HEADER = "OneValue-Nonce"
-"""Header of a request: 32 hex digits in lower case, different in each request."""
+"""A request header: 32 lowercase hex digits, unique per request."""
 
 SIGNATURE_HEADER = "OneValue-Signature"
-"""Header of a request or an answer: 64 hex digits in lower case."""
+"""A request or response header: 64 lowercase hex digits."""
 
 NONCE_SIZE = 16
-"""Random bytes of a nonce: so many that the same nonce never comes twice."""
+"""Random bytes in a nonce, enough that none ever repeats."""
 
 PURPOSE = b"onevalue notify"
-"""The `info` of HKDF (RFC 5869), which derives the signing keys. No other use of a gossip key makes the same keys."""
+"""The HKDF `info` (RFC 5869), which separates the signing keys from any other use of a gossip key."""
 
 _NONCE = re.compile(rf"[0-9a-f]{{{2 * NONCE_SIZE}}}")
 _SIGNATURE = re.compile(r"[0-9a-f]{64}")
 
 
 class Direction(Enum):
-    """The signed byte that tells a request from an answer."""
+    """The signed byte that distinguishes a request from a response."""
 
     REQUEST = b"\x01"
     ANSWER = b"\x02"
 
 
 class Signer:
-    """Signs and checks for one node. Without a keyring it does neither.
+    """Signs and verifies for one node. Without a keyring it does neither.
 
     Args:
-        envelope: has the node's label and keyring, and whether the node signs (`encrypts`) and demands signatures
-            (`requires_encryption`). The keyring may change while the node runs, so each call reads it anew.
+        envelope: has the node's label and keyring, and whether the node signs (`encrypts`) and requires signatures
+            (`requires_encryption`). The keyring can change at runtime, so it is read on each call.
         entropy: returns n unpredictable bytes, as `os.urandom` does.
 
     Attributes:
-        envelope: as given. It is around what nodes send each other at the port of gossip.
+        envelope: also wraps the bodies that nodes exchange on the gossip port.
     """
 
     def __init__(self, envelope: Envelope, entropy: Callable[[int], bytes]) -> None:
@@ -57,13 +56,13 @@ class Signer:
 
     @property
     def requires_signatures(self) -> bool:
-        """True if unsigned requests and answers are refused."""
+        """Whether unsigned requests and responses are rejected."""
         return self.envelope.requires_encryption
 
     def request(self, body: bytes) -> dict[str, str]:
         """Return the headers for a request with this body: a new nonce and, if this node signs, a signature.
 
-        An unsigned request has a nonce too, so that its answer can be signed.
+        An unsigned request has a nonce too, so that its response can be signed.
         """
         if self.envelope.keyring is None:
             return {}
@@ -74,47 +73,43 @@ class Signer:
         return {NONCE_HEADER: nonce, **self._signed(Direction.REQUEST, nonce, body)}
 
     def answer(self, nonce: str | None, body: bytes) -> dict[str, str]:
-        """Return the headers for an answer to the request with this nonce: a signature, if this node signs.
+        """Return the headers for the response to the request with this nonce: a signature, if this node signs.
 
-        A request without a valid nonce comes from a node without keys, which could not check a signature.
+        A request without a valid nonce comes from a node without keys, which could not verify a signature.
         """
         if nonce is None or not _NONCE.fullmatch(nonce):
             return {}
         return self._signed(Direction.ANSWER, nonce, body)
 
     def check_request(self, nonce: str | None, signature: str | None, body: bytes) -> None:
-        """Check the signature of a request, if this node demands signatures.
+        """Verify a request, if this node requires signatures.
 
         Raises:
-            UndecipherableError: a header is missing or malformed, or no key of this node made the signature.
+            UndecipherableError: a header is missing or malformed, or the signature matches none of this node's keys.
         """
-        self._check(Direction.REQUEST, "the statement", nonce, signature, body)
+        self._check(Direction.REQUEST, "the request", nonce, signature, body)
 
     def check_answer(self, nonce: str | None, signature: str | None, body: bytes) -> None:
-        """Check the signature of an answer to the request with this nonce, if this node demands signatures.
-
-        Raises:
-            UndecipherableError: as in `check_request`.
-        """
-        self._check(Direction.ANSWER, "the answer", nonce, signature, body)
+        """Verify the response to the request with this nonce. Raise as `check_request`."""
+        self._check(Direction.ANSWER, "the response", nonce, signature, body)
 
     def _check(self, direction: Direction, what: str, nonce: str | None, signature: str | None, body: bytes) -> None:
         if not self.requires_signatures:
             return
-        # Check the form first, so that the length of what is hashed and compared is bounded.
+        # Check the format first, to bound the length of what is hashed and compared.
         if signature is None:
-            raise UndecipherableError(f"{what} has no signature: does its sender have the cluster's key, and sign?")
+            raise UndecipherableError(f"{what} has no signature: check that its sender has the cluster's key")
         if not _SIGNATURE.fullmatch(signature):
-            raise UndecipherableError(f"{what} is unsigned: {SIGNATURE_HEADER} must be 64 hex digits in lower case")
+            raise UndecipherableError(f"{what} is unsigned: {SIGNATURE_HEADER} must be 64 lowercase hex digits")
         if nonce is None or not _NONCE.fullmatch(nonce):
-            form = f"{NONCE_HEADER} must be {2 * NONCE_SIZE} hex digits in lower case"
+            form = f"{NONCE_HEADER} must be {2 * NONCE_SIZE} lowercase hex digits"
             raise UndecipherableError(f"{what} is unsigned: {form}")
         given = bytes.fromhex(signature)
         for key in self._derived():
             if hmac.compare_digest(given, self._mac(key, direction, nonce, body)):
                 return
         raise UndecipherableError(
-            f"no key of this node made the signature of {what}: does its sender have the cluster's key and label?"
+            f"the signature of {what} matches no key: check that its sender has the cluster's key and label"
         )
 
     def _signed(self, direction: Direction, nonce: str, body: bytes) -> dict[str, str]:
@@ -124,12 +119,12 @@ class Signer:
 
     def _mac(self, key: bytes, direction: Direction, nonce: str, body: bytes) -> bytes:
         label = self.envelope.label
-        # The label's length comes first, and only the body has no fixed length: different inputs give different bytes.
+        # The label is length-prefixed and only the body has variable length, so the encoding is unambiguous.
         head = bytes([len(label)]) + label + direction.value + bytes.fromhex(nonce)
         return hmac.digest(key, head + body, "sha256")
 
     def _derived(self) -> Sequence[bytes]:
-        """Return the signing keys of the present keyring, first the one of the primary key."""
+        """Return the signing keys of the current keyring, the primary first."""
         ring = self.envelope.keyring
         if ring is not None and ring is not self._ring:
             self._ring, self._keys = ring, ring.derived(PURPOSE)

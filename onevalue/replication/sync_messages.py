@@ -1,18 +1,18 @@
-"""Statements: the JSON that two nodes exchange in `POST /notify`, and what a node answers to a Serf query.
+"""Sync messages: the JSON that two nodes exchange in `POST /notify`.
 
-A request, and an answer from a node that also has the value 42:
+A request, and the response of a node that also has the value 42:
 
     {"name": "n1", "learning": false, "state": {"generation": 4, "value": 42, "origin": "n2", "time": 1700000000.0}}
     {"name": "n2", "learning": false, "state": {...}, "changed": false, "refused": null}
 
 - The state has its causal context (store/crdt/causal.py): `"context"` if that is deep, `"past"` if it is two-level.
   Releases before 0.2 send none. `"keys": true` says that the node understands deep contexts.
-- `"tag"` stands in place of `"state"` where that is large, with `"context_digest"` or `"digest"`. The node with the
-  older state gets the whole state in the response, so a node fetches a state by sending its own.
-- `"confirm": true` in a request asks the receiver to answer only when the state that it then holds is on its disk. The
-  answer says so with `"durable": true`.
-- `"before": "4-6b86b273ff34fce1"` in a request asks which state stood before this write of the receiver. The answer has
-  that state as `"before"`, if the receiver's history still has both. Its context has only the overrides.
+- `"tag"`, with `"context_digest"` or `"digest"`, replaces a large `"state"`. The node with the older state gets the
+  whole state in the response, so a node fetches a state by sending its own.
+- `"confirm": true` asks the receiver to respond only once its resulting state is on disk. The response then has
+  `"durable": true`.
+- `"before": "4-6b86b273ff34fce1"` asks for the state that preceded this write of the receiver. The response has it as
+  `"before"`, if the receiver's history still has both. Its context has only the overrides.
 - `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
 - `"cluster"` is the sender's cluster name, if it has one (cluster_name.py).
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
@@ -32,34 +32,33 @@ from onevalue.store.state import ORIGIN_LENGTH_MAX, State, context_of, generatio
 from onevalue.store.store import Source
 
 SYNC_MESSAGE_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_MAX + 8 * 1024
-"""Largest statement or answer that a node reads, in bytes of JSON."""
+"""The largest request or response that a node reads, in bytes."""
 
 STATE_SENT_SIZE_MAX = 1024
-"""Largest value that is part of every statement, in bytes of JSON, and the largest past. The tag stands for more."""
+"""A value or causal context with more bytes of JSON than this is normally represented by the state's tag."""
 
 NO_TAG = f"0-{0:016}"
-"""Stands for the state in a response to a node of another cluster."""
+"""The placeholder for the state in a response to a node of another cluster."""
 
-_DEPTH_MAX = VALUE_DEPTH_MAX + 6  # an override is nested so deep in a statement
+_DEPTH_MAX = VALUE_DEPTH_MAX + 6  # the nesting depth of an override in a sync message
 
 
 @dataclass(frozen=True, slots=True)
 class SyncMessage:
-    """What a node says about itself.
+    """A node's description of itself, in a request or response.
 
     Attributes:
-        name: name of the node.
-        learning: True if the node takes no writes yet, because its cluster may hold a newer state.
-        state: the state that the node holds; None if the statement has only the tag.
+        learning: whether the node is still in its initial sync.
+        state: its state; None if only the tag is sent.
         named: the tag, if `state` is None.
-        named_digest: the digest, if `state` is None; "" from an older version.
-        confirm: asks the receiver to answer when its state is on its disk.
-        durable: the state is on the node's disk. Only an answer to `confirm` says so.
-        before: in a request the tag of a write of the receiver; in the answer the state that stood before that write.
+        named_digest: the digest, if `state` is None; "" from an older release.
+        confirm: asks the receiver to respond once its state is on disk.
+        durable: the state is on disk. Set only in a response to `confirm`.
+        before: in a request, the tag of one of the receiver's writes; in the response, the state that preceded it.
         is_deep: `named_digest` is that of a deep context.
         merges_by_key: the node understands deep contexts.
         remainders: of the node's pending TTLs.
-        clock: the node's wall clock; None from an older version.
+        clock: the node's wall clock; None from an older release.
         cluster: see `ClusterName.token`.
     """
 
@@ -79,29 +78,28 @@ class SyncMessage:
 
     @property
     def tag(self) -> str:
-        """Tag of the state that the node holds."""
+        """The tag of the node's state."""
         return self.named if self.state is None else self.state.tag
 
     @property
     def digest(self) -> str:
-        """Digest of that state; "" from an older version."""
+        """The digest of the node's state; "" from an older release."""
         return self.named_digest if self.state is None else self.state.digest
 
     @property
     def generation(self) -> Generation:
-        """Generation of the state that the node holds."""
+        """The generation of the node's state."""
         return generation_of(self.named) if self.state is None else self.state.generation
 
 
 @dataclass(frozen=True, slots=True)
 class Exchange:
-    """An exchange of statements that this node begins.
+    """An exchange of sync messages that this node initiates.
 
     Attributes:
-        contact: the member to call.
-        source: the reason of the call, for the history.
-        confirm: ask the member to answer when its state is on its disk.
-        our_tag: tag of the state that this node held when the exchange began.
+        source: the reason for the exchange, for the history.
+        confirm: ask the member to respond once its state is on disk.
+        our_tag: this node's tag when the exchange began.
     """
 
     contact: Contact
@@ -112,14 +110,14 @@ class Exchange:
 
 @dataclass(frozen=True, slots=True)
 class PushOutcome:
-    """What a node did with a state that it was sent: whether its own state changed, or why the state was refused."""
+    """The result of a push: whether the receiver's state changed, or why it rejected the pushed one."""
 
     changed: bool
     refused: str | None = None
 
 
-def stating(state: State, *, whole: bool) -> dict[str, Any]:
-    """Return the fields of a Statement for a state: itself if it is small or the `whole` is wanted, else its tag."""
+def state_fields(state: State, *, whole: bool) -> dict[str, Any]:
+    """Return the SyncMessage fields for a state: the state if it is small or `whole` is set, otherwise its tag."""
     if whole or max(len(state.text), len(state.context_text)) <= STATE_SENT_SIZE_MAX:
         return {"state": state, "named": "", "named_digest": ""}
     return {"state": None, "named": state.tag, "named_digest": state.digest, "is_deep": context_of(state).is_deep}
@@ -130,50 +128,50 @@ def encode_sync_message(sync_message: SyncMessage) -> bytes:
     return object_text(_fields(sync_message))
 
 
-def encode_answer(sync_message: SyncMessage, *, changed: bool, refused: str | None) -> bytes:
-    """Return the JSON body of an answer."""
+def encode_response(sync_message: SyncMessage, *, changed: bool, refused: str | None) -> bytes:
+    """Return the JSON body of a response."""
     return object_text({**_fields(sync_message), "changed": canonical(changed), "refused": canonical(refused)})
 
 
 def decode_sync_message(body: bytes) -> SyncMessage:
-    """Return the statement in the body of a request or of an answer. Unknown fields are ignored.
+    """Parse the body of a request or response, ignoring unknown fields.
 
     Raises:
-        RemoteProtocolError: the body is too long or no JSON, or a field is missing or wrong.
+        RemoteProtocolError: the body is too long or not valid JSON, or a field is missing or invalid.
     """
-    obj = load_json(body, "a statement")
+    obj = load_json(body, "a sync message")
     if not isinstance(obj, dict):
-        raise RemoteProtocolError("a statement is a JSON object")
+        raise RemoteProtocolError("a sync message must be a JSON object")
     if not is_text(cluster := obj.get("cluster", ""), ORIGIN_LENGTH_MAX):
         raise RemoteProtocolError(f"cluster must be a string of at most {ORIGIN_LENGTH_MAX} characters")
     clock = seconds_from_json(obj["clock"]) if "clock" in obj else None
     remainders = remainders_from_json(obj.get("remainders", {}))
     return replace(
-        _statement(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock, cluster=cluster
+        _decode_fields(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock, cluster=cluster
     )
 
 
-def _statement(obj: dict[str, Value]) -> SyncMessage:
+def _decode_fields(obj: dict[str, Value]) -> SyncMessage:
     name, learning = obj.get("name"), obj.get("learning")
     confirm, durable = obj.get("confirm", False), obj.get("durable", False)
     if not is_text(name, ORIGIN_LENGTH_MAX) or not name:
-        raise RemoteProtocolError(f"name must be a text of 1 to {ORIGIN_LENGTH_MAX} characters")
+        raise RemoteProtocolError(f"name must be a string of 1 to {ORIGIN_LENGTH_MAX} characters")
     if not (isinstance(learning, bool) and isinstance(confirm, bool) and isinstance(durable, bool)):
         raise RemoteProtocolError("learning, confirm and durable must be true or false")
     before = _before(obj["before"]) if "before" in obj else None
     if "state" in obj:
         return SyncMessage(name, learning, state_from_json(obj["state"]), "", confirm, durable, before)
     tag, digest = obj.get("tag"), obj.get("context_digest", obj.get("digest", ""))
-    generation_of(tag)  # raises if this is no tag
+    generation_of(tag)  # validates the tag
     if not is_text(digest, DIGEST_LENGTH):
-        raise RemoteProtocolError(f"digest must be a text of {DIGEST_LENGTH} characters")
+        raise RemoteProtocolError(f"digest must be a string of {DIGEST_LENGTH} characters")
     return SyncMessage(name, learning, None, str(tag), confirm, durable, before, digest, "context_digest" in obj)
 
 
 def _before(found: Value) -> str | State:
     if not isinstance(found, str):
         return state_from_json(found)
-    generation_of(found)  # as above
+    generation_of(found)  # validates the tag
     return found
 
 
@@ -184,7 +182,7 @@ def load_json(body: bytes, what: str, size_max: int = SYNC_MESSAGE_SIZE_MAX) -> 
         RemoteProtocolError: the body has more than `size_max` bytes, or is not strict JSON (`parse_json`).
     """
     if len(body) > size_max:
-        raise RemoteProtocolError(f"{what} has at most {size_max} bytes")
+        raise RemoteProtocolError(f"{what} may have at most {size_max} bytes")
     try:
         return parse_json(body, _DEPTH_MAX)
     except RemoteProtocolError as error:
@@ -192,7 +190,7 @@ def load_json(body: bytes, what: str, size_max: int = SYNC_MESSAGE_SIZE_MAX) -> 
 
 
 def _fields(sync_message: SyncMessage) -> dict[str, bytes]:
-    """Return the fields of the JSON object, each as its canonical text."""
+    """Return the fields of the JSON object, each serialized."""
     fields = {"name": canonical(sync_message.name), "learning": canonical(sync_message.learning)}
     if sync_message.state is not None:
         fields["state"] = sync_message.state.json_with_context

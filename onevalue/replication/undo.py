@@ -1,10 +1,10 @@
-"""Take back a write: find what stood before it, and what that makes of the present value.
+"""Undo a write: find the state that preceded it, and revert its changes by a three-way merge with the current value.
 
-Only the node that made a write knows for sure what stood before it: other nodes may have missed states of a quick
-succession. So that node is asked. If it is gone, the own history counts, as far as no generation is missing there.
+Only a write's origin knows its predecessor for certain, since other nodes may have missed states in a burst, so the
+origin is asked. If it is gone, the local history is used, provided that it has no gap there.
 
-Of a state that was made of two, the newest change is taken back, on whichever side it was made. But its
-tag means what the history shows beside that tag: all that the other side has brought to this node.
+For a merged state, undo reverts the newest change, whichever side made it. Naming its tag instead reverts what the
+history shows for that tag: everything that the other side brought to this node.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -35,13 +35,13 @@ from onevalue.store.state import ERA_SIZE, State, context_of, generation_of
 from onevalue.store.store import Source, Store
 
 CANDIDATES_MAX = 10
-"""States that an error offers instead."""
+"""The most states that an error suggests as alternatives."""
 
 ANY_VALUE = "0" * 16
-"""In a tag, in place of the hash of a value that the node does not know."""
+"""A wildcard for the hash in a tag, when the value is unknown."""
 
-QUESTIONS_MAX = 10
-"""Questions to other members about one undo. Each may take as long as an exchange."""
+QUERIES_MAX = 10
+"""The most queries to other members for one undo. Each may take as long as an exchange."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,10 +49,10 @@ class Reversal:
     """What an undo would write.
 
     Attributes:
-        current: the present state. The write must demand this very state (If-Match).
-        undoes: the write that is taken back.
-        before: the state that stood before that write.
-        value: the present value without what that write changed. Later changes of other members stay.
+        current: the current state, on which the write must be conditional (If-Match).
+        undoes: the write to revert.
+        before: the state that preceded it.
+        value: the current value without that write's changes. Later changes to other keys are kept.
         layers: what to write instead if overrides start or end, which `value` cannot express.
     """
 
@@ -68,17 +68,15 @@ class UnknownStateError(OneValueError):
 
 
 class CannotUndoError(OneValueError):
-    """A write cannot be taken back by itself.
+    """A write cannot be reverted automatically.
 
     Args:
-        message: why.
-        history: the newest states first, beginning with the present one.
-        parts: see below.
+        history: newest first, beginning with the current state.
 
     Attributes:
-        parts: what takes back the parts of the write that nobody has changed since: their earlier values by path, and
-            None for a part that was not there.
-        candidates: earlier states whose value can be written instead, the newest first. Each value is there once.
+        parts: the earlier values of the write's keys that have not changed since, by path; None for a key that did not
+            exist.
+        candidates: earlier states with distinct values that can be written instead, newest first.
     """
 
     def __init__(self, message: str, history: Sequence[State], parts: Mapping[str, Value] | None = None) -> None:
@@ -89,14 +87,12 @@ class CannotUndoError(OneValueError):
 
 
 class Undo:
-    """Proposes what to write to take back a write.
+    """Proposes the write that reverts an earlier one.
 
     Args:
-        name: name of this node.
+        name: this node's name.
         initial: the value at generation 0.
-        store: has the present state.
-        journal: has the history.
-        ask: asks the member of this name what stood before its write with this tag; None if that is not known.
+        ask: asks the named member for the state before its write with this tag, which yields None if it is unknown.
         countdown: knows the remaining time of overrides.
     """
 
@@ -119,21 +115,21 @@ class Undo:
     async def propose(self, tag: str | None = None) -> Reversal:
         """Return the undo of the write with this tag; without a tag, of the last one that changed the value or a TTL.
 
-        Undoing any stage of the running rollout rolls back all of it. An undo never brings a stage back.
+        Undoing any stage of the running rollout rolls back all of it. An undo never restores a stage.
 
         Raises:
             UnknownStateError: the history has no such state.
-            CannotUndoError: it is not known what stood before, or a later write has changed the same part.
+            CannotUndoError: the preceding state is unknown, or a later write changed the same key.
             JournalError: the history cannot be read.
         """
         entries = await self._journal.history(HISTORY_MAX_LIMIT)
         current = self._store.current
-        # A state that has just been learnt may not be in the journal yet.
+        # A state that has just arrived may not be in the journal yet.
         history = [current, *(state for state in layered_line(entries) if state != current)]
         if _means_rollout(tag, history):
             return Reversal(current, current, current.without_stage, current.value)
-        if (meeting := _meeting(tag, history, entries)) is not None:
-            write, before = meeting
+        if (incoming := _incoming_merge(tag, history, entries)) is not None:
+            write, before = incoming
         elif tag in {None, current.tag} and current.is_merged:
             return await self._newest_change(current, history)
         elif tag is None:
@@ -156,26 +152,26 @@ class Undo:
             parts = {} if is_layered else _untouched(before.value, write.value, current.value)
             raise CannotUndoError(f"{what} was changed again after {write.tag}", history, parts) from None
         if layers.overrides == now.overrides and is_same(layers.permanent, now.permanent):
-            raise CannotUndoError(f"nothing is left of change {write.tag}: it was taken back or overwritten", history)
+            raise CannotUndoError(f"nothing is left of change {write.tag}: it was reverted or overwritten", history)
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
-        """Return what takes back the newest change in a state that was made of two."""
+        """Return the undo of the newest change in a merged state."""
         context = context_of(current)
         if (newest := context.newest) is None:
             raise CannotUndoError("the newest change is not known", history)
         write = f"{newest.generation}-{ANY_VALUE}"
         before = await self._find_before(newest.host, write, history)
         if before is None:
-            why = f"it is not known what stood before the newest change, which was made at {newest.host}; ask that node"
+            why = f"the state before the newest change is unknown here; run undo on {newest.host}, which made it"
             raise CannotUndoError(why, history)
         now = Layers.of(current)
         earlier = Layers.of(before).permanent if context.is_deep else before.value
         changed = changed_registers(earlier, now.permanent, deep=context.is_deep)
         written = (path for path in changed if context.stamp(path).key == newest.key)
-        texts = {path: register_text(earlier, path, deep=context.is_deep) for path in written}
-        value = restored(now.permanent, texts, deep=context.is_deep)
-        # What somebody else had made of a part at the same moment was on all other hosts before this change came.
+        encoded = {path: register_text(earlier, path, deep=context.is_deep) for path in written}
+        value = restored(now.permanent, encoded, deep=context.is_deep)
+        # Restore the concurrent changes that it overwrote: those are what the other hosts had before it.
         for each in reversed(overruled(current)):
             if each.by.key == newest.key and each.lost.text is not None and not each.lost.for_s:
                 value = with_json(value, each.lost.path, each.lost.text)
@@ -185,27 +181,27 @@ class Undo:
         return Reversal(current, credited_to(current, newest), before, layers.visible, layers if is_layered else None)
 
     async def _last_change(self, current: State, history: Sequence[State]) -> tuple[State, State]:
-        """Return the last write that changed the value, and what stood before it."""
+        """Return the last write that changed the value, and its predecessor."""
         largest = _largest(history)
         write = current
-        for _ in range(QUESTIONS_MAX):
-            # Some programs write the same value every minute. To skip such writes, this node need not ask anybody.
+        for _ in range(QUERIES_MAX):
+            # Some programs rewrite the same value every minute. Skip such writes without querying their origin.
             while (older := largest.get(write.count - 1)) is not None and _is_no_change(older, write, current):
                 write = older
             before = await self._before(write, history)
             if not _is_no_change(before, write, current):
                 return write, before
             write = before
-        raise CannotUndoError("it is not known which write changed the value last", history)
+        raise CannotUndoError("cannot determine which write last changed the value", history)
 
     async def _before(self, write: State, history: Sequence[State]) -> State:
         if write.count == 0:
-            raise CannotUndoError("nobody has written yet, so there is nothing to undo", history)
-        if write.count == 1:  # nodes may have begun with different values, of which the largest won
+            raise CannotUndoError("nothing has been written yet, so there is nothing to undo", history)
+        if write.count == 1:  # nodes may have had different initial values, and the greatest won
             return _largest(history).get(0) or State(Generation(0), self._initial)
         before = await self._find_before(write.origin, write.tag, history)
         if before is None:
-            raise CannotUndoError(f"it is not known what stood before {write.tag}", history)
+            raise CannotUndoError(f"the state before {write.tag} is unknown", history)
         return before
 
     async def _find_before(self, origin: str, tag: str, history: Sequence[State]) -> State | None:
@@ -217,7 +213,7 @@ class Undo:
 
 
 def own_line(history: Sequence[HistoryEntry]) -> list[State]:
-    """Return the states that the cluster of this node has had, and none from a copied data folder."""
+    """Return the states of this node's cluster, omitting those from a copied data directory."""
     return [entry.state for entry in history if entry.source is not Source.COPY]
 
 
@@ -228,7 +224,7 @@ def layered_line(history: Sequence[HistoryEntry]) -> list[State]:
 
 
 def state_before(history: Sequence[State], write: str) -> State | None:
-    """Return the state that stood before the write with this tag; None if the history lacks one of the two.
+    """Return the state that preceded the write with this tag; None if the history lacks either.
 
     With ANY_VALUE in the tag, any state of its generation counts as that write.
     """
@@ -258,13 +254,15 @@ def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
     return tag in {None, history[-1].tag} and stage.start.generation == history[-1].generation
 
 
-def _meeting(tag: str | None, history: Sequence[State], entries: Sequence[HistoryEntry]) -> tuple[State, State] | None:
-    """Return the state with this tag and what this node held before, if all its changes are those of another side."""
+def _incoming_merge(
+    tag: str | None, history: Sequence[State], entries: Sequence[HistoryEntry]
+) -> tuple[State, State] | None:
+    """Return the state with this tag and its local predecessor, if all its changes came from other nodes."""
     for state, before in pairwise(history):
         if state.tag == tag:
             entry = next((each for each in entries if each.state == state), None)
             changed = changed_registers(before.value, state.value)
-            # The history keeps no pasts. But of a merged state it names the author of each change.
+            # The history keeps no causal contexts, but it records the author of each change in a merged state.
             if changed and (
                 state.is_merged or (entry is not None and all(is_within(path, entry.changes) for path in changed))
             ):
@@ -288,9 +286,9 @@ def _with_shared_objects(before: Value, written: Value, current: Value) -> Value
 
 
 def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:
-    """Return the earlier values of the parts that a write has changed and that stand as it left them, by path."""
-    stands = [path for path in changed_paths(before, written) if text_at(path, current) == text_at(path, written)]
-    return {path_text(path): find(before, path, None) for path in stands}
+    """Return the earlier values of the keys that a write changed and that have not changed since, by path."""
+    unchanged = [path for path in changed_paths(before, written) if text_at(path, current) == text_at(path, written)]
+    return {path_text(path): find(before, path, None) for path in unchanged}
 
 
 def _text(state: State) -> bytes:
@@ -299,7 +297,7 @@ def _text(state: State) -> bytes:
 
 
 def _largest(history: Sequence[State]) -> dict[int, State]:
-    """Return the largest state of each count of writes."""
+    """Return the greatest state for each write count."""
     found: dict[int, State] = {}
     for state in history:
         known = found.get(state.count)

@@ -1,7 +1,7 @@
-"""The simulator: whole clusters of the shipped node in one process, in virtual time (docs/simulation.md).
+"""A deterministic simulator: whole clusters of the real node in one process, in virtual time (docs/simulation.md).
 
-`onevalue simulate` shows how a cluster of some size would behave, and `tests/simulation` looks for bugs. Only sockets,
-HTTP, threads and the disk are replaced. One seed sets all chance, so a run can be repeated.
+`onevalue simulate` predicts how a cluster of a given size behaves, and `tests/simulation` searches for bugs. Only
+sockets, HTTP, threads and the disk are replaced. All randomness derives from one seed, so runs are reproducible.
 
-Begin with `cluster`, which starts, stops and crashes nodes. `planning` runs one plan, `command` is the verb.
+Start with `cluster`, which starts, stops and crashes nodes. `planning` runs one scenario, and `command` is the CLI.
 """

@@ -1,4 +1,4 @@
-"""`python -m onevalue.simulation` in a clone is `python -m tests.simulation`, which had this name before."""
+"""In a clone, `python -m onevalue.simulation` is an alias for `python -m tests.simulation`."""
 
 import sys
 

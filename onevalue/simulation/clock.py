@@ -1,20 +1,20 @@
-"""Virtual time: one queue of all that will happen, and for each node a clock that its services use as the reactor."""
+"""Virtual time: a global discrete-event queue, and a clock per node that its services use as their reactor."""
 
 import heapq
 from collections.abc import Callable
 from typing import Any
 
 WALL_CLOCK_START_S = 1.7e9
-"""The time of the wall clocks at the beginning, in seconds since 1970."""
+"""The Unix time at which the simulated wall clocks start."""
 
 _TIMERS_FIRST, _IN_TURN = 0, 1
 
 
 class Call:
-    """A call at a certain time; an IDelayedCall, as far as one is needed.
+    """A scheduled call; a minimal IDelayedCall.
 
     Attributes:
-        is_timer: the node itself has set it. All other calls come from outside, as a packet does.
+        is_timer: the node scheduled it itself. All other calls are external events, such as packets.
     """
 
     __slots__ = ("args", "at", "func", "is_over", "is_timer", "kwargs", "owner")
@@ -38,16 +38,16 @@ class Call:
 
     def cancel(self) -> None:
         """See IDelayedCall."""
-        assert not self.is_over, "a call that is over cannot be cancelled"
+        assert not self.is_over, "cannot cancel a call that has finished"
         self.is_over = True
 
 
 class Clock:
-    """The time line of the whole simulation.
+    """The event queue of the whole simulation.
 
     Attributes:
-        now: seconds from 0.
-        steps: calls so far.
+        now: virtual seconds since the start.
+        steps: the number of calls so far.
     """
 
     def __init__(self) -> None:
@@ -57,26 +57,16 @@ class Clock:
         self._count = 0
 
     def call(self, delay_s: float, owner: "NodeClock | None", func: Callable[..., Any], *args: Any, **kw: Any) -> Call:
-        """Call `func` in `delay_s` virtual seconds.
+        """Call `func` in `delay_s` virtual seconds, on behalf of the node `owner`.
 
-        Args:
-            delay_s: virtual seconds from now.
-            owner: the node that does this. While it is stalled the call waits; when it is dead the call is dropped.
-            func: what to call.
-            *args: for `func`.
-            **kw: for `func`.
+        The call is delayed while its owner is stalled, and dropped if its owner is dead.
         """
         call = Call(self.now + delay_s, owner, func, args, kw)
         self._push(call.at, call)
         return call
 
     def run_until(self, end: float, after: Callable[["NodeClock"], None] | None = None) -> None:
-        """Make all calls until `end`, in their order.
-
-        Args:
-            end: virtual seconds.
-            after: called with the owner after each call that has one.
-        """
+        """Run all calls up to the time `end`, in order. `after` is called with the owner of each that has one."""
         heap = self._heap
         while heap and heap[0][0] <= end:
             at, _, _, call = heapq.heappop(heap)
@@ -85,7 +75,7 @@ class Clock:
             self.now = at
             owner = call.owner
             if owner is not None and owner.stalled_until > at and not owner.is_dead:
-                # A reactor that wakes does the same: first all timers that are due, then what has come meanwhile.
+                # Like a real reactor after a pause: first the timers that are due, then the pending input.
                 self._push(owner.stalled_until, call, rank=_TIMERS_FIRST if call.is_timer else _IN_TURN)
                 continue
             call.is_over = True
@@ -106,13 +96,13 @@ class Clock:
 
 
 class NodeClock:
-    """The clock of one process of a node; an IReactorTime, as far as its services need one.
+    """The clock of one node process; a minimal IReactorTime.
 
     Attributes:
-        is_dead: the process has ended, and nothing happens to it any more.
-        stalled_until: the process stands still until then, and calls wait.
-        step_s: seconds that each call takes; 0 for no time at all.
-        wall_offset_s: the error of its wall clock.
+        is_dead: the process has exited, so its calls are dropped.
+        stalled_until: the process is paused until then.
+        step_s: the virtual time that each call takes.
+        wall_offset_s: the skew of its wall clock.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -133,5 +123,5 @@ class NodeClock:
         return call
 
     def wall_clock(self) -> float:
-        """Return the seconds since 1970 that the wall clock of this host shows."""
+        """Return this host's Unix time."""
         return WALL_CLOCK_START_S + self._clock.now + self.wall_offset_s

@@ -1,4 +1,4 @@
-"""The hosts of a simulated cluster, and the nodes on them: started, stopped, crashed, moved to another address.
+"""The hosts of a simulated cluster, and the life cycle of their nodes: start, stop, crash and change of address.
 
 Each node is wired by `node.assembly`, as in a real process.
 """
@@ -31,7 +31,7 @@ from onevalue.node.store_service import StoreService
 from onevalue.node.world import World
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S, did_nothing
-from onevalue.replication.http_exchange import answer_statement, understand_answer
+from onevalue.replication.http_exchange import handle_sync_request, parse_sync_response
 from onevalue.replication.peers import Contact
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_sync_message
@@ -46,29 +46,29 @@ from onevalue.tap import service_tree
 from onevalue.web.extension import calls_of
 
 Known = tuple[KnownMembers, Mapping[str, SerfMember]]
-"""Members that a node knows from the start, as SWIM and as Serf keep them."""
+"""A preloaded member list, in SWIM's and in Serf's representation."""
 
 ADDRESSES_PER_HOST = 1 << 16
-"""A host that moves gets an address higher by this number."""
+"""Each move adds this to a host's address."""
 
 
 STRICT_TIME_MAX_S = 10.0
-"""Longest call of a strict cluster: a voter decides what is handed to it before it answers."""
+"""The deadline of a consensus call. A voter decides a forwarded write before it responds."""
 
 PATH = "path"
-"""The header of calls between guests; others go to `POST /notify`."""
+"""The header that routes a feature's call. Requests without it go to `POST /notify`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """The options that all nodes of a cluster have in common.
+    """The options that all nodes of a cluster share.
 
     Attributes:
-        swim, serf, spread: of the core.
-        keys: of the cluster; none if nothing is encrypted.
+        swim, serf, spread: the settings of the protocol layers.
+        keys: the gossip keys; empty without encryption.
         with_journal: whether nodes use their disks.
-        broadcast_interval_s: between two rounds of anti-entropy.
-        voters: names of the nodes that decide writes; none in an open cluster.
+        broadcast_interval_s: the time between anti-entropy rounds.
+        voters: the nodes that decide writes; empty in an open cluster.
     """
 
     swim: SwimSettings = LAN
@@ -82,7 +82,7 @@ class Settings:
 
 @dataclass(eq=False)
 class SimNode:
-    """One process of a node, from its start to its end."""
+    """One run of a node process."""
 
     name: str
     clock: NodeClock
@@ -94,7 +94,7 @@ class SimNode:
 
     @property
     def current(self) -> State:
-        """The state that its readers see."""
+        """The node's current state."""
         return self.parts.store.current
 
 
@@ -103,12 +103,11 @@ class Host:
     """A machine with a disk.
 
     Attributes:
-        index: from 0.
-        disk: keeps what its nodes have written.
-        node: the node that runs now, if any.
-        moves: how often the host has got another address.
-        runs: how many nodes have run on it.
-        wall_offset_s: the error of its wall clock.
+        index: counts from 0.
+        node: the running node, if any.
+        moves: how often its address has changed.
+        runs: how many node processes have run on it.
+        wall_offset_s: the skew of its wall clock.
     """
 
     index: int
@@ -125,7 +124,7 @@ class Host:
 
     @property
     def address(self) -> str:
-        """Its present address."""
+        """Its current address."""
         number = self.index + 1 + self.moves * ADDRESSES_PER_HOST
         return f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
 
@@ -134,10 +133,9 @@ class Cluster:
     """Hosts on one network.
 
     Args:
-        seed: sets all chance.
-        size: the number of hosts; none runs a node yet.
-        link: between any two hosts.
-        settings: of all nodes.
+        seed: determines all randomness.
+        size: the number of hosts. None runs a node yet.
+        link: the quality of the link between any two hosts.
         on_start: called with each node that is about to start, and its host.
     """
 
@@ -158,18 +156,15 @@ class Cluster:
 
     @property
     def nodes(self) -> list[SimNode]:
-        """The nodes that run."""
+        """The running nodes."""
         return [host.node for host in self.hosts if host.node is not None]
 
     def start(self, host: Host, join: Sequence[str] = (), known: Known | None = None) -> SimNode:
-        """Start a node on a host that has none, with what the disk of the host holds.
+        """Start a node on an idle host, from the contents of its disk.
 
-        Args:
-            host: runs no node now.
-            join: addresses to join, as on the command line.
-            known: members that the node knows from the start.
+        `join` has addresses as on the command line, and `known` preloads the member list.
         """
-        assert host.node is None, "one node on a host"
+        assert host.node is None, "the host already runs a node"
         host.runs += 1
         node = host.node = self._build(host, join)
         if known is not None:
@@ -211,11 +206,9 @@ class Cluster:
         return SimNode(host.name, clock, endpoint, parts, embedded, service_tree(store, parts, [], []), self.clock.now)
 
     def crash(self, host: Host, *, power: bool = False) -> None:
-        """End the node of a host without a word.
+        """Kill a host's node, if it has one.
 
-        Args:
-            host: may have no node.
-            power: switch the host off too, so that nothing there refuses connections.
+        With `power`, the host goes down too, and no longer refuses connections.
         """
         node = host.node
         if node is None:
@@ -228,13 +221,13 @@ class Cluster:
         host.node = None
 
     def power_on(self, host: Host) -> None:
-        """Switch a host on again, without starting a node."""
+        """Power a host on again, without starting a node."""
         self.network.gone.pop(host.address, None)
 
     def stop(self, host: Host) -> Deferred[None]:
-        """Let the node of a host leave; fire when it has stopped."""
+        """Stop a host's node gracefully, and fire when it has stopped."""
         node = host.node
-        assert node is not None, "a node runs there"
+        assert node is not None, "the host runs no node"
 
         def stopped(_: None) -> None:
             if host.node is node:
@@ -263,15 +256,15 @@ class Cluster:
 def _exchange_states(
     endpoint: Endpoint, signer: Signer, exchange: Exchange, sync_message: SyncMessage
 ) -> Deferred[SyncMessage | None]:
-    """Do as `replication.http_exchange` does, on the simulated network."""
+    """Implement `http_exchange.exchange_states` on the simulated network."""
     body = encode_sync_message(sync_message)
     signed = signer.request(body)
 
-    def answered(answer: HttpAnswer) -> SyncMessage | None:
-        code, headers, answered_body = answer
+    def answered(response: HttpAnswer) -> SyncMessage | None:
+        code, headers, response_body = response
         if code != 200:
-            raise RemoteProtocolError(f"the answer has status {code}")
-        return understand_answer(answered_body, signed, headers.get(SIGNATURE_HEADER), exchange.contact, signer)
+            raise RemoteProtocolError(f"the response has status {code}")
+        return parse_sync_response(response_body, signed, headers.get(SIGNATURE_HEADER), exchange.contact, signer)
 
     posted = endpoint.network.post(endpoint, exchange.contact.host, signed, body, EXCHANGE_TIME_MAX_S)
     return posted.addCallback(answered)
@@ -282,15 +275,15 @@ def _call_member(
     contact: Contact,
     body: bytes,
     *,
-    once: bool,  # noqa: ARG001  # here each call has a connection of its own
+    once: bool,  # noqa: ARG001  # every simulated call has its own connection
     path: str = "/strict",
 ) -> Deferred[bytes]:
-    """Do as `replication.feature_calls.call_member` does, on the simulated network."""
+    """Implement `feature_calls.call_member` on the simulated network."""
 
-    def answered(answer: HttpAnswer) -> bytes:
-        if did_nothing(answer[0]):
-            raise NotReadyError(f"the answer has status {answer[0]}", 1.0)
-        return answer[2]
+    def answered(response: HttpAnswer) -> bytes:
+        if did_nothing(response[0]):
+            raise NotReadyError(f"the response has status {response[0]}", 1.0)
+        return response[2]
 
     if endpoint.network.is_cut(endpoint.host, contact.host):
         lost: Deferred[bytes] = Deferred()
@@ -302,23 +295,23 @@ def _call_member(
 def _notify(
     parts: Parts, signer: Signer, journal: Journal, clock: NodeClock, headers: dict[str, str], body: bytes
 ) -> Deferred[HttpAnswer]:
-    """Answer `POST /notify` and the calls of guests as the routes of `web` do."""
+    """Serve `POST /notify` and features' calls, like the routes in `web`."""
     if PATH in headers:
         answer_call = calls_of(parts.features).get(headers[PATH])
         if answer_call is None:
             return succeed((404, {}, b""))
         deciding = Deferred.fromCoroutine(answer_call(body))
-        return deciding.addCallbacks(lambda answer: (200, {}, answer), lambda _: (503, {}, b""))
+        return deciding.addCallbacks(lambda response: (200, {}, response), lambda _: (503, {}, b""))
     nonce, signature = headers.get(NONCE_HEADER), headers.get(SIGNATURE_HEADER)
     try:
-        answering = answer_statement(parts.replicator, signer, journal, nonce, signature, body, clock.seconds())
+        answering = handle_sync_request(parts.replicator, signer, journal, nonce, signature, body, clock.seconds())
     except UndecipherableError:
         return succeed((403, {}, b""))
-    return answering.addCallback(lambda answer: (200, answer[1], answer[0]))
+    return answering.addCallback(lambda response: (200, response[1], response[0]))
 
 
 def known_to_all(hosts: Sequence[Host]) -> Known:
-    """Return what nodes know that have been members together for long. All nodes may share it."""
+    """Return the member list of a converged cluster. All nodes may share it."""
     records = [
         MemberRecord(
             host.name,

@@ -1,4 +1,4 @@
-"""The verb `onevalue simulate`: its options, its progress, and its outcome as a table, JSON or a picture."""
+"""The `onevalue simulate` command: options, progress, and results as a table, JSON or a plot."""
 
 import argparse
 import gc
@@ -25,31 +25,29 @@ from onevalue.simulation.planning import CRASH_AT, WRITE_AT, Plan, SimulationRes
 NODES_MAX = 10_000
 
 BYTES_PER_PAIR = 750
-"""Memory for one node to know one other, in all its tables (docs/simulation.md, "Growth")."""
+"""The memory that one node needs per known member, across all its tables (docs/simulation.md)."""
 
-BYTES_BESIDE = 100_000_000
-"""Memory for everything else."""
+BYTES_BASELINE = 100_000_000
+"""The memory for everything else."""
 
 PROGRESS_S = 0.5
-"""Real seconds between two reports of progress."""
+"""Real seconds between progress reports."""
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """Add the options of the verb."""
+    """Add the command's options."""
     parser.description = """\
-Run the node's own code in virtual time: a cluster in which one node writes after 1/6 of the duration, and one host \
-crashes after 1/2. The same seed gives the same run.
+Simulate a cluster by running the real node code in virtual time. One node writes after 1/6 of the duration, and one \
+host crashes after 1/2. The same seed gives the same run.
 
   onevalue simulate --nodes 200 --loss 0.02 --latency wan"""
     parser.add_argument("--nodes", type=_nodes, default=100, help=f"number of nodes, from 1 to {NODES_MAX} (100)")
+    parser.add_argument("--loss", type=_share, default=0.0, help="packet loss rate, at least 0 and below 1 (0)")
+    parser.add_argument("--latency", choices=sorted(LATENCIES), default="lan", help="network latency profile (lan)")
+    parser.add_argument("--seed", type=int, default=1, help="random seed (1)")
+    parser.add_argument("--duration", type=_seconds, default=60.0, help="duration in virtual seconds (60)")
     parser.add_argument(
-        "--loss", type=_share, default=0.0, help="share of packets that are lost, from 0 to below 1 (0)"
-    )
-    parser.add_argument("--latency", choices=sorted(LATENCIES), default="lan", help="of the network (lan)")
-    parser.add_argument("--seed", type=int, default=1, help="sets all chance (1)")
-    parser.add_argument("--duration", type=_seconds, default=60.0, help="virtual seconds (60)")
-    parser.add_argument(
-        "--cold", action="store_true", help="the nodes do not know each other at the start: all join the first three"
+        "--cold", action="store_true", help="start with empty member lists; all nodes join the first three"
     )
     parser.add_argument(
         "--document",
@@ -58,21 +56,21 @@ crashes after 1/2. The same seed gives the same run.
         help="instead, compare how quickly a tiny value and one key of a document of this size reach all nodes",
     )
     parser.add_argument("--json", action="store_true", help="print one line of JSON instead of a table")
-    parser.add_argument("--plot", type=Path, metavar="FILE.png", help="also write a picture (needs onevalue[plot])")
+    parser.add_argument("--plot", type=Path, metavar="FILE.png", help="also write a plot (needs onevalue[plot])")
 
 
 def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Simulate a plan, and print the outcome. Return the exit status."""
+    """Run the simulation, print the result, and return the exit status."""
     if options.document and (options.cold or options.plot):
         err.write("onevalue: --document cannot be combined with --cold or --plot\n")
         return 2
     if options.plot is not None:
         try:
-            from onevalue.simulation.plots import draw  # noqa: PLC0415  # matplotlib is an extra, and takes long to load
+            from onevalue.simulation.plots import draw  # noqa: PLC0415  # matplotlib is optional, and slow to import
         except ImportError:
             err.write("onevalue: --plot needs matplotlib: pip install 'onevalue[plot]'\n")
             return 2
-    needed, present = BYTES_PER_PAIR * options.nodes**2 + BYTES_BESIDE, memory_bytes()
+    needed, present = BYTES_PER_PAIR * options.nodes**2 + BYTES_BASELINE, memory_bytes()
     if needed > present:
         err.write(f"onevalue: {options.nodes} nodes need {needed / 1e9:.0f} GB of memory, and this machine has")
         err.write(f" {present / 1e9:.0f}: use fewer --nodes\n")
@@ -96,13 +94,13 @@ def run(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         try:
             draw(outcome, options.plot)
         except (OSError, ValueError) as error:
-            err.write(f"onevalue: the picture cannot be written: {error}\n")
+            err.write(f"onevalue: cannot write the plot: {error}\n")
             return 1
     return 0
 
 
 def timed(plan: Plan, err: TextIO) -> SimulationResult:
-    """Return the outcome of a plan, with the real time that it took. Write progress to `err` meanwhile."""
+    """Run a plan and measure its real duration, reporting progress to `err`."""
     began = time.monotonic()
     with _running(err, f" of {plan.duration_s:g}") as progress:
         outcome = simulate(plan, progress)
@@ -131,13 +129,13 @@ def _comparison(plan: Plan, size: int, err: TextIO, *, as_json: bool) -> str:
 def _running(err: TextIO, of_total: str = "") -> Iterator[Callable[[float], None]]:
     """Silence the nodes' logs, and yield a function that reports progress to `err`."""
     quiet()
-    began = told = time.monotonic()
+    began = reported = time.monotonic()
 
     def progress(virtual_s: float) -> None:
-        nonlocal told
+        nonlocal reported
         now = time.monotonic()
-        if now - told >= PROGRESS_S:
-            told = now
+        if now - reported >= PROGRESS_S:
+            reported = now
             err.write(f"\rsimulated {virtual_s:.0f}{of_total} s in {now - began:.0f} s ")
             err.flush()
 
@@ -146,7 +144,7 @@ def _running(err: TextIO, of_total: str = "") -> Iterator[Callable[[float], None
         yield progress
     finally:
         gc.enable()
-    if told > began:
+    if reported > began:
         err.write("\r" + " " * 60 + "\r")
         err.flush()
 
@@ -157,12 +155,12 @@ def memory_bytes() -> int:
 
 
 def quiet() -> None:
-    """Drop the logs of all nodes."""
+    """Discard the logs of all nodes."""
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False, discardBuffer=True)
 
 
 def table(outcome: SimulationResult) -> str:
-    """Return the outcome as people read it."""
+    """Format the result as a table."""
     plan, figures = outcome.plan, outcome.to_json()
     spread, detect = figures["spread_s"], figures["detect_s"]
     assert isinstance(spread, dict)
@@ -203,28 +201,28 @@ def _number(number: object) -> str:
 def _nodes(text: str) -> int:
     number = int(text)
     if not 1 <= number <= NODES_MAX:
-        raise argparse.ArgumentTypeError(f"from 1 to {NODES_MAX}, not {text}")
+        raise argparse.ArgumentTypeError(f"must be from 1 to {NODES_MAX}, not {text}")
     return number
 
 
 def _size(text: str) -> int:
     number = int(text)
     if not 1 <= number <= VALUE_SIZE_DEFAULT:
-        raise argparse.ArgumentTypeError(f"from 1 to {VALUE_SIZE_DEFAULT} bytes, not {text}")
+        raise argparse.ArgumentTypeError(f"must be from 1 to {VALUE_SIZE_DEFAULT} bytes, not {text}")
     return number
 
 
 def _share(text: str) -> float:
     number = float(text)
     if not 0 <= number < 1:
-        raise argparse.ArgumentTypeError(f"from 0 to below 1, not {text}")
+        raise argparse.ArgumentTypeError(f"must be at least 0 and below 1, not {text}")
     return number
 
 
 def _seconds(text: str) -> float:
     number = float(text)
     if not 0 < number < math.inf:
-        raise argparse.ArgumentTypeError(f"more than 0 seconds, not {text}")
+        raise argparse.ArgumentTypeError(f"must be more than 0 seconds, not {text}")
     return number
 
 

@@ -1,4 +1,4 @@
-"""The disk of a simulated host. The shipped journal writes to it; only the journal's thread and file are replaced."""
+"""A simulated disk with fault injection. The real journal writes to it; only its thread and file are replaced."""
 
 import sqlite3
 from collections.abc import Callable
@@ -18,14 +18,14 @@ T = TypeVar("T")
 
 
 class Disk:
-    """The disk of one host, and its faults.
+    """One host's disk and its faults.
 
     Attributes:
         contents: what is durable.
-        write_s: the longest time that a transaction usually takes.
-        broken: the error of all transactions; None while the disk works.
-        hangs: transactions do not end until `repair`.
-        syncs: False makes all transactions fail at their end. The last of them may be there after a power cut, or not.
+        write_s: the usual maximum duration of a transaction.
+        broken: the error with which all transactions fail; None while the disk works.
+        hangs: transactions block until `repair`.
+        syncs: if False, every fsync fails. The last such transaction may or may not survive a power failure.
     """
 
     def __init__(self, rng: Random, write_s: float = 0.01) -> None:
@@ -44,7 +44,7 @@ class Disk:
         return self.contents.state
 
     def open(self, clock: NodeClock) -> Journal:
-        """Return the journal of a process that starts now."""
+        """Return the journal for a newly started process."""
         self._held.clear()
         return Journal(_Thread(self, clock), clock, path=Path("/simulated"), contents=self.contents)
 
@@ -54,20 +54,20 @@ class Disk:
         self._in_doubt = None
 
     def lose_power(self) -> None:
-        """Keep or lose, by chance, the transaction that failed at its end."""
+        """Randomly keep or lose the transaction whose fsync failed."""
         if self._in_doubt is not None and self._rng.random() < 0.5:
             self.contents = self._in_doubt
         self._in_doubt = None
 
     def repair(self) -> None:
-        """End all faults, and go on with the transactions that hang."""
+        """Clear all faults, and resume the blocked transactions."""
         self.broken, self.hangs, self.syncs = None, False, True
         held, self._held = self._held, []
-        for go_on in held:
-            go_on()
+        for resume in held:
+            resume()
 
     def wait(self, clock: NodeClock, done: Callable[[], None]) -> None:
-        """Call `done` when a transaction has taken its time."""
+        """Call `done` after the latency of a transaction."""
         if self.hangs:
             self._held.append(lambda: self.wait(clock, done))
         else:
@@ -97,7 +97,7 @@ class Disk:
 
 
 class _Thread:
-    """In place of the journal's thread. Of a process that ends, a transaction under way may be durable or not."""
+    """Replaces the journal's thread. If the process exits, a transaction in progress may or may not be durable."""
 
     history_max = 0
 

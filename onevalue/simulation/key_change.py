@@ -1,4 +1,4 @@
-"""Compare how quickly a tiny value and one key of a large document spread (`onevalue simulate --document`)."""
+"""Compare the propagation time of a tiny value and of one key of a large document (`onevalue simulate --document`)."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

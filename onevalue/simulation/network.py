@@ -1,7 +1,7 @@
-"""The network between simulated nodes: packets, streams and HTTP calls, with delays, loss, copies and cuts.
+"""A simulated network for packets, streams and HTTP calls, with latency, loss, duplication and partitions.
 
-A packet may be lost, doubled or late, and so overtaken. Streams and HTTP calls use TCP: what is lost is sent again,
-which takes time. A host without a node refuses a connection; a host that is switched off does not answer at all.
+A packet may be lost, duplicated or delayed, and therefore reordered. Streams and HTTP calls model TCP: a loss costs a
+retransmission delay. A host without a node refuses connections; a powered-off host does not respond at all.
 """
 
 import zlib
@@ -25,21 +25,21 @@ from onevalue.gossip.wire.streams import StreamDecoder
 from onevalue.simulation.clock import Clock, NodeClock
 
 IP_AND_UDP_HEADERS = 28
-"""Bytes that each packet has beside its content."""
+"""The overhead per packet, in bytes."""
 
 RETRANSMISSION_S = 0.2
-"""Seconds until TCP sends again for the first time. Each further pause is twice as long."""
+"""TCP's initial retransmission timeout. It doubles with each loss."""
 
 BUFFERED_MAX = 256
-"""Packets that the system keeps for a process that stands still. Further packets are lost."""
+"""The packets that the kernel buffers for a stalled process. Further ones are dropped."""
 
-TRIPS_TO_ASK = 3
-"""One-way trips until a request has arrived: two for the connection, one for the request."""
+TRIPS_PER_REQUEST = 3
+"""One-way trips until a request arrives: two for the handshake, one for the request."""
 
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """One-way delays: at least `floor_s`, half of them below `median_s`, with a lognormal tail of this sigma."""
+    """A distribution of one-way delays: a floor plus a lognormal part, with this overall median and this sigma."""
 
     floor_s: float
     median_s: float
@@ -51,7 +51,7 @@ class Latency:
 
     @property
     def slow_s(self) -> float:
-        """The delay that only 1 trip in 100 exceeds, in seconds."""
+        """The 99th percentile."""
         return self.floor_s + exp(log(self.median_s - self.floor_s) + 2.326 * self.sigma)
 
 
@@ -63,14 +63,13 @@ LATENCIES = {
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """The connection between any two hosts.
+    """The link between any two hosts.
 
     Attributes:
-        latency: of one way.
-        loss: share of packets that are lost, in each direction.
-        copies: share of packets that arrive twice.
-        spikes: share of packets that are late by up to `spike_s`.
-        spike_s: the longest delay of such a packet.
+        latency: one way.
+        loss: the fraction of packets that are lost, in each direction.
+        copies: the fraction that is duplicated.
+        spikes: the fraction that gets an extra delay of up to `spike_s`.
     """
 
     latency: Latency
@@ -85,25 +84,23 @@ HttpAnswer = tuple[int, dict[str, str], bytes]
 
 
 class HttpServer(Protocol):
-    """Answers `POST /notify` on a node."""
+    """A node's handler for `POST /notify`."""
 
     def __call__(self, headers: dict[str, str], body: bytes) -> Deferred[HttpAnswer]:
-        """Fire with the answer."""
+        """Fire with the response."""
 
 
 @dataclass(eq=False)
 class Endpoint:
-    """A node as the network sees it. For the node it is the Transport of its gossip.
+    """A node's attachment to the network, and its gossip Transport.
 
     Attributes:
-        network: where it is.
-        address: of gossip.
-        clock: of its process.
-        envelope: seals and opens its streams.
-        http: answers HTTP calls to its host.
-        packets, packet_bytes, stream_bytes, http_bytes: what it has sent; packets with IP and UDP headers.
-        receiver: gets what arrives.
-        buffered: packets that have arrived since the process stands still.
+        address: its gossip address.
+        envelope: encrypts and decrypts its streams.
+        http: serves HTTP calls to its host.
+        packets, packet_bytes, stream_bytes, http_bytes: totals sent; packets include IP and UDP headers.
+        receiver: handles incoming packets and streams.
+        buffered: the packets that have arrived since the process stalled.
         on_packet: called with each packet that it sends.
     """
 
@@ -122,7 +119,7 @@ class Endpoint:
 
     @property
     def host(self) -> str:
-        """The numeric address of its host."""
+        """Its host's IP address."""
         return self.address[0]
 
     @property
@@ -132,7 +129,7 @@ class Endpoint:
 
     @property
     def bytes_sent(self) -> int:
-        """All bytes that it has sent, by packets, streams and HTTP."""
+        """The total sent by packets, streams and HTTP."""
         return self.packet_bytes + self.stream_bytes + self.http_bytes
 
     def open(self, receiver: Receiver) -> None:
@@ -158,7 +155,7 @@ class Endpoint:
         return succeed(None)
 
     def stream_ended(self, request_id: int, result: StreamMessage | Failure) -> None:
-        """Tell the engine how a stream ended."""
+        """Report a stream's result to the engine."""
         if self.receiver is not None:
             self.receiver.stream_ended(request_id, result)
 
@@ -167,11 +164,10 @@ class Network:
     """All hosts, the nodes that listen on them, and the faults between them.
 
     Attributes:
-        link: between any two hosts.
-        cuts: pairs of hosts, from and to, between which nothing passes.
+        cuts: the (source, destination) pairs of hosts that are partitioned.
         without_udp: hosts whose UDP is blocked in both directions; TCP works.
-        gone: hosts that are switched off.
-        digest: of all packets that arrived and their times. Two equal runs have the same digest.
+        gone: hosts that are powered off.
+        digest: a checksum of all delivered packets and their times, to verify determinism.
     """
 
     def __init__(self, clock: Clock, rng: Random, link: Link) -> None:
@@ -186,13 +182,13 @@ class Network:
         self._by_host: dict[str, Endpoint] = {}
 
     def attach(self, endpoint: Endpoint) -> None:
-        """Let an endpoint listen at its address. Raise CannotListenError if another one does."""
+        """Bind an endpoint to its address. Raise CannotListenError if that is in use."""
         if endpoint.address in self._endpoints:
             raise CannotListenError(*endpoint.address, OSError("Address already in use"))
         self._endpoints[endpoint.address] = self._by_host[endpoint.host] = endpoint
 
     def detach(self, endpoint: Endpoint) -> None:
-        """Let an endpoint listen no more, if it did."""
+        """Unbind an endpoint, if it is bound."""
         if self._endpoints.get(endpoint.address) is endpoint:
             del self._endpoints[endpoint.address], self._by_host[endpoint.host]
 
@@ -233,7 +229,7 @@ class Network:
     # Streams and calls
 
     def ask(self, sender: Endpoint, request: StreamRequest) -> None:
-        """Open a stream, and tell the sender its answer. Silence is not reported: the core has its own deadline."""
+        """Open a stream, and pass its reply to the sender. Timeouts are not reported: the core has its own deadline."""
 
         def arrived() -> None:
             endpoint = self._endpoints.get(request.address)
@@ -245,7 +241,7 @@ class Network:
         def refused() -> None:
             sender.stream_ended(request.request_id, Failure(ConnectionRefusedError()))
 
-        self._carry(sender.host, request.address[0], None, arrived, request.deadline, trips=TRIPS_TO_ASK)
+        self._carry(sender.host, request.address[0], None, arrived, request.deadline, trips=TRIPS_PER_REQUEST)
 
     def _answer(self, sender: Endpoint, endpoint: Endpoint, request: StreamRequest) -> None:
         if endpoint.receiver is None:
@@ -270,9 +266,9 @@ class Network:
     def post(
         self, sender: Endpoint, host: str, headers: dict[str, str], body: bytes, time_max_s: float
     ) -> Deferred[HttpAnswer]:
-        """Make an HTTP call, and fire with its answer. Fail if the call is refused; with silence never fire.
+        """Make an HTTP call, and fire with its response. Fail if it is refused, and never fire if it is lost.
 
-        Who cancels the result hangs up. The other node then cancels its work for the answer, as Klein does.
+        Cancelling disconnects. The server then cancels its handler, as Klein does.
         """
         work: list[tuple[NodeClock, Deferred[None]]] = []
         done: Deferred[HttpAnswer] = Deferred(lambda _: self._hang_up(sender.host, host, work))
@@ -291,17 +287,17 @@ class Network:
         def handle(endpoint: Endpoint, http: HttpServer) -> None:
             handling = http(headers, body).addCallback(send, endpoint)
             work.append((endpoint.clock, handling.addErrback(lambda failure: failure.trap(CancelledError) and None)))
-            if done.called:  # a node that stood still reads the call first, and then that nobody waits for the answer
+            if done.called:  # a stalled node reads the request first, and then the disconnect
                 self._hang_up(sender.host, host, work)
 
-        def send(answer: HttpAnswer, endpoint: Endpoint) -> None:
-            endpoint.http_bytes += len(answer[2])
-            self._carry(host, sender.host, sender.clock, lambda: _fire(done, answer), deadline, trips=1)
+        def send(response: HttpAnswer, endpoint: Endpoint) -> None:
+            endpoint.http_bytes += len(response[2])
+            self._carry(host, sender.host, sender.clock, lambda: _fire(done, response), deadline, trips=1)
 
         def refused() -> None:
             _fire(done, Failure(ConnectionRefusedError()))
 
-        self._carry(sender.host, host, None, arrived, deadline, trips=TRIPS_TO_ASK)
+        self._carry(sender.host, host, None, arrived, deadline, trips=TRIPS_PER_REQUEST)
         return done
 
     def _hang_up(self, a: str, b: str, work: list[tuple[NodeClock, Deferred[None]]]) -> None:
@@ -310,13 +306,13 @@ class Network:
                 self._clock.call(0.0, clock, handling.cancel)
 
     def is_cut(self, a: str, b: str) -> bool:
-        """Return whether nothing comes from a to b and back."""
+        """Return whether a round trip from a to b is impossible."""
         return b in self.gone or (a, b) in self.cuts or (b, a) in self.cuts
 
     def _carry(
         self, a: str, b: str, owner: NodeClock | None, then: Callable[[], None], until: float, *, trips: int
     ) -> None:
-        """Call `then` when something has come from a to b by TCP, in so many trips, unless that is after `until`."""
+        """Call `then` after `trips` one-way TCP trips from a to b, unless that is later than `until`."""
         if b in self.gone or (a, b) in self.cuts or (trips > 1 and (b, a) in self.cuts):
             if self._clock.now + 5 * RETRANSMISSION_S < until:
                 self._clock.call(5 * RETRANSMISSION_S, None, self._carry, a, b, owner, then, until, trips=trips)
@@ -332,11 +328,11 @@ class Network:
             self._clock.call(delay_s, owner, then)
 
 
-def _decoded(envelope: Envelope, answer: bytes | None) -> StreamMessage | Failure:
-    if answer is None:
-        return Failure(RemoteProtocolError("closed without an answer"))
+def _decoded(envelope: Envelope, response: bytes | None) -> StreamMessage | Failure:
+    if response is None:
+        return Failure(RemoteProtocolError("closed without a response"))
     try:
-        message = StreamDecoder(envelope, is_request=False).feed(answer)
+        message = StreamDecoder(envelope, is_request=False).feed(response)
     except RemoteProtocolError:
         return Failure()
     assert message is not None, "a stream carries a whole message"

@@ -1,6 +1,6 @@
-"""Simulates how a cluster of some size behaves: one write, one crash, and the traffic meanwhile.
+"""The capacity-planning scenario: measure one write, one crash, and the traffic of a cluster.
 
-`simulate` carries out a Plan for `onevalue simulate`, and for the figures in docs/simulation.md.
+`simulate` runs a Plan for `onevalue simulate`, and for the figures in docs/simulation.md.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,24 +13,24 @@ from onevalue.simulation.cluster import Cluster, Host, Settings, SimNode, known_
 from onevalue.simulation.network import LATENCIES, Link
 
 SEEDS_TO_JOIN = 3
-"""All nodes of a cold cluster join so many hosts, the first ones."""
+"""In a cold start, every node joins this many of the first hosts."""
 
 WRITE_AT = 1 / 6
-"""The write comes after this share of the duration."""
+"""The time of the write, as a fraction of the duration."""
 
 CRASH_AT = 1 / 2
-"""The crash comes after this share of the duration."""
+"""The time of the crash, as a fraction of the duration."""
 
 VALUE = 4711
 
 COLD_START_S = 1.0
-"""The nodes of a cold cluster start within so many seconds."""
+"""A cold start is spread over this time."""
 
 INCIDENT_S = 30.0
-"""If a healthy member is called failed again within so many seconds, both count as one incident."""
+"""False failures of one member that are less than this apart count as one incident."""
 
 HEALTHY_S = 30.0
-"""A node that has stood still counts as healthy again after so many seconds."""
+"""A node counts as healthy again this long after a stall."""
 
 PLAIN_EVENT = "plain"
 """The name of a user event without the direct copies and relays that value events get."""
@@ -41,20 +41,16 @@ class Plan:
     """What to simulate.
 
     Attributes:
-        nodes: their number.
-        loss: share of packets that are lost.
+        loss: the packet loss rate.
         latency: a name in LATENCIES.
-        seed: sets all chance.
-        duration_s: virtual seconds.
-        cold: no node knows any other at the start.
-        settings: of all nodes.
-        plain: the write is a plain user event, as Serf agents send it: only gossip spreads it.
+        duration_s: in virtual time.
+        cold: all nodes start with empty member lists.
+        plain: send the write as a plain user event, like a Serf agent, so that only gossip spreads it.
         crash: whether a node crashes.
-        power: whether its host crashes with it, so that nothing there refuses connections.
-        stalling: share of nodes that stand still again and again, each time for up to `stall_s`.
-        stall_s: the longest of these times.
-        writes_per_s: further writes during the whole run.
-        write: whether there is the one write that is measured.
+        power: whether its host goes down too, and no longer refuses connections.
+        stalling: the fraction of nodes that stall repeatedly, each time for up to `stall_s`.
+        writes_per_s: background writes during the whole run.
+        write: whether to make the measured write.
     """
 
     nodes: int
@@ -75,21 +71,20 @@ class Plan:
 
 @dataclass(slots=True)
 class SimulationResult:
-    """What happened. Times are virtual seconds.
+    """The measurements of one run, in virtual seconds.
 
     Attributes:
-        plan: what was simulated.
-        written_at: when the write was acknowledged; None if it was not.
-        got_at: for each node that got the value, the time since then.
-        crashed_at: when the node crashed; None if none did.
-        detected: for each node that noticed the crash, the time since then.
-        false_failures: incidents in which a running node was called failed.
-        false_failures_healthy: those of them in which the node had not stood still in the last HEALTHY_S.
+        written_at: when the write was acknowledged, if it was.
+        got_at: the delay from then, for each node that received the value.
+        crashed_at: when the node crashed, if one did.
+        detected: the delay from then, for each node that detected the crash.
+        false_failures: incidents in which a running node was declared failed.
+        false_failures_healthy: those in which the node had not stalled in the last HEALTHY_S.
         packets, bytes: sent by all nodes within `traffic_s`.
-        traffic_s: the sum of the seconds for which each node was counted.
-        traffic: bytes that a node sent on average, for each second.
-        wall_s: real seconds that the simulation took.
-        steps: calls that the simulation made.
+        traffic_s: the node-seconds that were measured.
+        traffic: the mean bytes sent per node, for each second.
+        wall_s: the real duration of the simulation.
+        steps: the number of simulated calls.
     """
 
     plan: Plan
@@ -107,7 +102,7 @@ class SimulationResult:
     steps: int = 0
 
     def to_json(self) -> dict[str, object]:
-        """Return the figures; null stands for what was not observed."""
+        """Return the figures, with null for anything that was not observed."""
         nodes = self.plan.nodes
         return {
             "nodes": nodes,
@@ -131,13 +126,13 @@ class SimulationResult:
 
 
 def reached(times: Sequence[float], nodes: int, share: float) -> float | None:
-    """Return the time at which this share of `nodes` had it; None if so many never did."""
+    """Return the time by which this fraction of `nodes` was reached; None if it never was."""
     wanted = ceil(share * nodes)
     return sorted(times)[wanted - 1] if 0 < wanted <= len(times) else None
 
 
 def simulate(plan: Plan, progress: Callable[[float], None] = lambda _: None) -> SimulationResult:
-    """Carry out a plan. Call `progress` with the virtual time after each second of it."""
+    """Run a plan, calling `progress` with the virtual time after each second."""
     return _Run(plan, progress).run()
 
 
@@ -199,7 +194,7 @@ class _Run:
         if not self._plan.settings.with_journal:
             node.parts.snapshotter.disownServiceParent()
         node.parts.store.observe(lambda _: self._changed(node))
-        node.embedded.service.observe_engine(lambda event: self._heard(node, event))
+        node.embedded.service.observe_engine(lambda event: self._on_event(node, event))
 
     def _write(self, host: Host) -> None:
         if host.node is None:
@@ -226,7 +221,7 @@ class _Run:
         self._cluster.crash(host, power=self._plan.power)
 
     def _stall(self, host: Host) -> None:
-        """Let the node stand still, and again after a pause that is four times as long on average."""
+        """Stall the node, and schedule its next stall after a pause that averages four times as long."""
         stall_s = self._rng.uniform(0, self._plan.stall_s)
         if host.node is not None:
             host.node.clock.stalled_until = self._cluster.clock.now + stall_s
@@ -238,10 +233,10 @@ class _Run:
 
     def _got(self) -> None:
         written_at = self._outcome.written_at
-        if written_at is not None:  # before that, the writer itself has it
+        if written_at is not None:  # skip the writer, whose store changes before the acknowledgement
             self._outcome.got_at.append(self._cluster.clock.now - written_at)
 
-    def _heard(self, node: SimNode, event: events.SerfEvent) -> None:
+    def _on_event(self, node: SimNode, event: events.SerfEvent) -> None:
         now, outcome = self._cluster.clock.now, self._outcome
         if isinstance(event, events.UserEvents) and self._plan.plain:
             self._got()
@@ -256,13 +251,13 @@ class _Run:
                 self._incidents[name] = now
 
     def _is_healthy(self, name: str) -> bool:
-        """Return whether this node neither stands still nor has done so in the last HEALTHY_S."""
+        """Return whether this node has not been stalled in the last HEALTHY_S."""
         clocks = [node.clock for node in self._cluster.nodes if node.name == name]
         ends = [clock.stalled_until + HEALTHY_S for clock in clocks if clock.stalled_until]
         return all(end <= self._cluster.clock.now for end in ends)
 
     def _count(self) -> None:
-        """Add one second of traffic, of the nodes that ran during all of it."""
+        """Add one second of traffic from the nodes that are still running."""
         endpoints = {node.name: node.endpoint for node in self._cluster.nodes}
         counted = {name: (each.packets, each.bytes_sent) for name, each in endpoints.items()}
         before, self._counted = self._counted, counted

@@ -1,1 +1,1 @@
-"""The one value: its JSON, its order, own writes, the journal. Begin with store.py, writer.py and journal.py."""
+"""The replicated document: its states, local writes and the journal. Start with `store.py` and `writer.py`."""

@@ -1,7 +1,7 @@
 """Detect programs that are stuck on an old value.
 
-`Progress` runs in `onevalue watch --exec` and judges its own program. `WatcherMonitor` runs in the node, keeps the last
-heartbeat of each watcher, and also notices a watcher that has frozen or died without signing off.
+`Progress` runs in `onevalue watch --exec` and monitors its own program. `WatcherMonitor` runs in the node, keeps each
+watcher's last heartbeat, and also notices a watcher that has frozen or died without signing off.
 """
 
 from collections.abc import Callable, Iterator
@@ -66,7 +66,7 @@ class Progress:
 class _Watcher:
     program: str
     state: str
-    heard_s: float
+    last_heartbeat_s: float
     value_tag: str
     replaced: bool = False  # another watcher of the same program has started since
 
@@ -82,7 +82,7 @@ class WatcherMonitor:
     def __init__(self, seconds: Callable[[], float], value_tag: Callable[[], str]) -> None:
         self._seconds = seconds
         self._value_tag = value_tag
-        self._watchers: dict[str, _Watcher] = {}  # by id, the least recently heard first
+        self._watchers: dict[str, _Watcher] = {}  # by id, oldest heartbeat first
 
     def take(self, watcher_id: str, program: str, state: str) -> None:
         """Record a heartbeat."""
@@ -97,7 +97,7 @@ class WatcherMonitor:
     def stuck(self) -> Iterator[tuple[str, str]]:
         """Yield each stuck program, and whether it is "hung", "failing" or "silent"."""
         for each in self._watchers.values():
-            silence_s = self._seconds() - each.heard_s
+            silence_s = self._seconds() - each.last_heartbeat_s
             if silence_s <= SILENT_AFTER_S:
                 if each.state in {"hung", "failing"}:
                     yield each.program, each.state

@@ -1,4 +1,4 @@
-"""What programs report of the value that they read, and what a write does to a stage."""
+"""Programs' reports on the value that they read, and descriptions of rollout steps."""
 
 from dataclasses import dataclass
 
@@ -8,18 +8,18 @@ from onevalue.store.stage import is_same_stage
 from onevalue.store.state import State, shortened
 
 REASON_SIZE_MAX = 120
-"""Bytes of a reason that a node keeps. It must fit the answer to a query."""
+"""The longest reason that a node keeps, in bytes. It must fit in a query response."""
 
 EVERYWHERE = "on all hosts"
-"""What the write did that gave the value of a stage to all hosts."""
+"""The step that promotes a stage's value to all hosts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What a program says about a value.
+    """A program's report on a value.
 
     Attributes:
-        etag: tag of the value, as in the ETag of /v1/value.json.
+        etag: the value's tag, as in the ETag of /v1/value.json.
         ok: whether the program has applied the value.
         reason: why not; "" if it has.
         is_anonymous: the node has tokens, and the caller presented no valid one. Not sent to other nodes.
@@ -36,7 +36,7 @@ class Report:
 
 
 def report_from_json(obj: object) -> Report | None:
-    """Read what `Report.to_json` has made, in the answer of another node; None if it is no report."""
+    """Parse the output of `Report.to_json` from another node; None if it is malformed."""
     match obj:
         case {"etag": str(etag), "ok": bool(ok), "reason": str(reason)}:
             return Report(etag, ok, shortened(reason, REASON_SIZE_MAX))
@@ -49,7 +49,7 @@ def fails_on(state: State, host: str, report: Report | None) -> bool:
 
 
 def step_between(old: State | None, new: State) -> str:
-    """Return what a write did to a stage: "on 2 hosts", "on all hosts" or "taken back"; "" if it did nothing."""
+    """Return a write's rollout step: "on 2 hosts", "on all hosts", "taken back", or "" if it is not one."""
     before, stage = None if old is None else old.stage, new.stage
     if stage is not None:
         return "" if is_same_stage(before, stage) else f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"

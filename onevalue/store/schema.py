@@ -1,8 +1,8 @@
-"""A schema says which values clients may write: JSON Schema, as the library jsonschema-rs checks it.
+"""Validate clients' values against a JSON Schema, using jsonschema-rs, and explain violations.
 
     Schema(b'{"properties": {"percent": {"maximum": 100}}}').refusal({"percent": 250})
 
-returns `.percent must be at most 100, not 250 (schema). onevalue set --force writes it all the same`.
+returns `.percent must be at most 100, not 250 (schema). To write it anyway, use onevalue set --force`.
 """
 
 from contextlib import suppress
@@ -18,16 +18,16 @@ from onevalue.store.stage import plain, stage_of
 if TYPE_CHECKING:
     from jsonschema_rs import ValidationError, Validator, ValidatorMap
 
-    _Fault = tuple[Path, ValidationError]  # a part of the value, and what is wrong there
+    _Fault = tuple[Path, ValidationError]  # a path in the value, and its violation
 
 SCHEMA_SIZE_MAX = 1 << 20
-"""Bytes of the text of a schema."""
+"""In bytes."""
 
 FAULT_LENGTH_MAX = 300
-"""Characters of a refusal that say what is wrong."""
+"""The longest description of a violation, in characters."""
 
 SHOWN_LENGTH_MAX = 60
-"""Characters of a value, or of a limit, in a refusal."""
+"""The most characters of a value or limit to quote."""
 
 _MUST = {
     "type": "be of type {}",
@@ -42,64 +42,64 @@ _MUST = {
     "minLength": "have at least {} characters",
     "maxItems": "have at most {} elements",
     "minItems": "have at least {} elements",
-    "maxProperties": "have at most {} members",
-    "minProperties": "have at least {} members",
+    "maxProperties": "have at most {} keys",
+    "minProperties": "have at least {} keys",
     "pattern": "match {}",
 }
-"""What each keyword of a schema demands, with its limit."""
+"""The requirement of each schema keyword, formatted with its limit."""
 
-_DRAFT = "Leave it out, or write https://json-schema.org/draft/2020-12/schema"
+_DRAFT = "Omit it, or use https://json-schema.org/draft/2020-12/schema"
 
 _HINTS = {
-    ("required", "type"): '. It stands beside "properties", and lists names: ["percent"]',
-    ("items", "type"): ". For elements that differ, write prefixItems",
+    ("required", "type"): '. It belongs next to "properties", and lists names: ["percent"]',
+    ("items", "type"): ". For a tuple, use prefixItems",
 }
-"""What to write where older drafts are different, by the word of the schema, and what it breaks."""
+"""Hints for syntax of older drafts, by the keyword and the meta-schema rule that it violates."""
 
 
 class Schema:
-    """A schema that values must fit.
+    """A JSON Schema that values must satisfy.
 
     Args:
-        text: JSON. Without `$schema` it is of the draft 2020-12.
-        path: the file that it is from, for people.
+        text: JSON. Without `$schema`, draft 2020-12 is assumed.
+        path: its file, for messages.
 
     Raises:
-        ValueError: it is no schema that a node takes. The message continues a sentence that begins with the path.
+        ValueError: the schema is invalid or unsupported. The message is a predicate, to follow the path.
         ConfigError: the library is not installed.
 
     Attributes:
-        facts: what /v1/status shows: the path, the title, and a hash of the text.
-        warnings: a sentence for each word in it that checks nothing, such as `maxium`.
+        facts: the path, title and hash, for /v1/status.
+        warnings: one for each keyword that has no effect, such as the typo `maxium`.
     """
 
     def __init__(self, text: bytes, path: str = "") -> None:
         try:
-            import jsonschema_rs  # noqa: PLC0415  # few nodes have a schema, and the library is no part of OneValue
+            import jsonschema_rs  # noqa: PLC0415  # an optional dependency
         except ModuleNotFoundError as error:
             raise ConfigError(f"--schema: {error}. {INSTALL_ALL}") from None
         if len(text) > SCHEMA_SIZE_MAX:
-            raise ValueError(f"has more than {SCHEMA_SIZE_MAX} bytes")
+            raise ValueError(f"is larger than {SCHEMA_SIZE_MAX} bytes")
         try:
             document = parse_json(text)
         except RemoteProtocolError as error:
-            raise ValueError(f"is no JSON Schema: {error}") from None
+            raise ValueError(f"is not a valid JSON Schema: {error}") from None
         if not isinstance(document, dict | bool):
-            raise ValueError('is no JSON Schema: it must be an object, such as {"type": "object"}')  # noqa: TRY004  # a fault of the file
+            raise ValueError('is not a valid JSON Schema: it must be an object, such as {"type": "object"}')  # noqa: TRY004  # the file is at fault
         settings: Any = {
-            "offline": True,  # the library would fetch what `$ref` names
-            "pattern_options": jsonschema_rs.RegexOptions(),  # the other engine can stall on one pattern
-            "validate_formats": False,  # a remark for people, in the draft 2020-12
-            "mask": "it",  # in place of the value, which may be long
+            "offline": True,  # or the library would fetch `$ref` URLs
+            "pattern_options": jsonschema_rs.RegexOptions(),  # the default engine can backtrack catastrophically
+            "validate_formats": False,  # only an annotation in draft 2020-12
+            "mask": "it",  # replaces the value, which may be long, in messages
         }
         self._error = jsonschema_rs.ValidationError
         try:
             self._validator = jsonschema_rs.validator_for(document, **settings)
         except jsonschema_rs.ValidationError as error:
             raise ValueError(_fault_of_schema(error)) from None
-        self._parts: ValidatorMap | dict[str, Validator] = {}
-        with suppress(jsonschema_rs.ValidationError):  # a reference may lead to what has moved
-            self._parts = jsonschema_rs.validator_map_for(_without_lists_of_faults(document), **settings)
+        self._subschemas: ValidatorMap | dict[str, Validator] = {}
+        with suppress(jsonschema_rs.ValidationError):  # a reference may point to a subschema that was moved
+            self._subschemas = jsonschema_rs.validator_map_for(_with_opaque_unions(document), **settings)
         from onevalue.document.schema_keywords import unknown_keywords  # noqa: PLC0415  # few nodes have a schema
 
         self.warnings = [
@@ -109,7 +109,7 @@ class Schema:
         self.facts = {"path": path, "title": title if isinstance(title, str) else None, "hash": tag_of(text)}
 
     def refusal(self, value: Value) -> str | None:
-        """Return why clients may not write a value; None if they may. In a rollout, the old and the new one count."""
+        """Return why a value is rejected, or None. During a rollout, both the old and the new value are checked."""
         stage = stage_of(value)
         if stage is not None and not self._validator.is_valid(dict(stage.next)):
             return self._refusal_of(dict(stage.next))
@@ -118,17 +118,19 @@ class Schema:
         return ("" if stage is None else "the value before the rollout: ") + self._refusal_of(plain(value))
 
     def _refusal_of(self, value: Value) -> str:
-        return f"{ellipsized(self._why(value), FAULT_LENGTH_MAX)} (schema). onevalue set --force writes it all the same"
+        return (
+            f"{ellipsized(self._why(value), FAULT_LENGTH_MAX)} (schema). To write it anyway, use onevalue set --force"
+        )
 
     def _why(self, value: Value) -> str:
-        """Return what is wrong in a value that does not fit.
+        """Describe the violation in an invalid value.
 
-        Of alternatives, those count that fit the furthest: where null or an object may stand, an object with a wrong
-        member is meant to be the object. Only one list of alternatives is followed into the next, so this ends soon.
+        Among alternatives, report those that match most deeply: if null or an object is allowed, an object with a bad
+        field was meant to be the object. Only one union per level is followed, which bounds the work.
         """
         fault = self._first_fault("#", value, ())
         if fault is None:
-            return "the value does not fit"
+            return "the value is invalid"
         faults = [fault]
         for _ in range(VALUE_DEPTH_MAX):
             union = next((each for each in faults if _alternatives(each[1])), None)
@@ -141,37 +143,37 @@ class Schema:
                 break
             depth = max(len(path) for path, _ in faults)
             faults = [each for each in faults if len(each[0]) == depth]
-        return f"{_where(path)} fits none of the alternatives in the schema, or too many"
+        return f"{_where(path)} matches none of the schema's alternatives, or too many"
 
     def _first_fault(self, pointer: str, value: Any, path: Path) -> "_Fault | None":
-        """Return the first fault of the part at `path`, by the part of the schema at `pointer`; None if none is found.
+        """Return the first violation of the subschema at `pointer` by the `value` at `path`, if one is found.
 
-        A part of the schema with an `$id` has no pointer.
+        A subschema with an `$id` has no pointer.
         """
-        part = self._parts.get(pointer)
+        subschema = self._subschemas.get(pointer)
         try:
-            if part is not None:
-                part.validate(value)
+            if subschema is not None:
+                subschema.validate(value)
         except self._error as error:
             return (*path, *map(str, error.instance_path)), error
         return None
 
 
-def _without_lists_of_faults(schema: Any) -> Any:
-    """Return a schema by which the library finds the first fault of a value, and not all faults of all alternatives.
+def _with_opaque_unions(schema: Any) -> Any:
+    """Rewrite a schema so that the library stops at the first violation instead of listing those of all alternatives.
 
-    If alternatives have alternatives in turn, there may be more faults than a node can list in a year. So they go into
-    a `not` of a `not`, of which the library says only that it does not fit; `_alternatives` finds them there.
+    Nested unions have exponentially many. So each union is wrapped in a double `not`, for which the library reports
+    only that it failed. `_alternatives` unwraps it.
     """
     if isinstance(schema, list):
-        return [*map(_without_lists_of_faults, schema)]
+        return [*map(_with_opaque_unions, schema)]
     if not isinstance(schema, dict):
         return schema
-    # These two count what alternatives have seen, which a `not` does not tell.
+    # These two depend on annotations from the alternatives, which `not` discards.
     left_out = ("unevaluatedProperties", "unevaluatedItems")
-    found = {name: _without_lists_of_faults(each) for name, each in schema.items() if name not in left_out}
+    found = {name: _with_opaque_unions(each) for name, each in schema.items() if name not in left_out}
     for name in ("anyOf", "oneOf"):
-        if isinstance(found.get(name), list):  # else it is a member of the value that has this name
+        if isinstance(found.get(name), list):  # otherwise it is a property of that name
             others = found.get("allOf", [])
             hidden = {"not": {"not": {name: found.pop(name)}}}
             found["allOf"] = [*others, hidden] if isinstance(others, list) else others
@@ -179,7 +181,7 @@ def _without_lists_of_faults(schema: Any) -> Any:
 
 
 def _alternatives(error: "ValidationError") -> list[str]:
-    """Return where the schema has the alternatives of which none fits, or too many; [] if the error is another."""
+    """Return pointers to the alternatives of a failed union; [] for any other error."""
     match error.kind.value if error.kind.name == "not" else None:
         case {"not": {"anyOf": [*schemas]}}:
             name = "anyOf"
@@ -192,7 +194,7 @@ def _alternatives(error: "ValidationError") -> list[str]:
 
 
 def _sentence(path: Path, error: "ValidationError") -> str:
-    """Return what is wrong, and where: `.percent must be at most 100, not 250`."""
+    """Describe one violation, e.g. `.percent must be at most 100, not 250`."""
     name, limit = error.kind.name, error.kind.value
     match name:
         case "required":
@@ -204,7 +206,7 @@ def _sentence(path: Path, error: "ValidationError") -> str:
         case _ if name in _MUST:
             return f"{_where(path)} must {_MUST[name].format(_limit(name, limit))}, not {_shown(error.instance)}"
         case _:
-            return f"{_where(path)} does not fit `{name}`: {error.message}"
+            return f"{_where(path)} violates `{name}`: {error.message}"
 
 
 def _where(path: Path) -> str:
@@ -212,22 +214,22 @@ def _where(path: Path) -> str:
 
 
 def _fault_of_schema(error: "ValidationError") -> str:
-    """Return why the library does not take a schema, to continue a sentence that begins with the path."""
+    """Return why the library rejects a schema, as a predicate to follow the path."""
     path = tuple(map(str, error.instance_path))
     if path[-1:] == ("type",) and error.kind.name == "anyOf":
-        from onevalue.document.schema_keywords import explain_invalid_type  # noqa: PLC0415  # few schemas are wrong
+        from onevalue.document.schema_keywords import explain_invalid_type  # noqa: PLC0415  # rarely needed
 
-        return f"is no JSON Schema: {path_text(path)}: {explain_invalid_type(error.instance)}"
+        return f"is not a valid JSON Schema: {path_text(path)}: {explain_invalid_type(error.instance)}"
     if error.message.startswith("Unknown meta-schema"):
         draft = ellipsized(error.message.partition(": ")[2].partition(". Custom")[0], FAULT_LENGTH_MAX)
-        return f"is of a draft that nodes do not know, by its $schema: {draft}. {_DRAFT}"
+        return f"has an unsupported draft in $schema: {draft}. {_DRAFT}"
     if error.kind.name == "$ref":
-        return f"has a reference to what is not in this file: {error.message.partition(' is not present')[0]}"
+        return f"has a reference that does not resolve within the file: {error.message.partition(' is not present')[0]}"
     if error.kind.name == "format" and error.kind.value == "regex":
         pattern = f"{path_text(path)}: {_shown(error.instance)}"
-        return f"has a pattern that nodes do not take, in {pattern}. Look-around and \\1 could hold up a node"
+        return f"has an unsupported pattern in {pattern}. Lookaround and backreferences could stall a node"
     hint = _HINTS.get((path[-1] if path else "", error.kind.name), "")
-    return f"is no JSON Schema: {ellipsized(_sentence(path, error), FAULT_LENGTH_MAX)}{hint}"
+    return f"is not a valid JSON Schema: {ellipsized(_sentence(path, error), FAULT_LENGTH_MAX)}{hint}"
 
 
 def _limit(name: str, limit: object) -> str:
@@ -241,4 +243,4 @@ def _limit(name: str, limit: object) -> str:
 
 
 def _shown(value: object) -> str:
-    return ellipsized(canonical(value).decode(), SHOWN_LENGTH_MAX)  # type: ignore[arg-type]  # the library has it from JSON
+    return ellipsized(canonical(value).decode(), SHOWN_LENGTH_MAX)  # type: ignore[arg-type]  # it was parsed from JSON

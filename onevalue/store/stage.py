@@ -22,10 +22,10 @@ from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, can
 from onevalue.store.crdt.stamps import NO_STAMP, Stamp
 
 ROLLOUT = "$rollout"
-"""Name of the member that describes a rollout. Programs never read it."""
+"""The key that describes a rollout. Programs never see it."""
 
 STAGE_PATH: Path = (ROLLOUT,)
-"""Where the stage is in the whole value."""
+"""The path of the stage in the whole value."""
 
 
 class UnfitRolloutError(OneValueError):
@@ -91,12 +91,12 @@ def is_same_stage(one: Stage | None, other: Stage | None) -> bool:
 
 
 def stage_member_of(value: Value) -> Value:
-    """Return what stands at STAGE_PATH, also if an older version has ended that stage; None if nothing does."""
+    """Return the raw value at STAGE_PATH, even if an older release has ended that stage; None if there is none."""
     return value.get(ROLLOUT) if isinstance(value, dict) else None
 
 
 def plain(value: Value) -> Value:
-    """Return the value without its rollout: what hosts read that are in no stage."""
+    """Return the value without its rollout, as hosts outside the stage read it."""
     if not isinstance(value, dict) or ROLLOUT not in value:
         return value
     return {name: member for name, member in value.items() if name != ROLLOUT}
@@ -112,22 +112,20 @@ def refuse_reserved(value: Value) -> None:
             case {"on": list(), "next": dict(), "from": str()}:
                 pass
             case _:
-                raise RemoteProtocolError(
-                    f"the name {ROLLOUT!r} is reserved for rollouts: give this member another one"
-                )
+                raise RemoteProtocolError(f"the name {ROLLOUT!r} is reserved for rollouts: rename this key")
 
 
 def staged(value: Value, stage: Stage) -> Value:
-    """Return a plain value with a stage of a rollout in it.
+    """Return a plain value with a stage embedded in it.
 
     Raises:
-        UnfitRolloutError: old or new value is no object, or has a member with a reserved name, or they do not fit.
+        UnfitRolloutError: the value is not an object, uses a reserved key, or is nested too deeply.
         TooLargeError: both values together are too large.
     """
     if not isinstance(value, dict):
-        raise UnfitRolloutError("only an object can be rolled out in stages, and the value is none")
-    # Of two states of one generation the one without `$rollout` must be larger, so that no stage overwrites a return.
-    # That holds if no other name begins with `$rollout`.
+        raise UnfitRolloutError("only an object can be rolled out in stages, and the value is not an object")
+    # Within one generation, the state without `$rollout` must sort higher, so that a stage never overwrites a rollback.
+    # That holds if no other key begins with `$rollout`.
     if reserved := [name for name in (*value, *stage.next) if name.startswith(ROLLOUT)]:
         raise UnfitRolloutError(f"the name {reserved[0]!r} is reserved for rollouts")
     rollout: dict[str, Value] = {"on": list(stage.on), "next": dict(stage.next), "from": tag_of(canonical(value))}
@@ -136,7 +134,5 @@ def staged(value: Value, stage: Stage) -> Value:
     result: Value = {**value, ROLLOUT: rollout}
     require_size(result, VALUE_SIZE_MAX)
     if is_deeper(canonical(result), VALUE_DEPTH_MAX):
-        raise UnfitRolloutError(
-            f"in a rollout a value has at most {VALUE_DEPTH_MAX - 2} arrays and objects in each other"
-        )
+        raise UnfitRolloutError(f"a rollout allows at most {VALUE_DEPTH_MAX - 2} levels of nesting")
     return result

@@ -1,7 +1,7 @@
-"""Switches that were left off: parts of the value that somebody turned from true to false, and nobody on again.
+"""Find stale switches: keys that were changed from true to false days ago, and never changed back.
 
-The past of the value says who has changed each part last, and when. What the part was before, and why it was turned
-off, is in the history. So a node names the switches of which it has seen the write itself.
+The causal context says who last changed each key, and when. The previous value and the reason come from the history, so
+a node reports only switches whose write it saw itself.
 """
 
 import json
@@ -20,18 +20,18 @@ from onevalue.store.stage import plain
 from onevalue.store.state import State, context_of
 
 LEFT_OFF_S = 3 * 86400.0
-"""A switch that is off for so long may have been forgotten."""
+"""A switch that has been off this long may have been forgotten."""
 
 MEANT_S = 30 * 86400.0
-"""A switch that is off for so long is meant to be off."""
+"""A switch that has been off this long is assumed to be off on purpose."""
 
 
 class TurnedOff(NamedTuple):
-    """What a write has turned off.
+    """What a write turned off.
 
     Attributes:
-        paths: the parts that were true before it.
-        message: why, "" if the author did not say.
+        paths: the keys that were true before it.
+        message: the author's reason, if any.
     """
 
     paths: frozenset[Path] = frozenset()
@@ -39,9 +39,9 @@ class TurnedOff(NamedTuple):
 
 
 def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
-    """Return the parts that are false since LEFT_OFF_S, but not since MEANT_S, by the write that changed them last.
+    """Return the keys that have been false for between LEFT_OFF_S and MEANT_S, by the write that last changed them.
 
-    A change for a while ends by itself, and so does not count. Neither does a part that a stage is turning on.
+    Keys under an override, which expires anyway, and keys that a stage is turning on are excluded.
     """
     context, found = context_of(state), dict[Stamp, list[Path]]()
     overridden = {*(each.path for each in context.temporary), *(each.path for each in context.overrides)}
@@ -54,7 +54,7 @@ def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
 
 
 def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, TurnedOff]:
-    """Return what each write has turned off of these parts; nothing if the history lacks it or the state before."""
+    """Return which of these keys each write turned off; none if the history lacks it or its predecessor."""
     generations = ", ".join(str(stamp.generation) for stamp in wanted)
     query = f"SELECT origin, generation, time, id, tag FROM history WHERE generation IN ({generations})"  # noqa: S608  # integers
     found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}
@@ -71,7 +71,7 @@ def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection
 
 
 def _value_before(connection: sqlite3.Connection, number: int) -> Value:
-    """Return the value of the state before the one with this number; None if it is damaged, or there is none."""
+    """Return the value that precedes this history id; None if it is damaged or missing."""
     query = "SELECT value FROM history WHERE id = (SELECT max(id) FROM history WHERE id < ?)"
     for (text,) in connection.execute(query, (number,)):
         with suppress(ValueError):
@@ -80,7 +80,7 @@ def _value_before(connection: sqlite3.Connection, number: int) -> Value:
 
 
 def _messages(connection: sqlite3.Connection) -> Callable[[int, str], str]:
-    """Return a function that finds why a state was written."""
+    """Return a function that looks up a state's message."""
     if not has_table(connection, "credits"):
         return lambda _, __: ""
 

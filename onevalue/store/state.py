@@ -1,6 +1,6 @@
-"""A state: a value, its place in the order of all states, and who wrote it when and why.
+"""A state: a value, its generation, its causal context, and who wrote it, when and why.
 
-States are totally ordered (docs/crdt.md), and each has a tag as its name.
+States are totally ordered (docs/crdt.md), and identified by their tag.
 """
 
 import json
@@ -29,19 +29,19 @@ from onevalue.store.stage import Stage, plain, stage_of
 GENERATION_MAX = Generation(2**63 - 1)
 
 ERA_SIZE = 10**12
-"""Generations of an era. So each state of a later era is larger than all of the era before, on all nodes.
+"""The generations in an era (a consensus epoch). Every state of a later era sorts above all states of earlier ones.
 
-Every second era is strict: voters decide its writes (docs/strict.md). A cluster without voters stays in era 0.
+Odd eras are strict: voters decide their writes (docs/strict.md). A cluster without voters stays in era 0.
 """
 
 ORIGIN_LENGTH_MAX = 256
-"""Characters of a state's origin."""
+"""In characters."""
 
 AUTHOR_SIZE_MAX = 64
-"""Bytes of the name of the person or program that wrote a state."""
+"""The longest name of the person or program that wrote a state, in bytes."""
 
 MESSAGE_SIZE_MAX = 200
-"""Bytes of the reason that the author gave."""
+"""The longest reason for a write, in bytes."""
 
 CONTEXT_NAMES = ("context", "past")
 """See `State.context_name`."""
@@ -53,17 +53,17 @@ _TAG = re.compile(r"(0|[1-9][0-9]{0,18})-[0-9a-f]{16}")
 
 
 def shortened(text: str, size_max: int) -> str:
-    """Return the first `size_max` bytes of a text, without half a character."""
+    """Truncate a string to `size_max` bytes of UTF-8, at a character boundary."""
     return text.encode(errors="replace")[:size_max].decode(errors="ignore")
 
 
 def author_named(text: str) -> str:
-    """Return a text as the author of a state: its first AUTHOR_SIZE_MAX bytes."""
+    """Truncate a name to AUTHOR_SIZE_MAX bytes."""
     return shortened(text, AUTHOR_SIZE_MAX)
 
 
 class Metadata(TypedDict, total=False):
-    """What a state has besides its value."""
+    """The fields of a state other than its value."""
 
     generation: Generation
     origin: str
@@ -75,16 +75,16 @@ class Metadata(TypedDict, total=False):
 
 @dataclass(frozen=True, eq=False)
 class State:
-    """A value and its generation. All else is for people, and does not count when states are compared.
+    """A value and its generation. The other fields are ignored in comparisons.
 
     Attributes:
-        generation: number of writes that led to this state, 0 .. 2**63-1.
-        whole: any JSON value within the bounds of document/values.py, with the stage that is under way.
-        origin: name of the node that took the write, "" if unknown.
-        time: seconds since 1970 by the wall clock of the origin, 0.0 if unknown.
+        generation: the number of writes that led to this state, 0 .. 2**63-1.
+        whole: any JSON value within the bounds of document/values.py, including the stage of a running rollout.
+        origin: the node that accepted the write, "" if unknown.
+        time: Unix time by the origin's clock, 0.0 if unknown.
         author: who wrote the value, "" if unknown.
-        message: why, "" if the author did not say.
-        context: what led to the state; None if an older version has written or sent it, or voters have decided it.
+        message: the author's reason, if any.
+        context: None if an older release wrote or relayed the state, or voters decided it.
     """
 
     generation: Generation
@@ -97,35 +97,35 @@ class State:
 
     @cached_property
     def value(self) -> Value:
-        """What hosts read that are in no stage."""
+        """The value that hosts outside the stage read."""
         return plain(self.whole)
 
     @cached_property
     def stage(self) -> Stage | None:
-        """The stage that is under way; None without one."""
+        """The stage of the running rollout, if any."""
         return stage_of(self.whole)
 
     @property
     def newest(self) -> Value:
-        """The value that hosts of the stage read. Without a stage that is `value`."""
+        """The value that hosts in the stage read; `value` if there is no stage."""
         return self.value if self.stage is None else dict(self.stage.next)
 
     def on(self, host: str) -> "State":
-        """Return the state as programs on a host read it. Without a stage that is the state itself.
+        """Return the state as programs on a host read it; without a stage, the state itself.
 
-        During a stage its tag is that of no state. So a program that changes what it reads, and writes under the
-        condition of this tag, is refused, and cannot give the new value to all hosts.
+        During a stage, its tag matches no real state. A conditional read-modify-write therefore fails, instead of
+        leaking the new value to all hosts.
         """
         return replace(self, whole=self.newest) if self.stage and host in self.stage.on else self.without_stage
 
     @property
     def without_stage(self) -> "State":
-        """The state as hosts read it that are in no stage."""
+        """The state as hosts outside the stage read it."""
         return self if self.value is self.whole else replace(self, whole=self.value)
 
     @cached_property
     def order(self) -> tuple[int, int, int, bytes]:
-        """The key by which states are ordered: generation; then integers by size; then all else by canonical JSON."""
+        """The sort key: generation first, then integers numerically, then all other values by canonical JSON."""
         if isinstance(self.whole, int) and not isinstance(self.whole, bool):
             return (self.generation, 0, self.whole, b"")
         return (self.generation, 1, 0, self.text)
@@ -137,18 +137,18 @@ class State:
 
     @cached_property
     def facts_text(self) -> bytes:
-        """The facts and the tag as members of a JSON object, without its brackets, for answers."""
+        """The metadata and tag as a JSON object without its braces, for splicing into responses."""
         return json.dumps({**self.facts(), "tag": self.tag})[1:-1].encode()
 
     @property
     def json(self) -> bytes:
         """The canonical JSON of the state, made from the cached text of the value. `state_from_json` reads it back."""
-        return object_text(self.texts)
+        return object_text(self.json_fields)
 
     @property
     def json_with_context(self) -> bytes:
-        """The same with the past, for other nodes."""
-        return object_text(self.texts | ({} if self.context is None else {self.context_name: self.context_text}))
+        """The same, with the causal context, for other nodes."""
+        return object_text(self.json_fields | ({} if self.context is None else {self.context_name: self.context_text}))
 
     @property
     def context_name(self) -> str:
@@ -156,38 +156,38 @@ class State:
         return "context" if self.context is not None and self.context.is_deep else "past"
 
     @property
-    def texts(self) -> dict[str, bytes]:
-        """The members of that JSON object, each as its canonical text."""
+    def json_fields(self) -> dict[str, bytes]:
+        """The fields of `json`, each serialized."""
         return {"value": self.text, **{name: canonical(each) for name, each in self.facts().items()}}
 
     @property
     def era(self) -> int:
-        """The number of the era in which it was written."""
+        """The era in which it was written."""
         return self.generation // ERA_SIZE
 
     @property
     def is_strict(self) -> bool:
-        """Whether voters have decided it, so that only they may decide what follows."""
+        """Whether voters decided it, in which case only they may decide its successor."""
         return self.era % 2 == 1
 
     @property
     def count(self) -> int:
-        """The number of writes that led to this state, in all eras. A new era begins with the count of the last one."""
+        """The number of writes that led to this state, across all eras. A new era continues the count."""
         return self.generation % ERA_SIZE
 
     def in_next_strict_era(self) -> "State":
-        """Return the state with which the next strict era begins: the same value, after as many writes."""
+        """Return the first state of the next strict era, with the same value and write count."""
         begin = (self.era + 1 + self.era % 2) * ERA_SIZE
         return self.changed(generation=Generation(begin + self.count), context=None)
 
     def in_next_open_era(self) -> "State":
-        """Return the state with which a cluster goes on that has forgotten its voters."""
+        """Return the first state of the next open era, for a cluster that drops its voters."""
         begin = (self.era + 2 - self.era % 2) * ERA_SIZE
         return self.changed(generation=Generation(begin + self.count), context=None)
 
     @property
     def is_merged(self) -> bool:
-        """Whether it was made of two. Then `origin`, `time` and `author` are those of the newest change in it."""
+        """Whether it results from a merge. If so, `origin`, `time` and `author` describe its newest change."""
         context = self.context
         return (
             context is not None
@@ -202,17 +202,17 @@ class State:
 
     @cached_property
     def tag(self) -> str:
-        """The name of the state, for example `7-6b86b273ff34fce1`: generation, dash, `value_tag`. It is the ETag."""
+        """The state's id and ETag: the generation and `value_tag`, e.g. `7-6b86b273ff34fce1`."""
         return f"{self.generation}-{self.value_tag}"
 
     @cached_property
     def context_text(self) -> bytes:
-        """The canonical JSON of the past; b"" without one."""
+        """The canonical JSON of the causal context; b"" without one."""
         return b"" if self.context is None else self.context.encoded()
 
     @cached_property
     def digest(self) -> str:
-        """The name of state and past together; "" without a past. Two states may have one tag, and two pasts."""
+        """A hash of tag and context, or "" without a context. States with equal tags can have different contexts."""
         return "" if self.context is None else self.context.digest(self.tag)
 
     @cached_property
@@ -250,7 +250,7 @@ class State:
         return {"value": self.whole, **self.facts()}
 
     def facts(self) -> dict[str, Value]:
-        """Return all but the value, as members of a JSON object. Author and message are missing if unknown."""
+        """Return the metadata as JSON fields. Author and message are omitted if unknown."""
         facts: dict[str, Value] = {"generation": self.generation, "origin": self.origin, "time": self.time}
         if self.author:
             facts["author"] = self.author
@@ -273,28 +273,25 @@ def context_of(state: State) -> CausalContext:
 
 
 def state_from_json(obj: object) -> State:
-    """Read the JSON object of a state that another node sent.
-
-    Args:
-        obj: from `document.values.parse_json`.
+    """Validate a state that another node sent, as parsed by `parse_json`.
 
     Raises:
-        RemoteProtocolError: `obj` is no object, or a field is missing, has the wrong type or is out of range.
+        RemoteProtocolError: `obj` is not an object, or a field is missing, has the wrong type or is out of range.
     """
     if not isinstance(obj, dict):
-        raise RemoteProtocolError("a state is a JSON object with generation and value")
+        raise RemoteProtocolError("a state must be a JSON object with generation and value")
     generation, value = obj.get("generation"), obj.get("value")
     origin, time = obj.get("origin", ""), obj.get("time", 0.0)
     author, message = obj.get("author", ""), obj.get("message", "")
     if not is_integer(generation) or not 0 <= generation <= GENERATION_MAX:
         raise RemoteProtocolError(f"generation must be an integer from 0 to {GENERATION_MAX}")
     if "value" not in obj:
-        raise RemoteProtocolError("a state has a value")
+        raise RemoteProtocolError("a state must have a value")
     if not is_text(origin, ORIGIN_LENGTH_MAX):
-        raise RemoteProtocolError(f"origin must be a text of at most {ORIGIN_LENGTH_MAX} characters")
+        raise RemoteProtocolError(f"origin must be a string of at most {ORIGIN_LENGTH_MAX} characters")
     if not (is_text(author, AUTHOR_SIZE_MAX) and is_text(message, MESSAGE_SIZE_MAX)):
         raise RemoteProtocolError(
-            f"author and message must be texts of at most {AUTHOR_SIZE_MAX} and {MESSAGE_SIZE_MAX} characters"
+            f"author and message must be strings of at most {AUTHOR_SIZE_MAX} and {MESSAGE_SIZE_MAX} characters"
         )
     if isinstance(time, bool) or not isinstance(time, int | float) or not 0 <= time < 2**53:
         raise RemoteProtocolError("time must be a number of seconds since 1970")
@@ -302,26 +299,22 @@ def state_from_json(obj: object) -> State:
     state = State(Generation(generation), value, origin, float(time), author, message, context)
     require_length(state.text, VALUE_SIZE_MAX)
     if is_deeper(state.text, VALUE_DEPTH_MAX):
-        raise RemoteProtocolError(f"a value has at most {VALUE_DEPTH_MAX} arrays and objects in each other")
+        raise RemoteProtocolError(f"a value may have at most {VALUE_DEPTH_MAX} levels of nesting")
     return state
 
 
 def generation_of(tag: object) -> Generation:
-    """Return the generation that the tag of a state begins with.
-
-    Raises:
-        RemoteProtocolError: `tag` is no tag.
-    """
+    """Return the generation in a state's tag. Raise RemoteProtocolError if `tag` is malformed."""
     found = _TAG.fullmatch(tag) if isinstance(tag, str) else None
     if found is None or int(found[1]) > GENERATION_MAX:
-        raise RemoteProtocolError("a tag is a generation, a dash and 16 hex digits in lower case")
+        raise RemoteProtocolError("a tag must be a generation, a dash and 16 lowercase hex digits")
     return Generation(int(found[1]))
 
 
 def is_text(obj: object, length_max: int) -> TypeGuard[str]:
-    """Return whether `obj` is a text of at most `length_max` characters that UTF-8 can encode.
+    """Return whether `obj` is a string of at most `length_max` characters that UTF-8 can encode.
 
-    JSON can spell half a surrogate pair, which UTF-8 cannot.
+    JSON can express a lone surrogate, which UTF-8 cannot.
     """
     if not isinstance(obj, str) or len(obj) > length_max:
         return False

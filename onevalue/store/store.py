@@ -1,8 +1,8 @@
-"""The store holds the one value of this node: it merges states, and tells its observers of each change.
+"""The store holds this node's replica: it merges states into it, and notifies observers of each change.
 
-`merge` makes one state of two (merging.py). So nodes that saw the same states hold the same value, even if some were
-lost, repeated or reordered on the way (docs/crdt.md). Writes of this node's clients wait
-at the writer (writer.py) until they are durable, and are merged then as all others.
+The document is a state-based CRDT (crdt/merging.py, docs/crdt.md), so nodes that received the same states converge
+despite loss, duplication or reordering. Local writes wait in writer.py until they are durable, and are then merged like
+any other state.
 """
 
 from collections.abc import Callable
@@ -16,28 +16,28 @@ from onevalue.store.state import State, with_context
 
 
 class Source(Enum):
-    """How a state came to this node."""
+    """How a state reached this node."""
 
     SET = "set"
     """A client wrote it here."""
 
     NOTIFY = "notify"
-    """Another node pushed it over HTTP: in its anti-entropy round, or as the original program does."""
+    """Another node pushed it over HTTP, in its anti-entropy round or as the original program does."""
 
     EVENT = "event"
-    """A rumour, sent by gossip."""
+    """It arrived by gossip."""
 
     ANTI_ENTROPY = "anti-entropy"
-    """The answer to an anti-entropy round of this node."""
+    """It was the response in this node's anti-entropy round."""
 
     VOTE = "vote"
-    """The voters of a strict cluster have decided it, and this node has asked them or was one of them."""
+    """Voters decided it, and this node was the proposer or one of the voters."""
 
     JOIN = "join"
-    """Learnt while this node did not take writes yet."""
+    """It was received during the initial sync."""
 
     COPY = "copy"
-    """It was in a data folder that was a copy, and the cluster had another value. Only the history has such states."""
+    """It came with a copied data directory, and the cluster had another value. Occurs only in the history."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,10 +45,8 @@ class Change:
     """A change of `Store.current`.
 
     Attributes:
-        old: the state before.
-        new: the larger state that follows.
-        source: how the news came.
-        got: the state that came.
+        new: always greater than `old`.
+        got: the state that was received, and merged with `old`.
     """
 
     old: State
@@ -58,18 +56,18 @@ class Change:
 
     @property
     def is_merge(self) -> bool:
-        """Whether `new` was made of two, as each side had changes that the other one lacked."""
+        """Whether `new` combines two states, each with changes that the other lacked."""
         return self.new != self.got
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """A demand on the state that a write replaces (RFC 9110, 13.1).
+    """A precondition on the state that a write replaces (RFC 9110, 13.1).
 
     Attributes:
-        match: the tag of the state must be one of these; None permits any state (`If-Match`).
-        none_match: the tag must be none of these (`If-None-Match`).
-        no_state: there must be no state. There always is one, so the write is refused (`If-None-Match: *`).
+        match: the state's tag must be one of these; None permits any (`If-Match`).
+        none_match: the tag must not be one of these (`If-None-Match`).
+        no_state: there must be no state. There always is one, so the write is rejected (`If-None-Match: *`).
     """
 
     match: tuple[str, ...] | None = None
@@ -78,7 +76,7 @@ class Condition:
 
     @classmethod
     def of(cls, tag: str) -> Self:
-        """Demand the state with this tag."""
+        """Require the state with this tag."""
         return cls((tag,))
 
     def refusal(self, state: State) -> str | None:
@@ -86,7 +84,7 @@ class Condition:
         if self.no_state:
             return "there is always a value"
         if self.match is not None and state.tag not in self.match:
-            return f"the state is {state.tag}, not {' or '.join(self.match) or 'one that a write may name'}"
+            return f"the state is {state.tag}, not {' or '.join(self.match) or 'a valid tag for a write'}"
         return f"the state is {state.tag}" if state.tag in self.none_match else None
 
 
@@ -94,20 +92,16 @@ Observer = Callable[[Change], None]
 
 
 class Store:
-    """The one value of this node, shared by all services.
+    """This node's replica, shared by all services.
 
     Args:
-        initial: the state to begin with: that of the journal, or the configured value at generation 0.
-        host: name of this node.
-        start: some characters that tell this start of the node from others. A node that lost its disk may use a
-            generation twice.
+        initial: the journal's state, or the configured value at generation 0.
+        host: this node's name, as a stage would list it.
+        start: a short id of this run of the node. A node that lost its disk may reuse a generation.
         on_error: receives the exception of a failing observer.
 
     Attributes:
-        host: the same. A stage names the hosts whose programs read the new value.
-        start: the same.
-        on_error: the same.
-        writer: name of this node and this start, for the pasts of its writes.
+        writer: identifies this node and run in version vectors and stamps.
     """
 
     def __init__(self, initial: State, host: str = "", start: str = "", on_error: OnError = reraise) -> None:
@@ -130,14 +124,14 @@ class Store:
         return self._here
 
     def observe(self, observer: Observer) -> Callable[[], None]:
-        """Call `observer` at each change of `current`, in order; return a function that ends this.
+        """Call `observer` at each change of `current`, in order. Return a function that unsubscribes it.
 
         An observer must not write or merge before it returns.
         """
         return self._changed.connect(observer)
 
     def observe_explanations(self, observer: Callable[[State], None]) -> None:
-        """Call `observer` with `current` when more has become known of it: author, message, past."""
+        """Call `observer` with `current` when only its author, message or causal context was updated."""
         self._explained.connect(observer)
 
     def observe_merges(self, observer: Callable[[State, State], None]) -> None:
@@ -145,10 +139,10 @@ class Store:
         self._merging.connect(observer)
 
     def merge(self, state: State, source: Source) -> bool:
-        """Go on with the state that follows from `current` and this one; return whether that is a larger one.
+        """Merge a state into `current`, and return whether `current` advanced.
 
-        All nodes must come to the same state, in whatever order states reach them. So there is no bound here on how far
-        the generation may leap; replication/admission.py has one for states that are pushed.
+        Nodes must converge in any delivery order, so there is no limit here on how far the generation may jump.
+        replication/admission.py has one for pushed states.
         """
         old = self._current
         self._merging.send(old, state)
@@ -177,5 +171,5 @@ class Store:
 
 
 def writer_of(host: str, start: str) -> str:
-    """Return the name by which pasts know a node since one of its starts."""
+    """Return the id of one run of a node, for causal contexts."""
     return f"{host}~{start}" if start else host

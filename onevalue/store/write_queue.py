@@ -118,9 +118,9 @@ class WriteQueue:
     def submit(self, write: WaitingWrite) -> None:
         """Queue a write. Raise NotDurableError if the queue is full."""
         if len(self._writes) >= WAITING_WRITES_MAX:
-            raise NotDurableError(f"{WAITING_WRITES_MAX} writes wait for the disk already")
+            raise NotDurableError(f"{WAITING_WRITES_MAX} writes are already waiting for the disk")
         if self._size + write.size > WAITING_SIZE_MAX:
-            raise NotDurableError(f"{self._size} bytes of writes wait for the disk already")
+            raise NotDurableError(f"{self._size} bytes of writes are already waiting for the disk")
         self._push(write)
         if not self._busy:
             self._busy = True

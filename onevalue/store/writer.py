@@ -51,10 +51,10 @@ class Voters(Protocol):
         """Why the voters cannot decide writes; None if they can."""
 
     async def write(self, draft: State, condition: Condition | None) -> State:
-        """Have the voters decide a write, and return its state. Raise WriteRefusedError if it is not made."""
+        """Have the voters decide a write, and return its state. Raise WriteRefusedError if it fails."""
 
     async def change(self, make: Callable[[State], State], condition: Condition | None) -> State:
-        """Do the same with what `make` makes of the newest state of the whole cluster."""
+        """Do the same with the draft that `make` derives from the cluster's newest state."""
 
 
 class Replication(Protocol):
@@ -123,7 +123,7 @@ class Writer:
         self.merges_by_key: Callable[[], bool] = lambda: True
         self.results = self._queue.results
 
-    # What clients ask for ---------------------------------------------------------------------------------------------
+    # Client operations ------------------------------------------------------------------------------------------------
 
     def write(
         self,
@@ -159,7 +159,7 @@ class Writer:
         if (voters := self.voters) is not None:
             return Deferred.fromCoroutine(
                 self._decided(
-                    lambda: self._vote(voters, self._credited(draft, author, message, force=force), condition)
+                    lambda: self._vote(voters, self._with_metadata(draft, author, message, force=force), condition)
                 )
             )
         # A document that is not an object is one key, and a client cannot name it in any other way.
@@ -177,16 +177,15 @@ class Writer:
         for_s: float = 0.0,
         named: Collection[Path] = (),
     ) -> State:
-        """Write what `compute` makes of the newest value, and return the state when it is durable and visible.
+        """Write `compute(newest value)`, and return the state when it is durable and visible.
 
-        The leaves in `named` count as written even if they do not change. `compute` gets the value without a
-        stage.
+        The leaves in `named` count as written even if they do not change. `compute` gets the value without a stage.
 
-        Each write of this node starts from the one before, so no change among them is lost. If a larger state of
-        another node comes during the commit, recompute the value, up to CHANGE_ATTEMPTS_MAX times.
+        Local writes are serialized, so none overwrites another. If a greater state arrives from another node during the
+        commit, the value is recomputed, up to CHANGE_ATTEMPTS_MAX times.
 
         Raises:
-            WriteRefusedError: as for `write`; in a strict cluster ConflictError also if others were faster each time.
+            WriteRefusedError: as for `write`; in a strict cluster, also ConflictError if every attempt lost a race.
             TooLargeError, RemoteProtocolError: as for `write`.
         """
 
@@ -247,7 +246,7 @@ class Writer:
         if (voters := self.voters) is not None:
 
             def rebased(base: State) -> State:
-                return self._with_rollout(base, self._credited(make(base), author, message, force=force), intent)
+                return self._with_rollout(base, self._with_metadata(make(base), author, message, force=force), intent)
 
             return await self._decided(lambda: voters.change(rebased, condition))
         attempts = CHANGE_ATTEMPTS_MAX - 1 if condition is None else 0
@@ -275,23 +274,23 @@ class Writer:
     def _with_rollout(self, base: State, draft: State, intent: Intent) -> State:
         return with_rollout(base, draft, intent, self.drafts.size_max, self.schema)
 
-    def _credited(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
-        """Return a draft as a write of this node. Raise as `schema_checked`."""
+    def _with_metadata(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
+        """Add this node's metadata to a draft. Raise as `schema_checked`."""
         origin, time = self._replicator.name, self._wall_clock()
         draft = draft.changed(
             generation=Generation(generation), origin=origin, time=time, author=author, message=message
         )
         return schema_checked(draft, self.schema, force=force)
 
-    # Whether writes are taken -----------------------------------------------------------------------------------------
+    # Readiness --------------------------------------------------------------------------------------------------------
 
     @property
     def not_ready(self) -> str | None:
         """Why this node refuses writes, apart from disk problems; None if it accepts them."""
         if self._closed:
-            return "this node is stopping; write on another"
+            return "this node is stopping; write to another node"
         if self._replicator.learning:
-            return "this node is still learning what its cluster holds"
+            return "this node is still learning the cluster's value"
         if (why := self.blocked()) is not None:
             return why
         if self.voters is not None:
@@ -328,14 +327,16 @@ class Writer:
         return write.done
 
     def _validated(self, write: WaitingWrite, base: State) -> State:
-        """Return the state that a write makes of the one before. Raise WriteRefusedError if it must not be made."""
+        """Return the state that results from applying a write to `base`, or raise WriteRefusedError."""
         if base.is_strict:
-            raise NotReadyError("voters decide the writes of this cluster now", 0.0)
+            raise NotReadyError("this cluster has just become strict, so its voters decide writes", 0.0)
         if write.condition is not None and (refusal := write.condition.refusal(base)) is not None:
             raise ConflictError(refusal)
         if base.generation >= GENERATION_MAX:
-            raise ExhaustedError(f"the generation is {GENERATION_MAX}, the largest there is")
-        draft = self._credited(write.make(base), write.author, write.message, base.generation + 1, force=write.force)
+            raise ExhaustedError(f"the generation has reached its maximum, {GENERATION_MAX}")
+        draft = self._with_metadata(
+            write.make(base), write.author, write.message, base.generation + 1, force=write.force
+        )
         before = base
         if write.dismisses is not None:
             base = base.changed(context=context_of(base).dismissed(write.dismisses))

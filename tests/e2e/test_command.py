@@ -124,7 +124,7 @@ async def test_the_log_is_for_people(house: House) -> None:
     await node.stop()
     first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {house.folder / 'n'}"
     joined = f"member joined: late at {late.host}"
-    for words in [first, "takes no writes yet", joined]:
+    for words in [first, "not accepting writes yet", joined]:
         assert words in node.output
     for words in ["object at 0x", "Address(", "b'", "Traceback"]:
         assert words not in node.output

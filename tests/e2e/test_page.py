@@ -103,18 +103,18 @@ async def test_it_shows_the_cluster_as_it_is(house: House, browser: Browser) -> 
     await nodes[1].call("PUT", "/v1/value?author=ann&message=INC-7", json=value)
     await browser.says("value", '"big": 1152921504606846976')
     await browser.says("by", "by ann: “INC-7”")
-    await browser.says("headline", "All 3 hosts have it.")
+    await browser.says("headline", "3 of 3 hosts in sync.")
     await browser.says("history", "ann · INC-7 · on each host that was up in ")
     assert browser.driver.title == "shop"
     await nodes[2].kill()
     await hosts_are(browser, {"n3": "down since ", "n1": "has it", "n2": "has it"})
-    await browser.says("headline", "2 of 3 hosts have it.")
+    await browser.says("headline", "2 of 3 hosts in sync.")
     await browser.says("more", "n3 ")
     await nodes[1].kill()
-    await browser.says("headline", "this node is cut off, or all the others are down", 20)
+    await browser.says("headline", "this node is partitioned, or all the others are down", 20)
 
     async def is_spoken() -> bool:
-        return "cut off" in str(browser.script("return document.getElementById('announcer').textContent"))
+        return "partitioned" in str(browser.script("return document.getElementById('announcer').textContent"))
 
     await eventually(is_spoken, 10, "who cannot see that is told, too")
     assert browser.console_errors() == []
@@ -132,7 +132,7 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
     await hosts_are(browser, {"n3": "down", "n1": "has it", "n2": "has it"})
     await nodes[0].stop()
     await nodes[0].start()
-    await browser.says("headline", "2 of 3 hosts have it.", 20)
+    await browser.says("headline", "2 of 3 hosts in sync.", 20)
     forget = "document.querySelector('#hosts button').click()"
     browser.script(forget)
     browser.press(Keys.ESCAPE)
@@ -142,7 +142,7 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
     browser.tab_to("forgetting-go")
     browser.press(Keys.ENTER)
     await hosts_are(browser, {"n1": "has it", "n2": "has it"})
-    await browser.says("headline", "Both hosts have it.")
+    await browser.says("headline", "2 of 2 hosts in sync.")
     await nodes[0].stop()
     await nodes[0].start()
     await browser.says("mends", f"check whether {nodes[2].host} is running and reachable, or remove it from --join")
@@ -343,9 +343,9 @@ async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(house: 
     nobody = house.node("n2")
     node = await house.node("n1", options=["--join", nobody.host, "--join-timeout", "600"]).start(ready=False)
     browser.open(node.url)
-    await browser.says("headline", "This host is asking the others for the value.")
+    await browser.says("headline", "This host is fetching the value")
     await nobody.start(ready=False)
-    await browser.says("headline", "Both hosts have it.", 30)
+    await browser.says("headline", "2 of 2 hosts in sync.", 30)
     assert browser.console_errors() == []
 
 

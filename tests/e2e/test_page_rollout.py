@@ -114,7 +114,7 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(house: Ho
     browser.open(nodes[0].url)
     await hosts_are(browser, {"n1": "has it", "n2": "program failed"})
     await browser.says("hosts", "no database")
-    await browser.says("headline", "A program on n2 failed with the value: no database.")
+    await browser.says("headline", "A program on n2 failed to apply the value: no database.")
     assert violations(browser) == []
     assert browser.console_errors() == []
 

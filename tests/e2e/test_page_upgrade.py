@@ -30,5 +30,5 @@ async def test_a_page_that_was_open_says_that_it_is_old(house: House, browser: B
     assert (await node.set(43)).status == 200
     await browser.says("value", "43")
     browser.driver.refresh()
-    await browser.says("headline", "This host has it.")
+    await browser.says("headline", "Single node")
     assert browser.console_errors() == []

@@ -6,7 +6,7 @@ from tests.support.command_process import run
 from tests.support.harness import House
 from tests.support.waiting import ensure_deferred, eventually
 
-REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). onevalue set --force writes it all the same\n"
+REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). To write it anyway, use onevalue set --force\n"
 
 
 def limited_to(percent: int) -> str:
@@ -65,6 +65,8 @@ async def test_a_node_does_not_start_with_a_broken_schema(house: House) -> None:
     node.spawn()
     assert node.process is not None
     assert await node.process.ended() != 0
-    told = f"--schema: {path} has a reference to what is not in this file: Resource 'http://127.0.0.1:9/schema'"
+    told = (
+        f"--schema: {path} has a reference that does not resolve within the file: Resource 'http://127.0.0.1:9/schema'"
+    )
     assert [line for line in node.output.splitlines() if told in line]
     assert "Traceback" not in node.output

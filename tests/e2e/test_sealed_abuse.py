@@ -18,7 +18,7 @@ from onevalue.gossip.wire.packets import encode_compressed, encode_message, enco
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.gossip.wire.streams import STREAM_SIZE_MAX, StreamDecoder, encode_stream
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
-from onevalue.replication.sync_messages import SyncMessage, encode_answer
+from onevalue.replication.sync_messages import SyncMessage, encode_response
 from onevalue.store.state import State
 from tests.support.harness import GOSSIP_PORT, HTTP_PORT, House, Node, free_address
 from tests.support.raw import exchange, send_datagrams
@@ -148,7 +148,7 @@ class Impostor(Resource):
         """One answer."""
         self.seen += 1
         sync_message = SyncMessage("peer", learning=False, state=State(Generation(1000 + self.seen), 666))
-        body = encode_answer(sync_message, changed=False, refused=None)
+        body = encode_response(sync_message, changed=False, refused=None)
         nonce = (request.getHeader(NONCE_HEADER.lower().encode()) or b"").decode()
         headers = dict(self.signer.answer(nonce, body))
         if self.first is None:

@@ -128,7 +128,7 @@ async def test_a_node_that_learns_is_not_ready_yet(house: House) -> None:
     node.spawn()
     await systemd.until("READY=1")
     before = systemd.told[: systemd.told.index("READY=1")]
-    learning = "STATUS=not ready: this node is still learning what its cluster holds"
+    learning = "STATUS=not ready: this node is still learning the cluster's value"
     assert [each for each in before if each.startswith(learning)]
     assert await node.is_ready()
 
@@ -149,7 +149,7 @@ async def test_a_socket_of_systemd_serves_http(house: House) -> None:
         return f"Open http://{node.host}:8081/" in node.output  # the last line of a start
 
     await eventually(has_come, 15, "n1 has learnt")
-    assert "ready for writes: n2 answered" in node.output
+    assert "ready for writes: n2 responded" in node.output
     assert await node.stop() in {0, -15}
 
 

@@ -100,8 +100,8 @@ class RecentStates:
         if not others or not self.pending:
             return False
         seen, start_s = self._seen[-1], self._since_s
-        heard = [each for each in map(self._fleet.heard_of, others) if each is not None]
-        since = [each.since for each in heard if each.holding.tag == seen.state.tag and each.since is not None]
+        heard = [each for each in map(self._fleet.last_response, others) if each is not None]
+        since = [each.since for each in heard if each.status.tag == seen.state.tag and each.since is not None]
         if len(since) == len(others):
             seen.spread_s = round(max(start_s, *since) - min(start_s, *since), 4)
             self._spreads = dict([*self._spreads.items(), (seen.state.tag, seen.spread_s)][-HISTORY_SENT_MAX:])

@@ -42,7 +42,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         rng=world.rng,
         new_id=world.new_id,
         sleeps=config.task_voters == config.voters,
-        copied=bool(world.home.stranger(last_home)),
+        copied=bool(world.home.differences(last_home)),
         admitted=partial(journal.save_home, world.home.text),
         peers=lambda: [each.name for each in parts.fleet.up() if each.name != config.name],
     )

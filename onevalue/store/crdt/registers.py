@@ -88,15 +88,15 @@ def changed_registers(old: Any, new: Any, path: Path = (), *, deep: bool = True)
     return found
 
 
-def restored(document: Value, texts: Mapping[Path, bytes], *, deep: bool = True) -> Value:
+def restored(document: Value, encoded: Mapping[Path, bytes], *, deep: bool = True) -> Value:
     """Return the document with this content of some registers. A map stays while it holds other keys."""
-    removed = sorted((path for path, text in texts.items() if not text), key=len, reverse=True)
-    written = sorted((path for path, text in texts.items() if text), key=len)
+    removed = sorted((path for path, text in encoded.items() if not text), key=len, reverse=True)
+    written = sorted((path for path, text in encoded.items() if text), key=len)
     for path in (*removed, *written):  # keys are removed before their object, and written after it
         found = value_at(document, path)
         has_parent = not path or register_text(document, path[:-1], deep=deep) == OBJECT
         if has_parent and not (is_map(found, path, deep=deep) and found):
-            document = with_json(document, path, EMPTY_OBJECT if texts[path] == OBJECT else texts[path])
+            document = with_json(document, path, EMPTY_OBJECT if encoded[path] == OBJECT else encoded[path])
     return document
 
 

@@ -1,4 +1,4 @@
-"""What the journal writes with its next transaction, though nobody waits for it."""
+"""Data that joins the journal's next transaction, and for which no caller waits."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
@@ -6,19 +6,18 @@ from dataclasses import dataclass, fields, replace
 from onevalue.store.journal.records import HistoryEntry, LamportClocks, Peer, Transaction
 
 DECIDED_MAX = 256
-"""Own writes of a strict cluster that may wait for the history. Of more, only the newest are written."""
+"""The most local writes of a strict cluster that may await the history. Older ones are dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """Only the newest of each kind is kept; None: nothing to write.
+    """The newest pending item of each kind; None means that there is nothing to write.
 
     Attributes:
-        learnt: the largest state that came from other nodes.
+        learnt: the greatest state received from other nodes.
         peers: the known members.
-        clocks: the Lamport clocks.
-        decided: all own writes that voters have decided.
-        home: who uses the journal, as JSON.
+        decided: all local writes that voters have decided.
+        home: the data directory's identity, as JSON.
         countdown: the remainders of TTLs, as JSON.
         enforced: the cluster name that the node enforces.
     """

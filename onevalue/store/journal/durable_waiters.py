@@ -1,4 +1,4 @@
-"""Callers of `Journal.when_durable`: they wait until a state is on the disk."""
+"""The callers of `Journal.when_durable`, which wait until a state is on disk."""
 
 from typing import NoReturn
 
@@ -9,16 +9,15 @@ from onevalue.common.types import Reactor
 from onevalue.store.state import State
 
 DURABLE_WAITERS_MAX = 4096
-"""Callers that may wait for a state to be durable: as many as may wait to write."""
+"""The most callers that may wait for durability. It equals the limit on queued writes."""
 
 
 class DurableWaiters:
-    """Callers that wait until a state is durable, which somebody else writes.
+    """Callers that wait for a state to become durable, without writing it themselves.
 
     Args:
-        reactor: delayed calls.
-        timeout_s: a waiter fails after this time. Perhaps nobody has given its state to the journal.
-        name: name of the journal, for errors.
+        timeout_s: a waiter fails after this time, in case its state is never passed to the journal.
+        name: the journal's name, for errors.
     """
 
     def __init__(self, reactor: Reactor, timeout_s: float, name: str) -> None:
@@ -30,13 +29,17 @@ class DurableWaiters:
     def add(self, state: State) -> Deferred[None]:
         """Return a Deferred that fires when `state` or a larger one is durable, or fails with JournalError."""
         if len(self._states) >= DURABLE_WAITERS_MAX:
-            return fail(JournalError(f"{self._name}: {len(self._states)} wait already. Try again later"))
+            return fail(
+                JournalError(
+                    f"{self._name}: {len(self._states)} requests are already waiting for the disk. Try again later"
+                )
+            )
         waiter: Deferred[None] = Deferred(self._forget)
         self._states[waiter] = state
         return waiter.addTimeout(self._timeout_s, self._reactor, self._time_out)
 
     def fire(self, durable: State) -> None:
-        """Fire the waiters for this state and for smaller ones."""
+        """Fire the waiters for this state and all lower ones."""
         for waiter in [waiter for waiter, state in self._states.items() if state <= durable]:
             if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.callback(None)
@@ -51,4 +54,4 @@ class DurableWaiters:
         self._states.pop(waiter, None)
 
     def _time_out(self, _: object, seconds: float) -> NoReturn:
-        raise JournalError(f"{self._name}: the state has not reached the disk for {seconds:g} s")
+        raise JournalError(f"{self._name}: the state did not reach the disk within {seconds:g} s")

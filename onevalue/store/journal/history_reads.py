@@ -1,4 +1,4 @@
-"""Readings of the journal's history: they wait for the disk, but not without end, and not too many of them."""
+"""Reads of the journal's history, limited in number and duration."""
 
 import sqlite3
 from collections.abc import Callable
@@ -15,34 +15,33 @@ from onevalue.store.journal.storage import Storage
 T = TypeVar("T")
 
 HISTORY_READS_MAX = 16
-"""Readings of the history that may wait for the disk. One more fails at once."""
+"""The most reads that may wait for the disk. Further ones fail immediately."""
 
 
 class HistoryReads:
-    """Readings under way.
+    """The reads in progress.
 
     Args:
-        storage: has the history.
-        reactor: delayed calls.
-        timeout_s: a reading fails after this time.
-        name: name of the journal, for errors.
-        no_answer: why a reading has failed after that time.
+        name: the journal's name, for errors.
+        timeout_message: the error for a read that exceeds `timeout_s`.
     """
 
-    def __init__(self, storage: Storage, reactor: Reactor, timeout_s: float, name: str, no_answer: str) -> None:
+    def __init__(self, storage: Storage, reactor: Reactor, timeout_s: float, name: str, timeout_message: str) -> None:
         self._storage = storage
         self._reactor = reactor
         self._timeout_s = timeout_s
         self._name = name
-        self._no_answer = no_answer
+        self._timeout_message = timeout_message
         self._count = 0
 
     def begin(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
-        """Return what a function reads. The result fails with JournalError."""
+        """Run a function on the connection, and fire with its result or fail with JournalError."""
         if self._count >= HISTORY_READS_MAX:
-            return fail(JournalError(f"{self._name}: {self._count} readings wait already. Try again later"))
+            return fail(
+                JournalError(f"{self._name}: {self._count} reads are already waiting for the disk. Try again later")
+            )
         self._count += 1
-        # A second Deferred for the caller: to cancel it does not end the reading, which counts until the disk answers.
+        # The caller gets a separate Deferred: cancelling it does not stop the read, which counts until it ends.
         read: Deferred[T] = Deferred()
         self._storage.read(reading).addBoth(self._ended).chainDeferred(read)
         return read.addTimeout(self._timeout_s, self._reactor, self._time_out)
@@ -54,4 +53,4 @@ class HistoryReads:
         return result
 
     def _time_out(self, _: object, __: float) -> NoReturn:
-        raise JournalError(f"{self._name}: {self._no_answer}")
+        raise JournalError(f"{self._name}: {self._timeout_message}")

@@ -1,10 +1,10 @@
-"""Who uses a data folder: so a node notices that its folder is a copy of another node's."""
+"""The identity of a data directory, by which a node detects that it was copied from another node."""
 
 import json
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 
-_WORDS = {
+_PHRASES = {
     "node": "by {}",
     "machine": "on another machine",
     "cluster": "in the cluster {}",
@@ -14,13 +14,13 @@ _WORDS = {
 
 @dataclass(frozen=True, slots=True)
 class DirectoryIdentity:
-    """The marks that a node leaves in its data folder; "" for one that it does not have.
+    """What a node records in its data directory. A field that does not apply is "".
 
     Attributes:
-        node: name of the node.
-        machine: is different on each machine.
-        cluster: name of the cluster.
-        label: label of the cluster.
+        node: the node's name.
+        machine: a unique id of the machine.
+        cluster: the cluster's name.
+        label: the cluster's label.
     """
 
     node: str
@@ -30,18 +30,17 @@ class DirectoryIdentity:
 
     @property
     def text(self) -> str:
-        """The marks as JSON."""
+        """The identity as JSON."""
         return json.dumps(asdict(self))
 
-    def stranger(self, kept: str) -> str:
-        """Return who else has used a folder last, for people; "" if it was this node, or if that is not known.
+    def differences(self, stored: str) -> str:
+        """Describe how the `stored` identity differs from this one; "" if it matches or is unknown.
 
-        Args:
-            kept: the marks in the folder, as JSON; "" in those of earlier releases.
+        `stored` is JSON, or "" in directories of earlier releases.
         """
-        marks = {}
-        with suppress(ValueError):  # damaged marks are as good as none
-            marks = json.loads(kept)
-        found = {name: str(marks.get(name, "")) for name in _WORDS}
+        fields = {}
+        with suppress(ValueError):  # treat a damaged identity as missing
+            fields = json.loads(stored)
+        found = {name: str(fields.get(name, "")) for name in _PHRASES}
         differ = [name for name, own in asdict(self).items() if own and found[name] and found[name] != own]
-        return ", ".join(_WORDS[name].format(found[name]) for name in differ)
+        return ", ".join(_PHRASES[name].format(found[name]) for name in differ)

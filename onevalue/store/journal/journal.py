@@ -60,8 +60,8 @@ DURABLE_TIME_MAX_S = 2 * STALL_S
 CLOSE_TIMEOUT_S = 2.0
 """How long `close` waits for the disk."""
 
-_REPAIR = "Free space, make it writable or repair the disk; it tries again"
-_NO_ANSWER = f"the disk has not answered for {STALL_S:g} s. Repair it; the node waits for it"
+_REPAIR = "Free space, make the file writable or repair the disk; the node keeps retrying"
+_STALLED = f"the disk has not responded for {STALL_S:g} s. Repair it; the node keeps waiting"
 
 
 class Journal:
@@ -101,46 +101,46 @@ class Journal:
         self._path = path
         self._name = "the journal in memory" if path is None else str(path)
         self._release = release
-        self._written = contents.state  # the largest state in the database
-        self._replaces = False  # the state in the database does not count
-        self._decided: State | None = None  # the largest one that was given to `learn_decided`
-        self._states: Sequence[State] = ()  # own writes for the next transaction; `_next_commit` fires when they are in
+        self._written = contents.state  # the greatest state in the database
+        self._replaces = False  # the stored state is distrusted; see `doubt`
+        self._decided: State | None = None  # the greatest state passed to `learn_decided`
+        self._states: Sequence[State] = ()  # local writes for the next transaction, which fires `_next_commit`
         self._next_commit: Deferred[None] | None = None
         self._backlog = Backlog()
         self._in_progress: Deferred[None] | None = None  # `_next_commit` of the transaction in progress
-        self._vote = ""  # for the next transaction; `_vote_waiter` fires when it is in
+        self._vote = ""  # for the next transaction, which fires `_vote_waiter`
         self._vote_waiter: Deferred[None] | None = None
         self._waiters = DurableWaiters(reactor, DURABLE_TIME_MAX_S, self._name)
         self._busy = False  # transactions are in progress
-        self._is_due = False  # write what is in the backlog, or see whether the disk works again
+        self._is_due = False  # write the backlog, or probe whether the disk has recovered
         self._timer: IDelayedCall | None = None  # sets `_is_due`
         self._stalled = self._closed = False
         self._closing = False
         self._closers: Waiters[None] = Waiters()
         self._close_timer: IDelayedCall | None = None
         self._backoff = Backoff(RETRY_MIN_S, RETRY_MAX_S)
-        self._readings = HistoryReads(storage, reactor, STALL_S, self._name, _NO_ANSWER)
+        self._reads = HistoryReads(storage, reactor, STALL_S, self._name, _STALLED)
         self._failures = 0
         self._problem_changed: Signal[[]] = Signal(lambda error: self._log_bug(Failure(error)))
 
     @property
     def durable(self) -> State | None:
-        """The largest state that is known to survive a restart; None if there is none."""
+        """The greatest state that is known to survive a restart, if any."""
         return None if self._path is None else self._written
 
     @property
     def refusal(self) -> str | None:
-        """Why the journal takes no request now; None if it does."""
+        """Why the journal currently rejects requests; None if it accepts them."""
         if self._closing:
             return f"{self._name}: the journal is closed"
         return self.problem if self._stalled else None
 
     def commit(self, states: Sequence[State]) -> Deferred[None]:
-        """Make the states of own writes durable, all in one transaction. The result fires when they are.
+        """Make local writes durable in one transaction, and fire when they are.
 
-        Call it again only when the result has fired. The result fails with JournalError, and then none of them is kept.
-        But if the error is `in_doubt`, a power cut may bring all of them back. Once the transaction runs there is no
-        deadline: only the disk knows its outcome.
+        Only one call may be outstanding. On JournalError none of the states is kept, unless the error is `in_doubt`:
+        then all may reappear after a power failure. A running transaction has no deadline, since only the disk knows
+        its outcome.
         """
         assert self._next_commit is None, "one commit at a time"
         if self.refusal is not None:
@@ -151,9 +151,9 @@ class Journal:
         return committed
 
     def save_vote(self, vote: str) -> Deferred[None]:
-        """Make the vote of a strict cluster durable. The result fires when it is, and fails with JournalError if not.
+        """Make a voter's consensus state durable, and fire when it is, or fail with JournalError.
 
-        Call it again only when the result has fired. After a failure a power cut may bring the new vote back.
+        Only one call may be outstanding. After an error, the new vote may still reappear after a power failure.
         """
         assert self._vote_waiter is None, "one vote at a time"
         if self.refusal is not None:
@@ -164,28 +164,28 @@ class Journal:
         return saved
 
     def learn(self, state: State, source: Source) -> None:
-        """Make a state from another node durable soon. Of several such states only the largest is written."""
+        """Schedule a state from another node for writing. Of several pending states, only the greatest is written."""
         known = [self._written, self._decided, None if self._backlog.learnt is None else self._backlog.learnt.state]
         if all(each is None or each < state for each in known):
             self._add(Backlog(learnt=HistoryEntry(state, source)))
 
     def learn_decided(self, states: Sequence[State]) -> None:
-        """Make own writes durable soon that voters have decided. All of them are history, and not only the largest."""
+        """Schedule local writes that voters have decided. All of them enter the history, not just the greatest."""
         self._decided = max(states) if self._decided is None else max(self._decided, *states)
         self._add(Backlog(decided=tuple(HistoryEntry(state, Source.VOTE) for state in states)))
 
     def explain(self, state: State) -> None:
         """Write the author, message and causal context of a state that the journal has already."""
         waiting = self._backlog.learnt or HistoryEntry(state, Source.ANTI_ENTROPY)
-        if waiting.state == state:  # else a larger state waits, and matters more
+        if waiting.state == state:  # otherwise a greater state is pending, and takes priority
             self._add(Backlog(learnt=HistoryEntry(state, waiting.source)))
 
     def save_peers(self, peers: Sequence[Peer]) -> None:
-        """Replace the known peers soon by the first PEERS_MAX of `peers`."""
+        """Schedule saving the first PEERS_MAX of `peers`, in place of the stored ones."""
         self._add(Backlog(peers=tuple(peers[:PEERS_MAX])))
 
     def save_clocks(self, clocks: LamportClocks) -> None:
-        """Replace the Lamport clocks soon."""
+        """Schedule saving the Lamport clocks."""
         self._add(Backlog(clocks=clocks))
 
     def save_home(self, home: str) -> None:
@@ -193,28 +193,27 @@ class Journal:
         self._backlog = Backlog(home=home).over(self._backlog)
 
     def save_countdown(self, countdown: str) -> None:
-        """Replace the remainders of TTLs soon."""
+        """Schedule saving the remainders of TTLs."""
         self._add(Backlog(countdown=countdown))
 
     def save_enforced(self, name: str) -> None:
-        """Replace the cluster name that this node enforces soon; "" for none."""
+        """Schedule saving the cluster name that this node enforces; "" for none."""
         self._add(Backlog(enforced=name))
 
     def doubt(self) -> None:
-        """Let the next written state replace the one in the journal, however small it is."""
+        """Distrust the stored state: the next one written replaces it, even if it is lower."""
         self._written, self._replaces = None, True
 
     def trust(self, state: State) -> None:
-        """End `doubt`: this state, which the journal had, counts again."""
+        """Undo `doubt`: `state`, which the journal held, is valid again."""
         self._replaces = False
         self.learn(state, Source.JOIN)
 
     def when_durable(self, state: State) -> Deferred[None]:
-        """Return a Deferred that fires when `state` or a larger one is written. Call `learn` or `commit` to write it.
+        """Fire when `state` or a greater one is on disk. The caller must pass it to `learn` or `commit`.
 
-        The result fails with JournalError if a transaction fails or stalls meanwhile, the journal closes, after
-        DURABLE_TIME_MAX_S, and at once if DURABLE_WAITERS_MAX callers wait already. The state may become durable later
-        all the same.
+        Fail with JournalError if a transaction fails or stalls meanwhile, the journal closes, DURABLE_TIME_MAX_S
+        passes, or DURABLE_WAITERS_MAX callers are already waiting. The state may still become durable later.
         """
         if self._written is not None and state <= self._written:
             return succeed(None)
@@ -223,17 +222,16 @@ class Journal:
     def history(self, limit: int) -> Deferred[list[HistoryEntry]]:
         """Read the newest accepted states, newest first: at most `limit`, or HISTORY_READ_SIZE_MAX bytes of values.
 
-        The result fails with JournalError if too many readings wait, the file cannot be read, or the disk has not
-        answered for STALL_S.
+        Fail with JournalError if too many reads are waiting, the file is unreadable, or the disk stalls for STALL_S.
         """
         return self.read(lambda connection: sqlite_file.read_history(connection, max(0, min(limit, self.history_max))))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
-        """Return what a function reads, in the thread that also writes. The result fails as that of `history` does."""
-        return self._readings.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
+        """Run a function on the connection in the journal's thread. The result fails like that of `history`."""
+        return self._reads.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
 
     def status(self) -> Mapping[str, object]:
-        """Return what /v1/status shows of the journal."""
+        """Return the journal's section of /v1/status."""
         return {
             "kind": "none" if self._path is None else "sqlite",
             "path": None if self._path is None else str(self._path),
@@ -254,8 +252,7 @@ class Journal:
     def close(self) -> Deferred[None]:
         """Flush, then release the file and directory. The result fires after about CLOSE_TIMEOUT_S at most.
 
-        From the call on, `commit`, `history` and `when_durable` fail, and the other methods have no effect. Further
-        calls of `close` do no harm.
+        From now on `commit`, `history` and `when_durable` fail, and other methods have no effect. This is idempotent.
         """
         if self._closed:
             return succeed(None)
@@ -278,7 +275,7 @@ class Journal:
             Deferred.fromCoroutine(self._write_all()).addErrback(self._log_bug)
 
     async def _write_all(self) -> None:
-        """Write what must be written now, one transaction after the other, and plan the rest."""
+        """Run transactions while there is urgent data, then schedule the rest."""
         self._busy = True
         while self._is_urgent:
             await self._write()
@@ -290,7 +287,7 @@ class Journal:
 
     @property
     def _is_urgent(self) -> bool:
-        """Whether to begin a transaction now. After a failure only own writes do not wait for the pause."""
+        """Whether to begin a transaction now. After a failure, only local writes skip the backoff."""
         learnt = bool(self._backlog.learnt or self._backlog.decided) and not self._backoff.delay_s
         waited_for = self._next_commit is not None or self._vote_waiter is not None
         return waited_for or learnt or self._is_due or (self._closing and bool(self._backlog))
@@ -300,9 +297,9 @@ class Journal:
         self._flush()
 
     async def _write(self) -> None:
-        """Write everything pending in one transaction, and report its end.
+        """Write everything pending in one transaction, and report the result.
 
-        A transaction without anything in it shows whether the disk works again.
+        An empty transaction probes whether the disk has recovered.
         """
         cancel(self._timer)
         self._timer, self._is_due = None, False
@@ -315,7 +312,7 @@ class Journal:
             backlog, self._backlog = replace(backlog, learnt=None), Backlog(learnt=backlog.learnt)
         voted, self._vote_waiter = self._vote_waiter, None
         learnt = () if backlog.learnt is None else (backlog.learnt,)
-        # In order: a learnt state may fall between two own writes, and then all three are history.
+        # Sort, because a learned state may fall between two local writes, and all three belong in the history.
         entries = sorted([*entries, *backlog.decided, *learnt], key=lambda entry: entry.state)
         began_s = self._reactor.seconds()
         stall = self._reactor.callLater(STALL_S, self._stall)
@@ -346,7 +343,7 @@ class Journal:
             self._waiters.fire(self._written)
 
     def _failed(self, error: Exception, backlog: Backlog) -> JournalError:
-        """Keep the backlog for the next transaction, and return the error for the own writes."""
+        """Keep the backlog for the next transaction, and return the error for the local writes."""
         if not isinstance(error, sqlite3.Error):
             self._log_bug(Failure(error))
         self._failures += 1
@@ -354,16 +351,16 @@ class Journal:
         self._backoff.failed()
         remedy = RESTART if isinstance(error, GoneError) else _REPAIR
         if sqlite_file.is_busy(error):
-            remedy = f"{sqlite_file.OTHER_PROGRAM}; the node tries again"
+            remedy = f"{sqlite_file.OTHER_PROGRAM}; the node keeps retrying"
         problem = f"{self._name}: {reason(error)}. {remedy}"
         self._set_problem(problem)
-        self._waiters.fail_all(problem)  # all of them: the next transaction may be far off
+        self._waiters.fail_all(problem)  # the next transaction may be far off
         return JournalError(problem, in_doubt=isinstance(error, InDoubtCommitError))
 
     def _end_commit(self, error: JournalError | None) -> None:
         """Report the end of the transaction to the writer."""
         committed, self._in_progress = self._in_progress, None
-        _end(committed, error)  # None: there were no own writes, or `_abandon` was earlier
+        _end(committed, error)  # None: there were no local writes, or `_abandon` came first
 
     def _refuse_waiting(self, problem: str) -> None:
         """Fail everyone who waits for the next transaction."""
@@ -376,12 +373,12 @@ class Journal:
     def _stall(self) -> None:
         """Fail all waiters except the writes of the transaction in progress, whose outcome is unknown."""
         self._stalled = True
-        problem = f"{self._name}: {_NO_ANSWER}"
+        problem = f"{self._name}: {_STALLED}"
         self._set_problem(problem)
         self._refuse_waiting(problem)
 
     def _set_problem(self, problem: str | None) -> None:
-        """Log a change of the trouble, and call its observers."""
+        """If the problem has changed, log it and notify the observers."""
         if problem == self.problem:
             return
         self.problem = problem
@@ -397,13 +394,15 @@ class Journal:
         """Refuse everything pending; when the thread has closed the file, release the directory."""
         self._refuse_waiting(f"{self._name}: the journal is closed")
         await self._storage.close()
-        if not self._closed:  # else `_abandon` was earlier, and the end of the process releases the directory
+        if not self._closed:  # otherwise `_abandon` came first, and process exit releases the directory
             self._release()
             self._end()
 
     def _abandon(self) -> None:
-        """Close without the disk, which has not answered in time. Thread and lock last until the process ends."""
-        problem = f"{self._name}: the journal was closed before the disk answered; what was written may be there or not"
+        """Close without waiting any longer for a stalled disk. The thread and lock remain until the process exits."""
+        problem = (
+            f"{self._name}: the journal was closed before the disk responded; the last writes may or may not be stored"
+        )
         self._log.error("{problem}", problem=problem)
         self._refuse_waiting(problem)
         self._end_commit(JournalError(problem, in_doubt=True))

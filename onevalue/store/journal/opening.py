@@ -14,7 +14,7 @@ from onevalue.store.journal.records import (
 from onevalue.store.journal.storage import FileStorage, MemoryStorage
 
 MEMORY_HISTORY_MAX = 100
-"""Accepted states that a journal in memory keeps: 13 MB at most."""
+"""The history length of an in-memory journal, which then takes at most 13 MB."""
 
 
 def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:

@@ -1,4 +1,4 @@
-"""The records of the journal: what it keeps, and how much of each."""
+"""The journal's record types and their limits."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -11,27 +11,26 @@ from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
 
 HISTORY_MAX_DEFAULT = 1000
-"""Accepted states that are kept if no option says otherwise. The next transaction removes older ones."""
+"""The default number of states in the history. Each transaction prunes older ones."""
 
 HISTORY_MAX_LIMIT = 10000
-"""The largest number of accepted states that a node can be set to keep."""
+"""The longest history that can be configured."""
 
 HISTORY_READ_SIZE_MAX = 4 * 1024 * 1024
-"""Bytes of values, as canonical JSON, after which a reading of the history ends: all of them are held in memory."""
+"""A history read stops after this many bytes of canonical JSON, because its result is held in memory."""
 
 PEERS_MAX = 1000
-"""Known peers that are kept. The rest of a longer list is left out."""
+"""The most peers that are stored. A longer list is truncated."""
 
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A member that the node looks for after a restart.
+    """A member that the node tries to rejoin after a restart.
 
     Attributes:
-        name: name of the member.
-        address: numeric host.
-        port: port of gossip.
-        http: the member's `http` tag, which says where it serves HTTP; "" if unknown.
+        address: a numeric IP address.
+        port: its gossip port.
+        http: its `http` tag, which says where it serves HTTP; "" if unknown.
     """
 
     name: str
@@ -42,7 +41,7 @@ class Peer:
 
 @dataclass(frozen=True, slots=True)
 class LamportClocks:
-    """The Lamport times from which the node goes on after a restart, each 0 .. 2**64-1."""
+    """The Lamport times from which the node resumes after a restart, each 0 .. 2**64-1."""
 
     member: int
     event: int
@@ -51,15 +50,12 @@ class LamportClocks:
 
 @dataclass(frozen=True, slots=True)
 class Contents:
-    """What a node starts with. All is empty in a new journal.
+    """What a node loads at startup. Everything is empty in a new journal.
 
     Attributes:
-        state: the current state.
-        peers: the known peers.
-        clocks: the Lamport clocks.
-        changed: the oldest state since which the value has been the same, as far as the history goes back.
-        vote: what the node has promised as a voter of a strict cluster, as JSON; "" if it is none.
-        home: who has used the journal last (home.py), as JSON; "" if that is not known.
+        changed: the oldest state in the history since which the value has been unchanged.
+        vote: a voter's consensus state, as JSON; "" on other nodes.
+        home: the data directory's identity (identity.py), as JSON; "" if unknown.
         countdown: the remainders of TTLs (countdown.py), as JSON; "" if none were ever saved.
         enforced: the cluster name that the node last enforced; "" if none.
     """
@@ -79,10 +75,10 @@ EMPTY = Contents(state=None, peers=(), clocks=None)
 
 
 def state_at_start(contents: Contents) -> State | None:
-    """Return the state that a journal holds. Its vote may have a newer one, with which an era begins."""
+    """Return the journal's state, or the first state of its vote's era if that is newer."""
     match json.loads(contents.vote or "{}"):
-        case {"era": {"base": dict(told)}}:
-            base = state_from_json(told)
+        case {"era": {"base": dict(obj)}}:
+            base = state_from_json(obj)
             return max(contents.state or base, base)
     return contents.state
 
@@ -92,9 +88,8 @@ class HistoryEntry:
     """A state that this node accepted.
 
     Attributes:
-        state: the state.
-        source: how it came.
-        changes: who has changed which part since the state before, if it was not the write of this state.
+        source: how it arrived.
+        changes: who changed which key since the previous state, other than by this state's own write.
         layers: its overrides (`undo_layers.layers_only`), when it is read from the history.
     """
 
@@ -106,17 +101,11 @@ class HistoryEntry:
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """All that is written to the journal at once.
+    """Everything that is written atomically. A field that is None keeps what is stored; see `Contents` for the fields.
 
     Attributes:
         entries: accepted states, in the order in which the store accepted them.
-        peers: the new known peers; None keeps the old ones.
-        clocks: the new Lamport clocks; None keeps the old ones.
-        vote: the new vote; None keeps the old one.
-        home: who uses the journal now; None keeps the old mark.
-        replaces: the present state does not count, so that a smaller one of `entries` takes its place.
-        countdown: the new remainders of TTLs; None keeps the old ones.
-        enforced: the cluster name that the node enforces; None keeps the old one.
+        replaces: the stored state is distrusted, so `entries` replace it even if they are lower.
     """
 
     entries: Sequence[HistoryEntry] = ()

@@ -1,9 +1,9 @@
-"""The journal's file: one SQLite database in the data folder. `write` and `commit` make a transaction durable.
+"""The journal file: one SQLite database in WAL mode. `write` and `commit` make a transaction durable.
 
-A new file gets its name only when it is whole. So a file with that name that is empty or cut short was damaged later.
-Opening a file only reads it, unless an older schema must be migrated. No function here removes or replaces the journal.
+A new file is renamed into place once it is complete, so an empty or truncated journal must have been damaged later.
+Opening a file only reads it, unless its schema needs migrating. Nothing here removes or replaces the journal.
 
-The rules of SQLite that matter here are on sqlite.org: wal.html, pragma.html, and fileformat2.html, section 1.3.
+The relevant SQLite documentation is on sqlite.org: wal.html, pragma.html, and fileformat2.html, section 1.3.
 """
 
 import os
@@ -48,17 +48,17 @@ from onevalue.store.store import Source
 FILE_NAME = "journal.sqlite"
 
 WAL_PAGES = 256
-"""Pages (4 KiB) of write-ahead log after which SQLite moves them into the file."""
+"""SQLite checkpoints the write-ahead log after this many 4 KiB pages."""
 
 LOG_SIZE_MAX = 1024 * 1024
-"""Bytes to which SQLite cuts the log when it starts it again. One transaction of many large values may need more."""
+"""SQLite truncates the log to this size when it resets it. A transaction with many large values may exceed it."""
 
 BUSY_TIMEOUT_S = 2.0
 """How long to wait for another program that has the file open."""
 
 
 class InDoubtCommitError(sqlite3.OperationalError):
-    """The disk failed at the end of a commit. A power cut may bring the transaction back, or not."""
+    """The disk failed at the end of a commit. The transaction may or may not reappear after a power failure."""
 
 
 APPLICATION_ID = int.from_bytes(b"1val")
@@ -69,10 +69,10 @@ CONNECTION_OPTIONS: Mapping[str, Any] = {
     "timeout": BUSY_TIMEOUT_S,
 }
 
-OTHER_PROGRAM = "Another program has it open (`fuser` tells which): end that one"
+OTHER_PROGRAM = "Another program has it open; find it with `fuser` and stop it"
 
 _DAMAGED = (
-    "Nothing was changed. Restore it from a copy, or move it away: the node then learns the value from its cluster"
+    "Nothing was changed. Restore it from a backup, or move it away: the node then learns the value from its cluster"
 )
 
 MIGRATIONS: tuple[tuple[str, ...], ...] = (
@@ -88,40 +88,40 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
         """CREATE TABLE peers (
             id INTEGER PRIMARY KEY, name BLOB NOT NULL, address BLOB NOT NULL, port INTEGER NOT NULL
         )""",
-        # As text: Lamport times have 64 bits without a sign, one more than SQLite's integers.
+        # Stored as text, because Lamport times are unsigned 64-bit, and SQLite's integers are signed.
         """CREATE TABLE clocks (
             one INTEGER PRIMARY KEY CHECK (one = 1), member TEXT NOT NULL, event TEXT NOT NULL, query TEXT NOT NULL
         )""",
     ),
     ("ALTER TABLE peers ADD COLUMN http BLOB NOT NULL DEFAULT X''",),
 )
-"""The statements that lead from schema version n to n + 1. Never change a version that was released."""
+"""The statements that migrate schema version n to n + 1. Never change a released version."""
 
 TEXT_TABLES = ("vote", "home", "countdown", "enforced")
 """The fields of a Transaction that each have a table with one string. It is created on demand, as `credits` is."""
 
 COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
-"""The id of the last state in the history that the file had brought with it, when a smaller one took its place."""
+"""The id of the last history entry that came with a copied file, recorded when a lower state replaces it."""
 
 _TOUCH = f"PRAGMA user_version={len(MIGRATIONS)}"
-"""The smallest transaction: it writes the version that is there already, and so shows whether the disk works."""
+"""The smallest transaction. It rewrites the schema version, to probe whether the disk works."""
 
 _NOT_WRITTEN = ("SQLITE_FULL", "SQLITE_IOERR_WRITE")
-"""Errors of a commit that did not write its last page to the log. No crash can bring such a transaction back."""
+"""Commit errors which mean that the last page never reached the log, so the transaction cannot reappear."""
 
 _MAGIC = b"SQLite format 3\0"
 _HEADER_SIZE = 100
 
 
 def open_file(path: Path) -> Contents:
-    """Check the journal at `path` and return its contents. Make the file if there is none.
+    """Check the journal at `path`, creating it if necessary, and return its contents.
 
-    The caller must hold the lock of the folder.
+    The caller must hold the directory's lock.
 
     Raises:
-        JournalError: the file is damaged, unreadable, of another program or of a newer version. It is as it was.
+        JournalError: the file is damaged, unreadable, another program's or from a newer release. It is unchanged.
     """
-    with _naming(path):
+    with _as_journal_error(path):
         if not path.exists():
             _create(path)
         _check_header(path)
@@ -135,29 +135,22 @@ def open_file(path: Path) -> Contents:
 
 
 def write(connection: sqlite3.Connection, transaction: Transaction, history_max: int = HISTORY_MAX_DEFAULT) -> None:
-    """Begin a transaction and write everything into it; `commit` must follow.
+    """Begin a transaction and write its contents. `commit` must follow, or a rollback after sqlite3.Error.
 
-    Without anything to write the transaction still touches the file, so that its commit shows whether the disk works.
-
-    Args:
-        connection: from `connect` or `connect_to_memory`.
-        transaction: what to write.
-        history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
-
-    Raises:
-        sqlite3.Error: the caller must roll the transaction back.
+    An empty transaction still touches the file, so that its commit probes the disk.
+    The history is pruned to `history_max` states.
     """
-    connection.rollback()  # without effect, unless the rollback of a failed transaction failed too
+    connection.rollback()  # a no-op, unless an earlier rollback failed
     connection.execute("BEGIN IMMEDIATE")
     if transaction.replaces and transaction.entries:
-        _make_room(connection, transaction.entries[-1].state)
+        _discard_current(connection, transaction.entries[-1].state)
     write_credits(connection, _write_entries(connection, transaction.entries))
     write_context(connection, [entry.state for entry in transaction.entries])
     write_annotations(connection, transaction.entries)
-    # Also without new entries: `history_max` may be smaller than at the last start.
+    # Prune even without new entries, because `history_max` may have been lowered.
     connection.execute("DELETE FROM history WHERE id <= (SELECT max(id) FROM history) - ?", (history_max,))
     if not history_max and has_table(connection, "copied"):
-        connection.execute("DELETE FROM copied")  # the ids of an empty history begin again at 1
+        connection.execute("DELETE FROM copied")  # ids restart at 1 in an empty history
     if transaction.peers is not None:
         _write_peers(connection, transaction.peers[:PEERS_MAX])
     if transaction.clocks is not None:
@@ -174,10 +167,10 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
 
 
 def commit(connection: sqlite3.Connection) -> None:
-    """Make the transaction durable that `write` has begun. SQLite calls fsync here, before it returns.
+    """Commit the transaction that `write` began. SQLite calls fsync before this returns.
 
     Raises:
-        InDoubtCommitError: a power cut may bring the transaction back.
+        InDoubtCommitError: the transaction may reappear after a power failure.
         sqlite3.Error: nothing of the transaction is kept.
     """
     try:
@@ -185,8 +178,8 @@ def commit(connection: sqlite3.Connection) -> None:
     except sqlite3.Error as error:
         if getattr(error, "sqlite_errorname", None) in _NOT_WRITTEN:
             raise
-        # The log holds the whole transaction, and the next process would read it there. So write another one in its
-        # place. That helps even if the disk refuses it too: only a power cut can bring the first one back then.
+        # The log holds the whole transaction, and the next process would recover it, so overwrite it with another. That
+        # helps even if the disk fails again: only a power failure can then bring the first one back.
         with suppress(sqlite3.Error):
             connection.execute(_TOUCH)
         raise InDoubtCommitError(reason(error)) from error
@@ -203,16 +196,16 @@ def read_history(connection: sqlite3.Connection, limit: int) -> list[HistoryEntr
     is_copy = has_table(connection, "copied")
     copied = connection.execute("SELECT coalesce(max(last), 0) FROM copied").fetchone()[0] if is_copy else 0
     query = "SELECT id, source, generation, value, origin, time, tag FROM history ORDER BY id DESC LIMIT ?"
-    with closing(connection.execute(query, (limit,))) as rows:  # an open cursor would hold up checkpoints
+    with closing(connection.execute(query, (limit,))) as rows:  # an open cursor would block checkpoints
         for number, source, *row in rows:
             with suppress(sqlite3.DatabaseError, ValueError):
-                came_by = Source.COPY if number <= copied else Source(source)
+                arrived_by = Source.COPY if number <= copied else Source(source)
                 state = state_in(row)
-                entries.append(HistoryEntry(credit_of(state), came_by, changes_of(state) or {}, layers_of(state)))
+                entries.append(HistoryEntry(credit_of(state), arrived_by, changes_of(state) or {}, layers_of(state)))
             size += len(str(row[1]).encode())
             if size >= HISTORY_READ_SIZE_MAX:
                 break
-    # Gossip may have brought a newer write before the voters' answer to an own one.
+    # Gossip may have delivered a newer write before the voters confirmed a local one.
     return sorted(entries, key=lambda entry: (entry.source is not Source.COPY, entry.state.generation), reverse=True)
 
 
@@ -224,7 +217,7 @@ def connect_to_memory() -> sqlite3.Connection:
 
 
 def connection_uri(path: Path) -> str:
-    """Return the URI of an existing file. Without mode=rw SQLite would make an empty file where there is none."""
+    """Return the URI of an existing file. Without mode=rw, SQLite would create a missing file."""
     return f"{path.as_uri()}?mode=rw"
 
 
@@ -236,12 +229,12 @@ def connect(path: Path) -> sqlite3.Connection:
     """
     connection: sqlite3.Connection = sqlite3.connect(connection_uri(path), **CONNECTION_OPTIONS)
     try:
-        # With an exclusive lock SQLite keeps the index of the log in memory, and needs no shared-memory file on a disk
-        # that may be full. The pragma also fails if SQLite could open the file only to read; such a connection would
-        # stay so, and is closed.
+        # With an exclusive lock, SQLite keeps the WAL index in memory, and needs no shared-memory file on a disk that
+        # may be full. The pragma also fails if the file was opened read-only; such a connection would never become
+        # writable, so it is closed.
         connection.execute("PRAGMA locking_mode=EXCLUSIVE")
         connection.execute("PRAGMA synchronous=FULL")
-        connection.execute("PRAGMA fullfsync=ON")  # else macOS leaves writes in the memory of the disk
+        connection.execute("PRAGMA fullfsync=ON")  # or macOS leaves writes in the drive's cache
         connection.execute(f"PRAGMA wal_autocheckpoint={WAL_PAGES}")
         connection.execute(f"PRAGMA journal_size_limit={LOG_SIZE_MAX}")
         connection.execute("PRAGMA temp_store=MEMORY")
@@ -258,7 +251,7 @@ def is_busy(error: BaseException | None) -> bool:
 
 
 @contextmanager
-def _naming(path: Path) -> Iterator[None]:
+def _as_journal_error(path: Path) -> Iterator[None]:
     """Turn errors into a JournalError that names the file and says what to do."""
     try:
         yield
@@ -270,19 +263,19 @@ def _naming(path: Path) -> Iterator[None]:
 
 
 def _create(path: Path) -> None:
-    """Make a new journal beside `path`, and rename it when it is whole."""
+    """Create a journal next to `path`, and rename it into place when it is complete."""
     log = path.with_name(f"{path.name}-wal")
     if log.exists():
-        raise JournalError(f"{path}: is gone, but its {log.name} is there. Restore both, or move that away too")
+        raise JournalError(f"{path}: is missing, but {log.name} exists. Restore both files, or move that one away too")
     for leftover in path.parent.glob(f"{path.name}.new*"):
-        leftover.unlink()  # from a start that was cut short: no write in it was ever acknowledged
+        leftover.unlink()  # from an interrupted start, so it has no acknowledged writes
     new = path.with_name(f"{path.name}.new")
     os.close(os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE))
     with closing(sqlite3.connect(connection_uri(new), **CONNECTION_OPTIONS)) as connection:
         connection.execute("PRAGMA synchronous=FULL")
         connection.execute(f"PRAGMA application_id={APPLICATION_ID}")
         _migrate(connection, 0)
-        connection.execute("PRAGMA journal_mode=WAL")  # last: a log could not be renamed together with the file
+        connection.execute("PRAGMA journal_mode=WAL")  # last, since file and log cannot be renamed atomically
     new.rename(path)
     sync_directory(path.parent)
 
@@ -292,16 +285,16 @@ def _check_header(path: Path) -> None:
     with path.open("rb") as file:
         header = file.read(_HEADER_SIZE)
     if len(header) < _HEADER_SIZE or not header.startswith(_MAGIC):
-        raise sqlite3.DatabaseError("it is no SQLite database" if header else "it is empty")
+        raise sqlite3.DatabaseError("it is not an SQLite database" if header else "it is empty")
     if int.from_bytes(header[68:72]) != APPLICATION_ID:
-        raise JournalError(f"{path}: belongs to another program. Nothing was changed. Give onevalue its own folder")
+        raise JournalError(f"{path}: belongs to another program. Nothing was changed. Give onevalue its own directory")
 
 
 def _connect_to_read(path: Path) -> sqlite3.Connection:
-    """Open the journal so that SQLite cannot change the file, its log or the folder.
+    """Open the journal so that SQLite cannot modify the file, its log or the directory.
 
-    An ordinary connection would move the log into the file when it closes. Without the locks of SQLite (`unix-none`) a
-    connection that only reads may keep the index of the log in memory. The folder's lock stands in for them.
+    An ordinary connection would checkpoint when it closes. Without SQLite's locks (`unix-none`), a read-only connection
+    can keep the WAL index in memory. The directory's lock replaces them.
     """
     connection: sqlite3.Connection = sqlite3.connect(f"{path.as_uri()}?mode=ro&vfs=unix-none", **CONNECTION_OPTIONS)
     connection.execute("PRAGMA locking_mode=EXCLUSIVE")
@@ -310,12 +303,12 @@ def _connect_to_read(path: Path) -> sqlite3.Connection:
 
 
 def _check(path: Path, connection: sqlite3.Connection) -> int:
-    """Check that the file is sound and not of a newer onevalue; return its schema version."""
+    """Check that the file is intact and not from a newer release, and return its schema version."""
     version = int(connection.execute("PRAGMA user_version").fetchone()[0])
     if version > len(MIGRATIONS):
         raise JournalError(
-            f"{path}: has schema version {version}, and this onevalue knows none above {len(MIGRATIONS)}."
-            " Nothing was changed. Run the newer onevalue that wrote it"
+            f"{path}: has schema version {version}, but this release supports at most {len(MIGRATIONS)}."
+            " Nothing was changed. Run the newer release that wrote it"
         )
     faults = [str(row[0]) for row in connection.execute("PRAGMA quick_check(3)")]
     if faults != ["ok"]:
@@ -326,11 +319,11 @@ def _check(path: Path, connection: sqlite3.Connection) -> int:
 
 
 def _migrate(connection: sqlite3.Connection, version: int) -> None:
-    """Bring the schema from `version` to the newest, one transaction a step."""
+    """Migrate the schema from `version` to the newest, in one transaction per step."""
     for number, statements in enumerate(MIGRATIONS[version:], version + 1):
         connection.execute("BEGIN IMMEDIATE")
-        for sync_message in statements:
-            connection.execute(sync_message)
+        for statement in statements:
+            connection.execute(statement)
         connection.execute(f"PRAGMA user_version={number}")
         connection.execute("COMMIT")
 
@@ -358,7 +351,7 @@ def _read_current(connection: sqlite3.Connection) -> State | None:
 
 
 def _read_text(connection: sqlite3.Connection, table: str, query: str) -> str:
-    """Return the text that the query finds; "" if there is none, or no such table."""
+    """Return the string that the query selects; "" if there is no row or no such table."""
     if not has_table(connection, table):
         return ""
     row = connection.execute(query).fetchone()
@@ -371,20 +364,20 @@ def _read_changed(connection: sqlite3.Connection) -> State | None:
         " coalesce((SELECT id FROM history WHERE value != (SELECT value FROM current) ORDER BY id DESC LIMIT 1), 0)"
         " ORDER BY id LIMIT 1"
     ).fetchone()
-    with suppress(sqlite3.DatabaseError, ValueError):  # a damaged entry; the node can do without
+    with suppress(sqlite3.DatabaseError, ValueError):  # a damaged entry is not essential
         return credits_in(connection)(state_in(row)) if row else None
     return None
 
 
 def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> list[State]:
-    """Write the largest state as the current one, and the accepted states into the history.
+    """Store the greatest state as the current one, and append the accepted states to the history.
 
-    A state from elsewhere was accepted if it is above all before it. An own write always was, even if a larger state
-    was learnt while it waited, and so was one that voters have decided. That one may have come by gossip already.
+    A remote state counts as accepted if it is greater than all before it. A local write always does, even if a greater
+    state was learned while it waited. So does one that voters decided, unless gossip has already delivered it.
 
     Returns:
         The states whose author and message to write. An identical concurrent write has the tag of a stored state, but
-        another origin or time, and must not replace its author.
+            another origin or time, and must not replace its author.
     """
     current: State | None = None
     credited: list[State] = []
@@ -405,21 +398,21 @@ def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntr
     return credited + [state for state in others if row_of(state)[2:] == stored]
 
 
-def _make_room(connection: sqlite3.Connection, state: State) -> None:
-    """Remove the current state if it is another one than this, which somebody has written. The history keeps it."""
+def _discard_current(connection: sqlite3.Connection, state: State) -> None:
+    """Delete the current state to make way for `state`, unless that is the same or initial. The history keeps it."""
     if state.generation and connection.execute("DELETE FROM current WHERE tag != ?", (state.tag,)).rowcount:
         connection.execute(COPIED)
         connection.execute("INSERT OR REPLACE INTO copied SELECT 1, coalesce(max(id), 0) FROM history")
 
 
 def _is_known(connection: sqlite3.Connection, entry: HistoryEntry) -> bool:
-    """Return whether the history has a write that voters have decided. Each of their generations has one write."""
+    """Return whether the history has this decided write. Voters decide only one write per generation."""
     known = connection.execute("SELECT 1 FROM history WHERE generation = ?", (entry.state.generation,))
     return known.fetchone() is not None
 
 
 def _is_above_current(connection: sqlite3.Connection, state: State) -> bool:
-    """Return whether `state` is above the one in the file. Read that one's value only if the generations are equal."""
+    """Return whether `state` is greater than the stored one, whose value is read only if the generations tie."""
     row = connection.execute("SELECT generation FROM current").fetchone()
     if row is not None and row[0] == state.generation:
         found = _read_current(connection)

@@ -1,4 +1,4 @@
-"""States as rows of the journal's file (sqlite_file.py), and who wrote them and why."""
+"""Convert states and their metadata to and from rows of the journal file (sqlite_file.py)."""
 
 import json
 import sqlite3
@@ -22,8 +22,9 @@ CREDITS = """CREATE TABLE IF NOT EXISTS credits (
     generation INTEGER NOT NULL, tag TEXT NOT NULL, author BLOB NOT NULL, message BLOB NOT NULL,
     PRIMARY KEY (generation, tag)
 ) WITHOUT ROWID"""
-"""Who wrote a state and why. The table is made when the first such state is written, and is no part of the schema: the
-versions before can open the file.
+"""Each state's author and message.
+
+The table is created on demand, outside the versioned schema, so that earlier releases can open the file.
 """
 
 
@@ -46,7 +47,7 @@ def row_of(state: State) -> tuple[int, str, bytes, float, str]:
 
 
 def state_in(row: Sequence[object]) -> State:
-    """Return the state that `row_of` stored. Its tag shows damage that quick_check cannot see."""
+    """Return the state that `row_of` stored. The tag detects corruption that quick_check cannot."""
     generation, value, origin, time, tag = row
     if not (isinstance(generation, int) and isinstance(value, str) and isinstance(time, float)):
         raise sqlite3.DatabaseError("a state has fields of the wrong type")
@@ -98,7 +99,7 @@ def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
     for name in CONTEXT_NAMES:
         query = f"SELECT {name} FROM {name} WHERE tag = ?"  # noqa: S608  # a constant name
         if has_table(connection, name) and (row := connection.execute(query, (state.tag,)).fetchone()):
-            with suppress(ValueError, RemoteProtocolError):  # damaged; the node can do without
+            with suppress(ValueError, RemoteProtocolError):  # damaged, but not essential
                 return state.changed(context=context_from_json(json.loads(row[0])))
     return state
 
@@ -116,7 +117,7 @@ def write_annotations(connection: sqlite3.Connection, entries: Sequence[HistoryE
 
 
 def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Stamp] | None]:
-    """Return a function that says who has changed what in a state of the history."""
+    """Return a function that looks up who changed which key in a state of the history."""
     return _annotations(connection, "changes", lambda obj: stamps_from_json(obj["parts"]))
 
 
@@ -132,7 +133,7 @@ def _annotations(connection: sqlite3.Connection, table: str, parse: Callable[[An
 
     def annotation_of(state: State) -> T | None:
         row = connection.execute(query, (state.generation, state.tag)).fetchone()
-        with suppress(ValueError, TypeError, KeyError, RemoteProtocolError):  # damaged: the history says less
+        with suppress(ValueError, TypeError, KeyError, RemoteProtocolError):  # damaged, so omit it
             return None if row is None else parse(json.loads(row[0]))
         return None
 
@@ -140,22 +141,22 @@ def _annotations(connection: sqlite3.Connection, table: str, parse: Callable[[An
 
 
 def has_table(connection: sqlite3.Connection, name: str) -> bool:
-    """Return whether the file has a table that is made only when it is needed."""
+    """Return whether an on-demand table exists."""
     return connection.execute("SELECT 1 FROM sqlite_master WHERE name = ?", (name,)).fetchone() is not None
 
 
 def to_blob(text: str) -> bytes:
-    """Return a name as the file keeps it. Names on the wire need not be UTF-8."""
+    """Encode a name for storage. Names from the wire need not be valid UTF-8."""
     return text.encode("utf-8", "surrogatepass")
 
 
 def from_blob(data: object) -> str:
-    """Return the name that `to_blob` made. Raise DatabaseError if it is none."""
+    """Reverse `to_blob`. Raise DatabaseError if `data` is not bytes."""
     if not isinstance(data, bytes):
         raise sqlite3.DatabaseError("a name is not stored as bytes")
     return data.decode("utf-8", "surrogatepass")
 
 
 def damaged_text(data: bytes) -> str:
-    """Decode a text that may be damaged. An error here would end the whole reading; the tag shows the damage."""
+    """Decode a possibly corrupt string. Raising would abort the whole read, and the tag reveals the damage anyway."""
     return data.decode("utf-8", "replace")

@@ -30,10 +30,10 @@ _REMOVED = (0, 0)
 
 
 class Storage(Protocol):
-    """Writes and reads a journal's database, one request after the other: a file, memory, or a simulated disk.
+    """Serial access to a journal's database: a file, memory, or a simulated disk.
 
     Attributes:
-        history_max: number of accepted states to keep.
+        history_max: the number of accepted states to keep.
     """
 
     history_max: int
@@ -42,7 +42,7 @@ class Storage(Protocol):
         """Make a transaction durable. The result fails as `sqlite_file.write` and `sqlite_file.commit` do."""
 
     def read(self, reading: "Callable[[sqlite3.Connection], T]") -> "Deferred[T]":
-        """Return what a function reads, which gets the connection."""
+        """Call a function with the connection, and fire with its result."""
 
     def close(self) -> "Deferred[None]":
         """Close the file after all requests."""
@@ -70,7 +70,7 @@ class FileStorage:
         self.history_max = history_max
         self._path = path
         self._reactor = reactor
-        self._place = OpenFiles(path)
+        self._open_files = OpenFiles(path)
         self._connection: sqlite3.Connection | None = None  # only the thread uses it
         self._pool = daemon_thread_pool("journal")
         reactor.callWhenRunning(self._start)
@@ -95,7 +95,7 @@ class FileStorage:
 
     def _run(self, call: Callable[[sqlite3.Connection], T]) -> T:
         if self._connection is None:
-            self._place.remember()
+            self._open_files.remember()
             self._connection = sqlite_file.connect(self._path)
         try:
             return call(self._connection)
@@ -105,7 +105,7 @@ class FileStorage:
             raise
 
     def _write(self, transaction: Transaction, connection: sqlite3.Connection) -> None:
-        self._place.check()
+        self._open_files.check()
         sqlite_file.write(connection, transaction, self.history_max)
         sqlite_file.commit(connection)
 
@@ -119,11 +119,7 @@ class FileStorage:
 
 
 class MemoryStorage:
-    """The storage of a throw-away node: an SQLite database in memory, which answers at once. See `Storage`.
-
-    Args:
-        history_max: number of accepted states to keep.
-    """
+    """An in-memory SQLite database for a throw-away node, which completes requests synchronously. See `Storage`."""
 
     def __init__(self, history_max: int) -> None:
         self.history_max = history_max
@@ -151,11 +147,7 @@ class GoneError(sqlite3.OperationalError):
 
 
 class OpenFiles:
-    """Knows which files the connection has open: the journal's file and its write-ahead log.
-
-    Args:
-        path: the journal's file.
-    """
+    """Tracks the inodes of the journal file at `path` and of its write-ahead log."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -163,19 +155,15 @@ class OpenFiles:
         self._known: dict[Path, tuple[int, int]] = {}
 
     def remember(self) -> None:
-        """Remember the file that the connection is about to open.
-
-        Raises:
-            sqlite3.OperationalError: the system does not let us look at the file.
-        """
+        """Record the file that the connection is about to open. Raise sqlite3.OperationalError if stat fails."""
         self._known = {self._path: self._identity(self._path) or _REMOVED}
 
     def check(self) -> None:
-        """Check that the file is the one that was opened. The log is remembered when it first appears.
+        """Check that the file is the one that was opened. The log is recorded when it first appears.
 
         Raises:
-            GoneError: file or log was removed or replaced.
-            sqlite3.OperationalError: the system does not let us look at them.
+            GoneError: the file or its log was removed or replaced.
+            sqlite3.OperationalError: stat failed.
         """
         for path in (self._path, self._write_ahead_log):
             found, known = self._identity(path), self._known.get(path)

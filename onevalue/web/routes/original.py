@@ -12,7 +12,7 @@ from onevalue.common.errors import UndecipherableError
 from onevalue.common.logs import LimitedLog, shown
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_MAX, VALUE_MIN
-from onevalue.replication.http_exchange import answer_statement
+from onevalue.replication.http_exchange import handle_sync_request
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
 from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.context import Context
@@ -83,7 +83,7 @@ class OriginalRoutes:
         nonce, signature = header(request, NONCE_HEADER), header(request, SIGNATURE_HEADER)
         context, body = self._context, request.content.read()
         try:
-            answer, headers = await answer_statement(
+            answer, headers = await handle_sync_request(
                 context.replicator, context.signer, context.journal, nonce, signature, body, context.now
             )
         except UndecipherableError as error:

@@ -62,8 +62,8 @@ class ClusterTests(CommandTestCase):
         self.others_answer(
             n1b={"trouble": "it is full"}, n2={"applied": report.to_json()}, n3={"tag": State(Generation(3), 1).tag}
         )
-        disk = "the disk of n1b takes no writes: it is full"
-        program = "a program on n2 failed with the value: no database"
+        disk = "the disk of n1b is not writable: it is full"
+        program = "a program on n2 failed to apply the value: no database"
         assert self.run_("members")[1].splitlines()[5:] == [disk, program]
         assert self.at_terminal("members")[1].splitlines()[5:] == [disk, program, "n3 has an older value"]
         assert {request.method for _, request, _ in self.asked} == {"GET"}

@@ -13,7 +13,7 @@ from tests.support.scripted_node import state_json
 from tests.unit.cli.test_commands_undo import PromptTestCase
 
 SCHEMA = '{"type": "object", "properties": {"percent": {"maximum": 100}}}'
-REFUSAL = ".percent must be at most 100, not 250 (schema). onevalue set --force writes it all the same\n"
+REFUSAL = ".percent must be at most 100, not 250 (schema). To write it anyway, use onevalue set --force\n"
 
 
 class SchemaTestCase(PromptTestCase):
@@ -70,7 +70,7 @@ class CheckTests(SchemaTestCase):
 
     def test_an_invalid_schema_is_a_usage_error(self) -> None:
         value, schema = self.file("value.json", "1"), self.file("broken.json", "[]")
-        assert f"--schema: {schema} is no JSON Schema: " in self.usage("check", value, "--schema", schema)
+        assert f"--schema: {schema} is not a valid JSON Schema: " in self.usage("check", value, "--schema", schema)
 
     def test_unknown_schema_keywords_get_a_warning(self) -> None:
         value, schema = self.file("value.json", "250"), self.file("typo.json", '{"type": "integer", "maxium": 100}')

@@ -35,7 +35,7 @@ FLEET = {
     "members": [],
 }
 N2_IS_DOWN = {"text": "n2 is down", "mend": "start n2 again", "here": False, "waits": False}
-HERE_IS_FULL = {"text": "the disk of n1 takes no writes: it is full", "mend": "make room", "here": True, "waits": False}
+HERE_IS_FULL = {"text": "the disk of n1 is not writable: it is full", "mend": "make room", "here": True, "waits": False}
 N3_IS_LATE = {"text": "n3 has an older value", "mend": "", "here": False, "waits": True}
 
 
@@ -153,8 +153,8 @@ class StatusTests(CommandTestCase):
         """Ask with a token that may only read."""
         report = Report(self.node.store.here.value_tag, ok=False, reason="no\x1bdatabase")
         self.others_answer(n2={"trouble": "it is full"}, n3={"applied": report.to_json()})
-        disk = "the disk of n2 takes no writes: it is full"
-        program = "a program on n3 failed with the value: no\\u001bdatabase"
+        disk = "the disk of n2 is not writable: it is full"
+        program = "a program on n3 failed to apply the value: no\\u001bdatabase"
         assert self.shown()["health"] == f"not healthy: {disk}; {program}"
         assert {request.method for _, request, _ in self.asked} == {"GET"}
 

@@ -16,10 +16,10 @@ from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.state import State
 
 
-class HoldingTests(SynchronousTestCase):
+class HostStatusTests(SynchronousTestCase):
     """`encode_host_status` and `decode_host_status`."""
 
-    def test_an_answer_has_the_state_and_how_long_it_was_held(self) -> None:
+    def test_a_response_has_the_state_and_its_age(self) -> None:
         state = State(Generation(3), 7, "n2", 1.5)
         assert json.loads(encode_host_status(state, learning=False, held_s=1.23456)) == {
             "applied": None,
@@ -32,7 +32,7 @@ class HoldingTests(SynchronousTestCase):
             "value": 7,
         }
 
-    def test_it_is_read_back(self) -> None:
+    def test_round_trip(self) -> None:
         state, report = State(Generation(3), 7), Report("0" * 16, ok=False, reason="no database")
         answer = encode_host_status(state, learning=False, held_s=2.0, report=report, problem="the disk is full")
         assert decode_host_status(answer) == HostStatus(state.tag, report, "the disk is full", held_s=2.0)
@@ -48,7 +48,7 @@ class HoldingTests(SynchronousTestCase):
             assert (found.tag, len(found.problem)) == (state.tag, length)
         assert decode_host_status(encode_host_status(state, learning=False, held_s=0.0, report=report)).report == report
 
-    def test_only_answers_of_our_nodes_count(self) -> None:
+    def test_malformed_responses_are_ignored(self) -> None:
         """Ignore malformed answers: anybody can send them."""
         for payload in (b"", b"\xff", b"[]", b"7", b'{"tag": 7}', b"[" * 5000):
             assert decode_host_status(payload) is None

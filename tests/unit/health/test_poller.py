@@ -1,4 +1,4 @@
-"""Test `Inquiry`: whom it asks, when it ends, and that all who look share a question."""
+"""Test `FleetPoller`: which hosts it queries, when it stops, and that callers share a query."""
 
 import json
 from unittest.mock import Mock
@@ -15,7 +15,7 @@ from tests.support.fakes import make_member
 from tests.support.web_node import WebNode, logged_errors
 
 
-class InquiryTests(SynchronousTestCase):
+class PollerTests(SynchronousTestCase):
     """A node that asks others."""
 
     def setUp(self):
@@ -43,7 +43,7 @@ class InquiryTests(SynchronousTestCase):
         """Ask until all have the value."""
         return Deferred.fromCoroutine(self.inquiry.settle(time_max_s))
 
-    def test_a_question_ends_with_the_last_answer(self):
+    def test_a_poll_ends_with_the_last_response(self):
         """Nobody else is asked, and Serf agents answer nothing, so they are not waited for."""
         self.membership.set_members(*self.membership.members(), make_member("agent"))
         tag = self.node.store.current.tag
@@ -71,14 +71,14 @@ class InquiryTests(SynchronousTestCase):
         self.clock.advance(0.04)
         self.successResultOf(settling)
 
-    def test_a_host_that_never_has_it_ends_the_wait(self):
+    def test_a_lagging_host_cannot_prolong_the_wait(self):
         self.answer(n2=self.node.store.current.tag)
         settling = self.settle()
         self.clock.pump([0.01] * 100)
         self.successResultOf(settling)
         assert len(self.membership.queries) < 10
 
-    def test_who_looks_at_the_same_time_shares_a_question(self):
+    def test_concurrent_callers_share_a_query(self):
         """It ends when the last of them is gone."""
         ended = []
         self.membership.query_result = Deferred(ended.append)
@@ -94,14 +94,14 @@ class InquiryTests(SynchronousTestCase):
         self.assertNoResult(self.inquiry.ask())
         assert len(self.membership.queries) == 2
 
-    def test_a_question_that_cannot_be_asked_does_no_harm(self):
+    def test_a_failed_query_is_harmless(self):
         """Log only a fault."""
         for error, logged in ((BusyError("64 queries are under way"), 0), (ZeroDivisionError(), 1)):
             self.patch(self.membership, "query", Mock(side_effect=error))
             self.successResultOf(self.inquiry.ask())
             assert len(logged_errors(self, ZeroDivisionError)) == logged
 
-    def test_of_a_large_fleet_some_are_asked_what_they_hold_and_all_for_trouble(self):
+    def test_a_large_fleet_is_sampled_for_state_and_fully_queried_for_problems(self):
         """The names of those fit a query."""
         names = [f"host-{number}.shop.example" for number in range(2 * ALL_ASKED_MAX)]
         self.meet("n1", *names)

@@ -6,16 +6,17 @@ from onevalue.common.members import EVENT_NAME, Member, Status, UserEvent
 from onevalue.common.problems import Problem
 from onevalue.common.types import Generation
 from onevalue.health.checks import ObservedProblem
-from onevalue.health.report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_TOLD_S
+from onevalue.health.report import ISOLATED_AFTER_S, MISSED_AFTER_S, RESTART_SHOWN_S
 from onevalue.replication.rumours import encode_event
 from onevalue.store.state import State
 from tests.support.fakes import make_member
+from tests.support.golden import check_wording
 from tests.support.journals import FailingJournal
 from tests.support.web_node import WALL_TIME_S, WebNode
 
 
 class IsolatedTests(SynchronousTestCase):
-    """Whether this node is cut off, by what is known of the others."""
+    """Whether this node is isolated, by what is known of the others."""
 
     def why(self, *others, contact_s=0.5, expects=True, learning=False):
         """Return the reason, or "" for none."""
@@ -28,40 +29,40 @@ class IsolatedTests(SynchronousTestCase):
             node.replicator.start(0.0, has_peers=True)
         return node.health.isolated() or ""
 
-    def test_a_node_among_others_is_not(self):
+    def test_a_node_with_live_peers_is_not_isolated(self):
         """As long as one of them is there, and was heard lately."""
         assert self.why(Status.ALIVE, Status.FAILED) == ""
         assert self.why(Status.ALIVE, contact_s=ISOLATED_AFTER_S) == ""
         assert "11 s" in self.why(Status.ALIVE, contact_s=ISOLATED_AFTER_S + 1)
 
-    def test_a_node_whose_others_have_failed_is(self):
+    def test_a_node_whose_peers_have_failed_is_isolated(self):
         """Those who left are not missed, however long ago it was, nor when they are forgotten."""
-        assert "cut off" in self.why(Status.FAILED, Status.LEFT)
+        check_wording(self.why(Status.FAILED, Status.LEFT))
         assert self.why(Status.LEFT, contact_s=9999.0) == ""
         assert self.why(contact_s=99999.0) == ""
 
-    def test_a_node_that_never_met_anybody_is(self):
+    def test_a_node_that_never_joined_is_isolated(self):
         """If it was told of somebody."""
         assert "alone" in self.why(contact_s=None)
         assert self.why(contact_s=None, expects=False) == ""
 
-    def test_a_node_that_still_looks_for_them_is_not_yet(self):
+    def test_a_learning_node_is_not_isolated(self):
         """Neither one that was told of them, nor one that remembers them from before its restart."""
         assert self.why(contact_s=None, learning=True) == ""
         assert self.why(Status.FAILED, contact_s=None, learning=True) == ""
 
-    def test_who_failed_long_ago_is_missed_too(self):
+    def test_lost_members_count_as_failed_peers(self):
         """It is no member any more, but still looked for; the node itself is none of the others."""
         node = WebNode(serves=False)
         assert node.health.isolated() is None
         node.membership.lost_members = [make_member("n2", status=Status.FAILED)]
-        assert "cut off" in node.health.isolated()
+        check_wording(node.health.isolated())
         node.membership.set_members(make_member("n1"), make_member("n2"))
         node.membership.lost_members, node.membership.contact_s = [], 0.5
         assert node.health.isolated() is None
 
 
-class HereTests(SynchronousTestCase):
+class LocalHealthTests(SynchronousTestCase):
     """What is wrong with this node."""
 
     def test_disk_checks_and_engine_are_evaluated_each_time(self):
@@ -72,7 +73,7 @@ class HereTests(SynchronousTestCase):
         problems = [Problem("the value file of n1 is old: no such folder", here=True), Problem("a voter is down")]
         node.health.checks.append(lambda: problems)
         assert [problem.text for problem in node.health.health().problems] == [
-            "the disk of n1 takes no writes: the disk is full",
+            "the disk of n1 is not writable: the disk is full",
             "the value file of n1 is old: no such folder",
             "a voter is down",
         ]
@@ -94,7 +95,7 @@ class HereTests(SynchronousTestCase):
         node.membership.out_of_reach = "others do not reach n1 at 10.0.0.1:7946"
         assert node.health.health().problems[0].text == node.health.warning() == node.membership.out_of_reach
 
-    def test_a_newer_value_that_it_cannot_get_is_told_with_its_place(self):
+    def test_an_unfetchable_state_is_reported_with_its_source(self):
         """After some seconds, while its holder is there; also to those who ask from elsewhere."""
         node = WebNode(serves=False)
 
@@ -107,26 +108,30 @@ class HereTests(SynchronousTestCase):
         node.replicator.receive_events([UserEvent(EVENT_NAME, event, b"", relay_wanted=False)], node.clock.seconds())
         assert node.health.missed() is None
         node.clock.advance(MISSED_AFTER_S)
-        old = "n1 has an old value: it cannot fetch generation 7 of n2 "
-        assert node.health.health().problems[0].text == node.health.warning() == f"{old}from http://10.0.0.2:8080"
+        missed = node.health.missed()
+        assert node.health.health().problems[0].text == node.health.warning() == missed
+        assert "generation 7 of n2" in missed
+        assert missed.endswith("http://10.0.0.2:8080")
+        check_wording(missed)
         see(make_member("n2", http="-"))
-        assert node.health.missed() == f"{old}as its HTTP is for its own host only"
+        check_wording(node.health.missed())
         see(make_member("n2", http="-", status=Status.FAILED))
         assert node.health.missed() is None
 
-    def test_a_node_that_stops_or_learns_takes_no_writes(self):
+    def test_a_stopping_or_learning_node_rejects_writes(self):
         node = WebNode(serves=False)
         node.replicator.start(0.0, has_peers=True)
         assert node.health.health().level == "wait"
         node = WebNode(serves=False)
         node.context.writer.close()
         [problem] = node.health.health().problems
-        assert problem.text == "this host takes no writes: this node is stopping; write on another"
+        assert problem.text.endswith(node.context.writer.not_ready)
+        check_wording(problem.text)
 
-    def test_a_start_is_news_for_some_minutes_if_there_was_a_value_before(self):
+    def test_a_restart_is_shown_briefly_if_there_was_a_value(self):
         for written_s, after_s, is_news in [
             (WALL_TIME_S - 60, 1.0, True),
-            (WALL_TIME_S - 60, RESTART_TOLD_S, False),
+            (WALL_TIME_S - 60, RESTART_SHOWN_S, False),
             (0.0, 1.0, False),
             (WALL_TIME_S + 1, 2.0, False),
         ]:

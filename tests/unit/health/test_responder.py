@@ -14,7 +14,7 @@ from tests.support.journals import FailingJournal
 from tests.support.web_node import WebNode
 
 
-class OwnHoldingTests(SynchronousTestCase):
+class ResponderTests(SynchronousTestCase):
     """`StatusResponder`."""
 
     def setUp(self) -> None:
@@ -31,7 +31,7 @@ class OwnHoldingTests(SynchronousTestCase):
             health=self.node.health,
         )
 
-    def test_it_says_for_how_long_the_state_is_held(self) -> None:
+    def test_reports_the_age_of_the_state(self) -> None:
         """Count from the last change."""
         held = []
         for generation, pause_s in ((8, 0.0), (8, 2.5), (9, 0.25)):
@@ -40,7 +40,7 @@ class OwnHoldingTests(SynchronousTestCase):
             held.append(decode_host_status(self.own.answer(b"")).held_s)
         assert held == [0.0, 2.5, 0.25]
 
-    def test_it_says_why_the_disk_takes_no_writes(self) -> None:
+    def test_reports_a_disk_problem(self) -> None:
         """All other hosts can show it."""
         problems = []
         for problem in ("the disk is full", None):
@@ -48,11 +48,11 @@ class OwnHoldingTests(SynchronousTestCase):
             problems.append(decode_host_status(self.own.answer(b"")).problem)
         assert problems == ["the disk is full", ""]
 
-    def test_it_says_what_else_is_wrong_on_its_host(self) -> None:
+    def test_reports_other_local_problems(self) -> None:
         self.node.health.checks.append(lambda: [Problem("the value file of n1 is old: no such folder", here=True)])
         assert decode_host_status(self.own.answer(b"")).warning == "the value file of n1 is old: no such folder"
 
-    def test_asked_for_trouble_only_who_has_it_answers(self) -> None:
+    def test_only_nodes_with_problems_respond_to_the_problem_query(self) -> None:
         """That is a disk, a copy of the value, a program that failed, or an older state than the one that is named."""
         tag, newer = self.store.current.tag.encode(), State(Generation(9), 9).tag.encode()
         assert [self.own.answer_problem_query(asked) for asked in (tag, b"", b"\xff")] == [b"", b"", b""]
@@ -63,7 +63,7 @@ class OwnHoldingTests(SynchronousTestCase):
         self.node.applied.take(Report(self.store.here.value_tag, ok=False, reason="no database"))
         assert decode_host_status(self.own.answer_problem_query(tag)).report.reason == "no database"
 
-    def test_who_holds_the_state_of_another_side_has_trouble(self) -> None:
+    def test_a_diverged_node_responds_to_the_problem_query(self) -> None:
         """Whether its generation is the same or higher. But a write that has just come may be on its way to all."""
         self.store.merge(State(Generation(9), "here"), Source.EVENT)
         rival, older = (State(Generation(generation), "there").tag.encode() for generation in (9, 8))

@@ -160,7 +160,7 @@ class NotifierTests(SynchronousTestCase):
         self.learn()
         self.make()
         [line] = self.systemd.received()
-        assert line.startswith("STATUS=not ready: this node is still learning what its cluster holds; holds 42")
+        assert line.startswith("STATUS=not ready: this node is still learning the cluster's value; holds 42")
         self.clock.advance(1.0)
         assert self.systemd.received() == []
         self.node.replicator.addresses_tried(1.0, nobody_else=True)
@@ -201,12 +201,12 @@ class NotifierTests(SynchronousTestCase):
         self.membership.set_members(make_member("n1"), make_member("n2", status=Status.FAILED))
         self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
-        disk = "the disk of n1 takes no writes: database or disk is full"
+        disk = "the disk of n1 is not writable: database or disk is full"
         assert line.endswith(f"1 of 1 hosts up; The Serf agent is away; {disk}")
         self.membership.engine_trouble = None
         self.clock.advance(STATUS_INTERVAL_S)
         [line] = self.systemd.received()
-        assert "; No other member answers: this node is cut off, or all the others are down; the disk" in line
+        assert "; No other member is reachable: this node is partitioned, or all the others are down; the disk" in line
 
     def test_the_watchdog_is_pinged_at_half_its_timeout(self) -> None:
         """From the start, also while the node learns and while it stops; not by a reactor that stands still."""

@@ -52,7 +52,7 @@ class BoundTests(SynchronousTestCase):
 class PushTests(SynchronousTestCase):
     """Pushes that are refused."""
 
-    def test_a_push_is_merged_and_tells_its_outcome(self) -> None:
+    def test_a_push_is_merged_and_returns_its_outcome(self) -> None:
         """Report whether the state changed, for both forms of a push."""
         node = Node()
         assert node.replicator.receive_original(state(1, 5), node.now).changed
@@ -63,7 +63,7 @@ class PushTests(SynchronousTestCase):
         assert (outcome.changed, outcome.refused) == (True, None)
         assert (node.store.current, node.sources) == (state(2, 5), [Source.NOTIFY] * 2)
 
-    def test_a_stranger_cannot_freeze_the_value(self) -> None:
+    def test_a_bad_push_cannot_freeze_the_value(self) -> None:
         """Refuse the largest generations with a reason, and go on writing."""
         node = Node()
         node.meet(*members(5))
@@ -100,7 +100,7 @@ class PushTests(SynchronousTestCase):
         assert len(node.asked) - before == 4 * PULLS_AFTER_REFUSAL
         assert node.replicator.counters["states_refused"] == 80
 
-    def test_only_members_that_tell_their_state_are_asked(self) -> None:
+    def test_only_members_that_report_their_state_are_queried(self) -> None:
         """Do not ask originals and plain members, which cannot answer with a state."""
         node = Node()
         node.meet(member("b"), *[member(f"plain{number}", None) for number in range(9)])

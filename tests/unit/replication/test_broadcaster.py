@@ -32,6 +32,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
+from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
 from tests.unit.store.test_journal import Steps
 
@@ -40,7 +41,7 @@ INTERVAL_S = 2.0
 URL = "http://10.0.0.2:8080"
 
 
-class FaultySpread(Replicator):
+class FaultyReplicator(Replicator):
     """A Spread whose next `faults` turns raise. With `always_due`, its deadline is always past."""
 
     faults = 0
@@ -88,7 +89,7 @@ class BroadcasterTests(SynchronousTestCase):
         self.client = SilentClient()
         self.membership = FakeMembership("n1")
         self.store = Store(State(Generation(3), 44))
-        self.replicator = FaultySpread(name="n1", store=self.store, settings=SpreadSettings(), rng=Random(1))
+        self.replicator = FaultyReplicator(name="n1", store=self.store, settings=SpreadSettings(), rng=Random(1))
         writer = Writer(
             store=self.store,
             journal=MemoryJournal(),
@@ -137,36 +138,40 @@ class BroadcasterTests(SynchronousTestCase):
     def test_the_log_says_why_a_member_is_silent(self) -> None:
         """Log that the member did not answer in time, or what else went wrong, and where."""
         self.meet("n2")
-        with capturedLogs() as told:
+        with capturedLogs() as logged:
             self.clock.advance(EXCHANGE_TIME_MAX_S)
-        assert [formatEvent(event) for event in told] == [f"no exchange with n2: it did not answer within 2 s ({URL})"]
+        [line] = map(formatEvent, logged)
+        assert URL in line
+        check_wording(line)
 
     def test_the_log_says_that_a_member_is_refused_though_it_was_silent_first(self) -> None:
         """Log it once. Say nothing more of other errors, however often they come."""
         self.meet("n2")
-        with capturedLogs() as told:
+        with capturedLogs() as logged:
             for fault in (None, UndecipherableError("refused"), OSError("away"), UndecipherableError("refused")):
                 self.client.fault = fault
                 self.clock.advance(EXCHANGE_TIME_MAX_S)
                 self.clock.advance(INTERVAL_S)
                 self.clock.advance(0)
-        reasons = ["it did not answer within 2 s", "refused"]
-        assert [formatEvent(event) for event in told] == [
-            f"no exchange with n2: {reason} ({URL})" for reason in reasons
-        ]
+        timed_out, refused = map(formatEvent, logged)
+        assert refused.endswith(f"refused ({URL})")
+        check_wording(timed_out)
 
-    def test_the_log_says_which_pushed_states_are_refused_and_not_for_ever(self) -> None:
+    def test_refused_pushes_are_logged_at_a_limited_rate(self) -> None:
         """Log the sender's name if there is one, and a bounded number of lines."""
         state = State(Generation(2**41), 1)
-        with capturedLogs() as told:
+        with capturedLogs() as logged:
             self.replicator.receive_original(state, 0.0)
             self.replicator.receive_original(replace(state, origin="n\n9"), 0.0)
-            lines = [formatEvent(event) for event in told]
+            lines = [formatEvent(event) for event in logged]
             for _ in range(2 * LINES_MAX):
                 self.replicator.receive_original(state, 0.0)
-        why = "generation 2199023255552 is more than 4294967296 ahead of ours"
-        assert lines == [f"a state that {who} pushed was refused: {why}" for who in ("somebody", "n\\n9")]
-        assert len(told) == LINES_MAX
+        anonymous, named = lines
+        assert "n\\n9" in named
+        assert all(str(2**41) in line for line in lines)
+        check_wording(anonymous)
+        check_wording(named)
+        assert len(logged) == LINES_MAX
 
     def test_a_failing_member_never_stops_the_rounds(self) -> None:
         """Begin the next round after any error."""
@@ -177,7 +182,7 @@ class BroadcasterTests(SynchronousTestCase):
             self.clock.advance(0)
         assert len(self.client.asked) >= 10
 
-    def test_a_fault_of_ours_never_stops_the_rounds(self) -> None:
+    def test_an_internal_error_never_stops_the_rounds(self) -> None:
         """Log the error, and go on after a pause."""
         self.replicator.faults = 1
         self.meet("n2")
@@ -186,7 +191,7 @@ class BroadcasterTests(SynchronousTestCase):
         self.clock.advance(FAULT_PAUSE_S)
         assert len(self.client.asked) == 1
 
-    def test_a_fault_that_repeats_does_not_fill_the_log(self) -> None:
+    def test_a_recurring_error_does_not_flood_the_log(self) -> None:
         """Pause even if the deadline is always past."""
         self.replicator.faults, self.replicator.always_due = 1000, True
         for _ in range(20):
@@ -215,7 +220,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert b'"value":99' in payload
         assert [member.name for member in direct] == ["n2"]
 
-    def test_an_event_of_another_is_merged_and_goes_on(self) -> None:
+    def test_a_remote_event_is_merged_and_relayed(self) -> None:
         """Pass on the same bytes, and make no event of our own."""
         self.meet("n2")
         held = State(Generation(7), 70)
@@ -225,7 +230,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert self.membership.relayed_values == [(b"raw", [])]
         assert self.membership.sent_values == []
 
-    def test_stopping_cancels_what_is_under_way(self) -> None:
+    def test_stopping_cancels_running_exchanges(self) -> None:
         """Leave no exchange and no delayed call. Accept a second stop."""
         self.meet("n2", "n3")
         self.clock.advance(INTERVAL_S)
@@ -297,7 +302,7 @@ class ExchangeTests(TestCase):
         return exchange_states(quiet_client(reactor, 30.0), Signer(Envelope(), bytes), exchange, sync_message)
 
     @inlineCallbacks
-    def test_an_answer_is_a_statement(self) -> Steps:
+    def test_a_response_is_a_sync_message(self) -> Steps:
         """Accept an answer with and without a length."""
         theirs = SyncMessage("n2", learning=True, state=State(Generation(7), 8, "n2", 1.5))
         body = encode_sync_message(theirs)
@@ -307,7 +312,7 @@ class ExchangeTests(TestCase):
             yield lost
 
     @inlineCallbacks
-    def test_nonsense_fails(self) -> Steps:
+    def test_a_malformed_response_fails(self) -> Steps:
         """Refuse another status, another body, a redirect, and bytes that are no HTTP."""
         for answer in [
             b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n",
@@ -321,7 +326,7 @@ class ExchangeTests(TestCase):
             yield lost
 
     @inlineCallbacks
-    def test_an_answer_without_end_is_cut(self) -> Steps:
+    def test_an_endless_response_is_aborted(self) -> Steps:
         """Close the connection when the limit is reached."""
         head = b"HTTP/1.1 200 OK\r\nContent-Length: 10000000\r\n\r\n"
         contact, lost = self.serve(head + b" " * (SYNC_MESSAGE_SIZE_MAX + 1))
@@ -338,7 +343,7 @@ class ExchangeTests(TestCase):
             yield lost
 
     @inlineCallbacks
-    def test_nobody_there_fails(self) -> Steps:
+    def test_a_refused_connection_fails(self) -> Steps:
         """Fail at once."""
         contact, _ = self.serve(b"")
         yield succeed(None)

@@ -34,6 +34,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
 from tests.support.fakes import FakeMembership, at_once, make_member
+from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
 from tests.support.web_node import Response, WebNode
 from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope
@@ -163,20 +164,20 @@ class SignedTests(SynchronousTestCase):
             self.ask_again()
             assert self.node.store.current.value == 5
 
-    def test_a_forged_answer_fails_the_exchange(self) -> None:
+    def test_a_forged_response_fails(self) -> None:
         """Refuse another value, another `learning`, other bytes, and no bytes."""
         for old, new in ((b'"value":70', b'"value":71'), (b'"learning":false', b'"learning":true'), (b",", b", ")):
             self.assert_refused(lambda response, o=old, n=new: replace(response, body=response.body.replace(o, n)))
         self.assert_refused(lambda response: replace(response, body=b""))
 
-    def test_an_unsigned_answer_fails_the_exchange(self) -> None:
+    def test_an_unsigned_response_fails(self) -> None:
         """Refuse a missing, a cut and an invalid signature."""
         self.assert_refused(lambda response: replace(response, headers=without_signature(response.headers)))
         for odd in ("", "00", "0" * 64, "x" * 64, "0" * 5000):
             headers = {SIGNATURE_HEADER.lower(): odd}
             self.assert_refused(lambda response, h=headers: replace(response, headers={**response.headers, **h}))
 
-    def test_the_answer_to_an_earlier_request_fails_the_exchange(self) -> None:
+    def test_a_replayed_response_fails(self) -> None:
         """Refuse it although the same member has signed the same body."""
         self.build(envelope(OLD), envelope(OLD))
         self.meet()
@@ -190,7 +191,7 @@ class SignedTests(SynchronousTestCase):
         self.ask_again()
         assert self.store.current.value == 90
 
-    def test_a_request_that_is_sent_back_is_no_answer(self) -> None:
+    def test_a_reflected_request_fails(self) -> None:
         """Check the signed direction."""
 
         def reflect(response: Response) -> Response:
@@ -199,7 +200,7 @@ class SignedTests(SynchronousTestCase):
 
         self.assert_refused(reflect)
 
-    def test_the_answer_of_another_member_fails_the_exchange(self) -> None:
+    def test_a_response_from_another_member_fails(self) -> None:
         """Refuse it also if this node itself has made it."""
         for name in ("n2", "me"):
 
@@ -228,7 +229,7 @@ class SignedTests(SynchronousTestCase):
             assert self.store.current == OURS
             assert self.node.store.current == THEIRS
 
-    def test_while_incoming_is_not_verified_any_answer_counts(self) -> None:
+    def test_any_response_is_accepted_while_verification_is_off(self) -> None:
         """Accept unsigned answers while a cluster moves to a key, but no invalid ones."""
         for theirs in (envelope(), envelope(NEW, incoming=False), envelope(OLD), envelope(OLD, label=b"red")):
             self.build(envelope(OLD, incoming=False, label=theirs.label), theirs)
@@ -240,7 +241,7 @@ class SignedTests(SynchronousTestCase):
         self.ask_again()
         assert self.counted() == (1, 0)
 
-    def test_an_answer_in_the_original_s_way_does_not_count_where_signatures_are_demanded(self) -> None:
+    def test_an_original_style_response_fails_if_signatures_are_required(self) -> None:
         """Refuse it: a request to an original has no nonce, so nobody could sign the answer."""
         contact = Contact("old", "10.0.0.1", 8080, "http", original=True)
         exchange, said = Exchange(contact, Source.ANTI_ENTROPY), SyncMessage("me", learning=False, state=OURS)
@@ -256,7 +257,7 @@ class SignedTests(SynchronousTestCase):
                     self.failureResultOf(done, UndecipherableError)
             assert [headers for _, _, headers in self.between.requests] == [{}, {}]
 
-    def test_keys_change_while_an_exchange_is_under_way(self) -> None:
+    def test_keys_rotate_during_an_exchange(self) -> None:
         """Accept an answer under the new key to a request under the old one."""
         ours, theirs = envelope(OLD, NEW), envelope(OLD, NEW)
         self.build(ours, theirs)
@@ -274,7 +275,7 @@ class SignedTests(SynchronousTestCase):
         self.ask_again()
         assert self.counted() == (0, 0)
 
-    def test_no_two_requests_have_one_nonce(self) -> None:
+    def test_nonces_are_unique(self) -> None:
         """Make a new nonce for the same body too."""
         self.build(envelope(OLD), envelope(OLD))
         self.meet()
@@ -283,7 +284,7 @@ class SignedTests(SynchronousTestCase):
         nonces = [headers[NONCE_HEADER] for _, _, headers in map(self._with_our_names, self.between.requests)]
         assert len(dict.fromkeys(nonces)) == len(nonces) == 21
 
-    def test_the_log_tells_once_why_a_member_does_not_count(self) -> None:
+    def test_an_authentication_failure_is_logged_once(self) -> None:
         """Log the reason once, from this node or from the member."""
         lines: list[str] = []
 
@@ -293,16 +294,13 @@ class SignedTests(SynchronousTestCase):
 
         globalLogPublisher.addObserver(observer)
         self.addCleanup(globalLogPublisher.removeObserver, observer)
-        for theirs, why in [
-            (envelope(NEW), "the answer has status 403: no key of this node made the signature of the statement"),
-            (envelope(), "the answer has no signature: does its sender have the cluster's key, and sign?"),
-        ]:
+        for theirs in (envelope(NEW), envelope()):
             self.build(envelope(OLD), theirs)
             self.meet()
             for _ in range(3):
                 self.ask_again()
             [line] = [line for line in lines if line.startswith("no exchange with n1: ")]
-            assert why in line
+            check_wording(line)
             lines.clear()
 
     @staticmethod
@@ -326,6 +324,6 @@ class WireTests(TestCase):
         said = SyncMessage("é", learning=False, state=OURS)
         exchange = Exchange(contact, Source.ANTI_ENTROPY)
         answer = exchange_states(quiet_client(reactor, 30.0), signer, exchange, said)
-        heard = await answer.addTimeout(30, reactor)
-        assert heard == SyncMessage("n1", learning=False, state=THEIRS)
+        announced = await answer.addTimeout(30, reactor)
+        assert announced == SyncMessage("n1", learning=False, state=THEIRS)
         assert node.replicator.counters["statements_unauthenticated"] == 0

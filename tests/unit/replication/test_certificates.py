@@ -26,6 +26,7 @@ from onevalue.replication.sync_messages import Exchange, SyncMessage, encode_syn
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.certificates import Authority, Pair
+from tests.support.golden import check_wording
 
 reactor: Any = _reactor
 OURS = SyncMessage("me", learning=False, state=State(Generation(3), 7))
@@ -62,7 +63,7 @@ class ExchangeTests(TestCase):
         self.folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, self.folder)
         self.ours = Authority.new(self.folder, "ours")
-        self.stranger = Authority.new(self.folder, "stranger")
+        self.untrusted = Authority.new(self.folder, "stranger")
         self.trusted: Authority | None = self.ours
         self.member = Member()
 
@@ -91,12 +92,12 @@ class ExchangeTests(TestCase):
             assert word in str(caught.value)
         assert self.member.asked == 0
 
-    async def test_a_certificate_of_our_authority_for_the_address_is_believed(self) -> None:
+    async def test_a_certificate_of_our_ca_for_the_address_is_accepted(self) -> None:
         """Accept other addresses and names beside the right one."""
         for pair in (self.ours.pair("a", HOST), self.ours.pair("b", "n1.example", "192.0.2.1", HOST)):
             assert await self.exchange(pair) == THEIRS
 
-    async def test_an_authority_in_between_comes_with_the_certificate(self) -> None:
+    async def test_an_intermediate_ca_is_accepted(self) -> None:
         """Send all certificates of a file, with the key in it or beside it. Trust any authority of the chain."""
         issuing = Authority(self.folder, "issuing", above=Authority(self.folder, "middle", above=self.ours))
         pair = issuing.pair("a", HOST)
@@ -116,7 +117,7 @@ class ExchangeTests(TestCase):
         self.trusted = issuing
         assert await self.exchange(pair) == THEIRS
 
-    async def test_an_ipv6_address_is_one(self) -> None:
+    async def test_an_ipv6_address_is_verified(self) -> None:
         """Accept any spelling."""
         try:
             socket.create_server(("::1", 0), family=socket.AF_INET6).close()
@@ -124,22 +125,22 @@ class ExchangeTests(TestCase):
             raise SkipTest(f"this machine has no IPv6 loopback: {error}") from None
         assert await self.exchange(self.ours.pair("a", "0:0:0:0:0:0:0:1"), "::1") == THEIRS
 
-    async def test_another_authority_is_not_believed(self) -> None:
+    async def test_another_ca_is_refused(self) -> None:
         """Refuse ours too if this node trusts the platform's authorities only."""
-        await self.assert_refused(self.stranger.pair("a", HOST), "--ca-file")
+        await self.assert_refused(self.untrusted.pair("a", HOST), "--ca-file")
         self.trusted = None
         await self.assert_refused(self.ours.pair("b", HOST), "--ca-file")
 
-    async def test_a_certificate_for_another_address_is_not_believed(self) -> None:
+    async def test_a_certificate_for_another_address_is_refused(self) -> None:
         """Refuse a name that looks like the address, and a certificate without names."""
         for number, names in enumerate([("127.0.0.2",), ("localhost",), ("127.0.0.1.example",), ()]):
             await self.assert_refused(self.ours.pair(f"p{number}", *names), "for this address", "alternative name")
 
-    async def test_an_old_certificate_is_not_believed(self) -> None:
+    async def test_an_expired_certificate_is_refused(self) -> None:
         """Say that it has expired."""
         await self.assert_refused(self.ours.pair("a", HOST, days=-1), "expired")
 
-    async def test_who_speaks_no_tls_is_not_heard(self) -> None:
+    async def test_a_plaintext_peer_is_refused(self) -> None:
         """Never fall back to plain HTTP."""
         port = await serverFromString(reactor, f"tcp:0:interface={HOST}").listen(Factory.forProtocol(Plain))
         self.addCleanup(port.stopListening)
@@ -162,21 +163,15 @@ class FileTests(SynchronousTestCase):
         self.path.write_text(f"our old one\n{one}\nour new one\n{other}")
         assert len(read_authorities(self.path)) == 2
 
-    def test_what_is_no_file_of_certificates_is_refused(self) -> None:
+    def test_an_invalid_ca_file_is_refused(self) -> None:
         """Name the option, the file, and what is wrong."""
         pair = Authority.new(self.folder).pair("a", HOST)
         broken = pair.certificate.read_text().replace("\n", "\nAAAA", 2)
-        for content, words in [
-            ("", "no certificate in PEM"),
-            (pair.key.read_text(), "no certificate in PEM"),
-            (broken, "broken"),
-            ("#" * (CA_FILE_SIZE_MAX + 1), f"more than {CA_FILE_SIZE_MAX} bytes"),
-            (None, "No such file"),
-        ]:
+        for content in ("", pair.key.read_text(), broken, "#" * (CA_FILE_SIZE_MAX + 1), None):
             self.path.unlink(missing_ok=True)
             if content is not None:
                 self.path.write_text(content)
             with pytest.raises(ConfigError) as caught:
                 read_authorities(self.path)
             assert str(caught.value).startswith(f"--ca-file: {self.path} ")
-            assert words in str(caught.value)
+            check_wording(caught.value, self.path)

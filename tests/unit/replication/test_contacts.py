@@ -56,7 +56,7 @@ class ContactTests(SynchronousTestCase):
         urls = [http_url(member("b", tag)) for tag in ("https:443", None, "-", "nonsense")]
         assert urls == ["https://10.0.0.1:443", None, None, None]
 
-    def test_a_member_that_takes_calls_at_its_port_of_gossip_gets_them_there(self) -> None:
+    def test_a_member_can_be_called_on_its_gossip_port(self) -> None:
         """Whatever its HTTP is, also none. Programs are sent to its HTTP still."""
         for tag, url in (("http:8080", "http://10.0.0.1:8080"), ("-", None)):
             its = newer(member("b", tag))
@@ -64,13 +64,13 @@ class ContactTests(SynchronousTestCase):
             assert contact is not None
             assert (contact.url, contact.sealed, http_url(its)) == ("http://10.0.0.1:7946", True, url)
 
-    def test_what_https_encrypts_never_travels_in_the_clear(self) -> None:
+    def test_https_is_never_downgraded_to_plaintext(self) -> None:
         """Call a member with HTTPS at its port of gossip only if a key encrypts that."""
         its = newer(member("b", "https:8443"))
         urls = [contact.url for encrypted in (False, True) if (contact := contact_of(its, encrypted=encrypted))]
         assert urls == ["https://10.0.0.1:8443", "http://10.0.0.1:7946"]
 
-    def test_nonsense_cannot_be_asked(self) -> None:
+    def test_a_malformed_tag_gives_no_contact(self) -> None:
         """Return None for an invalid tag, and for `-`."""
         for tag in (
             *("-", "", ":", "http", "http:", ":8080", "http:0", "http:65536", "http:-1", "http:+80", "http: 80"),
@@ -102,7 +102,7 @@ class PickTests(SynchronousTestCase):
         assert len(often) == 10
         assert 60 < min(often.values()) <= max(often.values()) < 140
 
-    def test_at_most_one_exchange_is_under_way_with_a_member(self) -> None:
+    def test_at_most_one_exchange_runs_per_member(self) -> None:
         """Pick the member again after the exchange has ended or failed."""
         node = settled(("b", "http:1"), ("c", "http:1"))
         assert sorted(node.round()) == ["b", "c"]
@@ -115,7 +115,7 @@ class PickTests(SynchronousTestCase):
         node.fail("c")
         assert node.round() == ["c"]
 
-    def test_a_round_asks_others_than_those_that_are_being_asked(self) -> None:
+    def test_a_round_skips_busy_members(self) -> None:
         """Ask as many as usual, while there are enough."""
         node = settled(*[(name, "http:1") for name in "bcdef"])
         asked = [*node.round(), *node.round()]
@@ -131,7 +131,7 @@ class PickTests(SynchronousTestCase):
         node.fail("b")
         assert node.round() == ["b"]
 
-    def test_the_answer_is_merged(self) -> None:
+    def test_the_response_is_merged(self) -> None:
         """Record anti-entropy as the source, and ignore an older state."""
         node = settled(("b", "http:1"))
         node.round()
@@ -140,7 +140,7 @@ class PickTests(SynchronousTestCase):
         node.answer("b", state(1, 1))
         assert (node.store.current, node.sources) == (state(2**40, 5), [Source.ANTI_ENTROPY])
 
-    def test_those_who_are_gone_and_oneself_are_not_asked(self) -> None:
+    def test_departed_members_and_self_are_skipped(self) -> None:
         """Ask alive and leaving members."""
         node = Node()
         statuses = {"f": Status.FAILED, "g": Status.LEFT, "h": Status.LEAVING, "i": Status.ALIVE}
@@ -155,7 +155,7 @@ class PickTests(SynchronousTestCase):
                 node.fail(name)
         assert sorted(dict.fromkeys(asked)) == ["h", "i"]
 
-    def test_none_at_all_can_be_asked_for(self) -> None:
+    def test_a_fan_out_of_zero_is_allowed(self) -> None:
         """Accept an empty cluster, and 0 members to notify."""
         assert settled().round() == []
         node = Node(settings=SpreadSettings(members_to_notify=0))
@@ -181,7 +181,7 @@ class FirstContactTests(SynchronousTestCase):
         node.meet(member("b", status=Status.FAILED), member("c"))
         assert [name for _, name in node.asked] == ["b", "c"]
 
-    def test_plain_members_are_no_company(self) -> None:
+    def test_plain_members_do_not_count_as_peers(self) -> None:
         """Wait for the first member that runs OneValue."""
         node = Node()
         node.meet(member("a", None))
@@ -226,7 +226,7 @@ class PlainTests(SynchronousTestCase):
         node.run(SETTINGS.plain_member_retry_s)
         assert node.round() == ["old"]
 
-    def test_where_no_original_can_be_none_is_tried(self) -> None:
+    def test_no_trials_in_an_encrypted_cluster(self) -> None:
         """Never send the value unencrypted to members without the tag."""
         node = Node(settings=SpreadSettings(encrypted=True))
         node.meet(member("b"), *[member(f"agent{number}", None) for number in range(20)])
@@ -239,7 +239,7 @@ class PlainTests(SynchronousTestCase):
         node.run(2.0)
         assert {name for _, name in node.asked} == {"b"}
 
-    def test_an_original_elsewhere_is_another(self) -> None:
+    def test_an_original_at_a_new_address_is_tried_anew(self) -> None:
         """Forget what is known of a member whose address has changed."""
         node = settled(("old", None))
         node.round()
@@ -247,7 +247,7 @@ class PlainTests(SynchronousTestCase):
         node.meet(member("old", None, address="10.0.0.2"))
         assert node.round() == []
 
-    def test_an_answer_from_where_it_was_confirms_no_original_elsewhere(self) -> None:
+    def test_a_response_from_the_old_address_confirms_nothing(self) -> None:
         """Ignore the answer if the member has moved or gone since."""
         for now_there in ([member("old", None, address="10.0.0.2")], []):
             node = settled(("old", None))
@@ -257,7 +257,7 @@ class PlainTests(SynchronousTestCase):
             assert node.round() == []
             assert node.replicator._contacts.originals == 0
 
-    def test_while_the_value_is_no_integer_no_trial_is_used_up(self) -> None:
+    def test_no_trial_is_used_while_the_value_is_not_an_integer(self) -> None:
         """Try the member as soon as the value is an integer."""
         node = settled(("old", None))
         node.write("v1")
@@ -265,7 +265,7 @@ class PlainTests(SynchronousTestCase):
         node.write(7)
         assert node.round() == ["old"]
 
-    def test_a_push_in_the_original_s_way_brings_no_trial_forward(self) -> None:
+    def test_an_original_style_push_does_not_advance_a_trial(self) -> None:
         """Ignore it, because anybody can send one."""
         node = settled(("old", None))
         node.round()
@@ -273,7 +273,7 @@ class PlainTests(SynchronousTestCase):
         node.replicator.receive_original(state(0, 42), node.now)
         assert node.round() == []
 
-    def test_what_is_known_of_members_that_are_gone_is_forgotten(self) -> None:
+    def test_departed_members_are_forgotten(self) -> None:
         """Keep no memory of them."""
         node = settled(*[(f"plain{number}", None) for number in range(20)])
         for _ in range(20):
@@ -287,7 +287,7 @@ class PlainTests(SynchronousTestCase):
 class OriginalTests(SynchronousTestCase):
     """Originals, which know integers only."""
 
-    def test_they_are_left_out_while_the_value_is_none(self) -> None:
+    def test_originals_are_skipped_for_a_non_integer_value(self) -> None:
         """Count the originals that are left out, and tell them the next integer."""
         node = settled(("old", None))
         assert node.round() == ["old"]
@@ -298,7 +298,7 @@ class OriginalTests(SynchronousTestCase):
         node.write(7)
         assert node.round() == ["old"]
 
-    def test_one_that_was_picked_is_left_out_if_the_value_is_none_by_then(self) -> None:
+    def test_a_picked_original_is_dropped_if_the_value_stops_being_an_integer(self) -> None:
         """Mark the original as idle, and ask the other members."""
         node = settled(("b", "http:1"), ("old", None))
         node.round()
@@ -313,7 +313,7 @@ class OriginalTests(SynchronousTestCase):
         node.write(7)
         assert sorted(node.round()) == ["b", "old"]
 
-    def test_a_tie_with_a_text_is_left_alone(self) -> None:
+    def test_a_tie_with_a_string_is_left_alone(self) -> None:
         """Write nothing: a higher generation would not teach the original a text."""
         node = Node(initial=state(3, "v1"))
         node.meet(member("old", None))

@@ -52,7 +52,7 @@ def announcement(held: State, *, relay_wanted: bool = True) -> UserEvent:
 class EventTests(SynchronousTestCase):
     """Announcements in value events."""
 
-    def test_what_fits_travels_in_it_and_what_does_not_is_announced(self) -> None:
+    def test_a_small_value_is_inlined_and_a_large_one_announced(self) -> None:
         """Never make a payload longer than OWN_EVENT_SIZE_MAX."""
         for size in (1, OWN_EVENT_SIZE_MAX - 80, OWN_EVENT_SIZE_MAX, 60_000):
             held = State(Generation(7), "x" * size, "b", 5.0)
@@ -80,7 +80,7 @@ class EventTests(SynchronousTestCase):
         assert (node.store.current, node.sources) == (large(3), [Source.EVENT])
         assert node.replicator.next_deadline() is None
 
-    def test_what_is_known_or_older_is_neither_fetched_nor_passed_on(self) -> None:
+    def test_a_known_or_older_state_is_neither_fetched_nor_relayed(self) -> None:
         """Refuse a generation that is too far ahead too."""
         node = node_with(member("b"), initial=large(3))
         for held in (large(3), large(2), State(Generation(2**40), LARGE, "b")):
@@ -89,7 +89,7 @@ class EventTests(SynchronousTestCase):
         assert node.rumours == []
         assert node.replicator.counters["fetches"] == 0
 
-    def test_if_the_origin_does_not_answer_others_are_asked(self) -> None:
+    def test_others_are_queried_if_the_origin_is_silent(self) -> None:
         """Ask one member at a time, with pauses, until one has the state."""
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3))], node.now)
@@ -118,7 +118,7 @@ class EventTests(SynchronousTestCase):
         assert len(node.asked) == ATTEMPTS_MAX
         assert node.replicator.next_deadline() is None
 
-    def test_what_it_cannot_get_is_known_until_it_has_it_or_a_newer_one(self) -> None:
+    def test_a_missed_state_is_reported_until_it_or_a_newer_one_arrives(self) -> None:
         """With the time since when, and who has announced it last."""
         node = node_with(member("b"), member("c"))
         assert node.replicator.missed is None
@@ -134,7 +134,7 @@ class EventTests(SynchronousTestCase):
         node.replicator.receive_events([announcement(large(2))], node.now)
         assert node.replicator.missed is None
 
-    def test_what_nobody_has_is_left_alone_for_a_while(self) -> None:
+    def test_an_unavailable_state_is_ignored_temporarily(self) -> None:
         """Ignore new announcements for GIVE_UP_S, then try again."""
         node = node_with(*members(5))
         for _ in range(4):
@@ -149,7 +149,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert len(node.asked) > ATTEMPTS_MAX
 
-    def test_another_than_the_one_that_nobody_had_is_fetched_at_once(self) -> None:
+    def test_a_different_state_is_still_fetched_at_once(self) -> None:
         """Fetch another state of the same generation too."""
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3, "gone"))], node.now)
@@ -205,7 +205,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert node.under_way == {}
 
-    def test_what_is_learnt_meanwhile_ends_it_only_if_it_is_not_below(self) -> None:
+    def test_only_a_state_that_is_not_lower_cancels_the_fetch(self) -> None:
         """Go on if the new state is older, or has another value of the same generation."""
         for learnt, wanted in (
             (state(1, 1), True),
@@ -230,7 +230,7 @@ class EventTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert node.asked == []
 
-    def test_all_who_hear_of_it_come_at_different_times(self) -> None:
+    def test_fetches_are_jittered(self) -> None:
         """Wait for up to SPACING_S for each member, and up to WAIT_MAX_S."""
         for count in (10, 5000):
             longest = min(WAIT_MAX_S, SPACING_S * (count + 2))
@@ -245,7 +245,7 @@ class EventTests(SynchronousTestCase):
                 waits.append((node.replicator.next_deadline() or 0.0) - node.now)
             assert 0.0 <= min(waits) < longest / 2 < max(waits) <= longest
 
-    def test_whoever_else_holds_it_is_asked_next(self) -> None:
+    def test_other_holders_are_queried_next(self) -> None:
         """Ask the known holders in order, each once, and remember a few of them."""
         node = node_with(member("b"), *members(40))
         holders = ["b", "b", "m00007", "m00007", "m00003"]
@@ -264,7 +264,7 @@ class EventTests(SynchronousTestCase):
         assert wanted is not None
         assert wanted.holders == [each.name for each in members(HOLDERS_MAX)]
 
-    def test_what_another_member_answers_meanwhile_does_not_end_the_question(self) -> None:
+    def test_a_response_of_another_member_does_not_end_the_query(self) -> None:
         """Wait for the member that was asked, whatever other exchanges bring."""
         node = node_with(*members(5), member("b"))
         node.replicator.receive_events([announcement(large(3))], node.now)
@@ -289,19 +289,19 @@ class EventTests(SynchronousTestCase):
             assert len(node.asked) == 1
 
 
-class StatementTests(SynchronousTestCase):
+class SyncMessageTests(SynchronousTestCase):
     """Tags in statements."""
 
-    def test_a_large_value_is_told_by_its_tag(self) -> None:
+    def test_a_large_value_is_sent_as_its_tag(self) -> None:
         """Send a small value in full."""
         said = Node(initial=large(3)).replicator.sync_message()
-        heard = decode_sync_message(encode_sync_message(said))
-        assert (heard.state, heard.tag, heard.generation) == (None, large(3).tag, 3)
+        announced = decode_sync_message(encode_sync_message(said))
+        assert (announced.state, announced.tag, announced.generation) == (None, large(3).tag, 3)
         assert len(encode_sync_message(said)) < 100
         small = state(3, "x" * (STATE_SENT_SIZE_MAX - 2))
         assert decode_sync_message(encode_sync_message(Node(initial=small).replicator.sync_message())).state == small
 
-    def test_who_has_less_gets_the_whole_in_the_answer(self) -> None:
+    def test_a_lagging_node_gets_the_whole_state_in_the_response(self) -> None:
         """Answer with the tag if the other node has the same state or a newer one."""
         node = Node(initial=large(3))
         for held, whole in (
@@ -315,7 +315,7 @@ class StatementTests(SynchronousTestCase):
             assert (told.state is not None) is whole, held.tag
             assert told.tag == large(3).tag
 
-    def test_who_hears_of_more_fetches_it_from_the_speaker(self) -> None:
+    def test_a_newer_tag_is_fetched_from_its_sender(self) -> None:
         """Answer that nothing has changed yet."""
         node = node_with(member("a"), member("b"))
         outcome = node.replicator.receive_sync_message(Node("b", initial=large(3)).replicator.sync_message(), node.now)
@@ -338,7 +338,7 @@ class StatementTests(SynchronousTestCase):
         node.run(WAIT_MAX_S)
         assert node.replicator.counters["fetches"] == 0
 
-    def test_two_nodes_come_to_hold_the_same_large_value(self) -> None:
+    def test_two_nodes_converge_on_a_large_value(self) -> None:
         """Begin with either of them."""
         for first in ("one", "two"):
             one, two = Node("one", initial=large(3)), Node("two", initial=State(Generation(3), "a" * 3000))
@@ -349,7 +349,7 @@ class StatementTests(SynchronousTestCase):
             for _ in range(4):
                 for this, that in ((asker, asked), (asked, asker)):
                     for name, exchange in list(this.under_way.items()):
-                        said = decode_sync_message(encode_sync_message(this.replicator.statement_for(exchange)))
+                        said = decode_sync_message(encode_sync_message(this.replicator.request_for(exchange)))
                         that.replicator.receive_sync_message(said, that.now)
                         answer = decode_sync_message(
                             encode_sync_message(that.replicator.answer_to(said, that.replicator.held))
@@ -365,11 +365,11 @@ class SendingTests(SynchronousTestCase):
 
     def sent(self, node: Node, name: str) -> bool:
         """Return whether the node sends its whole state to the member that it asks now."""
-        said = node.replicator.statement_for(node.under_way[name])
+        said = node.replicator.request_for(node.under_way[name])
         assert said.tag == node.store.current.tag
         return said.state is not None
 
-    def test_at_the_next_exchange_if_it_has_not_come(self) -> None:
+    def test_pushed_at_the_next_exchange_if_not_fetched(self) -> None:
         """Send the tag first, then the state, and the tag again when the member has the state."""
         node = Node(initial=large(3))
         node.meet(member("b"))
@@ -379,7 +379,7 @@ class SendingTests(SynchronousTestCase):
             node.answer("b", held)
             assert not node.under_way
 
-    def test_at_once_if_this_node_cannot_be_asked(self) -> None:
+    def test_pushed_at_once_if_this_node_is_unreachable(self) -> None:
         """Send it once, and not again to a member that does not take it."""
         node = Node(initial=large(3))
         node.replicator.members_changed([member("b"), member("me", http="-")], node.now)
@@ -390,7 +390,7 @@ class SendingTests(SynchronousTestCase):
         node.answer("b", state(0, 42))
         assert not node.under_way
 
-    def test_who_has_it_is_not_asked_at_once_again(self) -> None:
+    def test_a_member_in_sync_is_not_called_again_at_once(self) -> None:
         """Send nothing to a member with the same state or a newer one."""
         for held in (large(3), large(4)):
             node = Node(initial=large(3))
@@ -399,7 +399,7 @@ class SendingTests(SynchronousTestCase):
             node.answer("b", held)
             assert not node.under_way, held.tag
 
-    def test_what_it_fetched_it_is_not_sent(self) -> None:
+    def test_a_fetched_state_is_not_pushed(self) -> None:
         """Do not send the state to a member that has fetched it."""
         node = node_with(member("b"), initial=large(3))
         node.round()

@@ -24,7 +24,7 @@ class EndTests(SynchronousTestCase):
         assert node.replicator.ready_because
         assert node.replicator.next_deadline() is None
 
-    def test_its_end_is_told(self) -> None:
+    def test_observers_are_notified_of_its_end(self) -> None:
         """Call each observer once."""
         node = Node()
         told: list[bool] = []
@@ -44,7 +44,7 @@ class EndTests(SynchronousTestCase):
         assert node.replicator.ready_because == why
         assert node.store.current == state(8, 80)
 
-    def test_it_ends_though_nothing_at_all_happens(self) -> None:
+    def test_it_ends_without_any_input(self) -> None:
         """End at the time limit, without members and without dialled addresses."""
         node = Node()
         node.replicator.start(node.now, has_peers=True)
@@ -52,7 +52,7 @@ class EndTests(SynchronousTestCase):
         node.run(TIMEOUT_S)
         assert not node.replicator.learning
 
-    def test_who_fails_after_the_end_is_not_remembered(self) -> None:
+    def test_failures_after_the_end_are_not_recorded(self) -> None:
         """Keep no memory of it."""
         node = Node()
         node.start()
@@ -116,7 +116,7 @@ class EndTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.replicator.next_deadline() is None
 
-    def test_a_late_answer_is_still_merged(self) -> None:
+    def test_a_late_response_is_still_merged(self) -> None:
         """Merge it after the end too."""
         node = Node()
         node.start()
@@ -193,7 +193,7 @@ class ColdStartTests(SynchronousTestCase):
                     node.meet(member("b"), member("c"))
             assert not node.replicator.learning
 
-    def test_where_no_original_can_be_nobody_waits_for_members_without_the_tag(self) -> None:
+    def test_plain_members_are_not_awaited_in_an_encrypted_cluster(self) -> None:
         """Do not wait for encrypted Serf agents."""
         for encrypted in (False, True):
             node = Node(settings=SpreadSettings(encrypted=encrypted))
@@ -205,7 +205,7 @@ class ColdStartTests(SynchronousTestCase):
             node.answer("b", state(0, 42), learning=True)
             assert node.replicator.learning is not encrypted
 
-    def test_with_members_without_the_tag_only_the_time_decides(self) -> None:
+    def test_with_plain_members_only_the_timeout_ends_it(self) -> None:
         """Wait for the time limit: an agent cannot say whether a node comes back."""
         node = Node(settings=SpreadSettings(encrypted=True))
         node.start()
@@ -276,7 +276,7 @@ class ColdStartTests(SynchronousTestCase):
         assert not node.replicator.learning
         assert node.store.current == state(5, 50)
 
-    def test_when_all_are_silent_the_time_decides(self) -> None:
+    def test_when_all_are_silent_only_the_timeout_ends_it(self) -> None:
         """Do not take silence for "all are learning"."""
         node = Node()
         node.start()
@@ -320,10 +320,10 @@ class ColdStartTests(SynchronousTestCase):
             assert node.now < 1.7e9 + TIMEOUT_S
 
 
-class QuestionTests(SynchronousTestCase):
+class QueryTests(SynchronousTestCase):
     """Limits of the questions."""
 
-    def test_only_so_many_are_asked_at_once(self) -> None:
+    def test_parallel_queries_are_bounded(self) -> None:
         """Ask the next member when one has answered."""
         node = Node()
         node.start()
@@ -354,7 +354,7 @@ class QuestionTests(SynchronousTestCase):
             node.run(0.05)
         assert len(node.asked) <= TIMEOUT_S / PAUSE_S + 1
 
-    def test_one_of_ours_that_answers_without_a_state_is_one_that_failed(self) -> None:
+    def test_a_response_without_a_state_is_a_failure(self) -> None:
         """Ask it again after the pause."""
         node = Node()
         node.start()
@@ -365,7 +365,7 @@ class QuestionTests(SynchronousTestCase):
         node.run(PAUSE_S + 0.01)
         assert list(node.under_way) == ["b"]
 
-    def test_questions_end_with_learning(self) -> None:
+    def test_queries_end_with_learning(self) -> None:
         """Ask no member after the end."""
         node = Node()
         node.start()
@@ -378,7 +378,7 @@ class QuestionTests(SynchronousTestCase):
         assert len(node.asked) == asked
         assert node.replicator.next_deadline() is None
 
-    def test_a_tie_that_is_due_waits_without_haste(self) -> None:
+    def test_a_due_tie_does_not_spin_while_learning(self) -> None:
         """Write nothing while learning, and name no deadline that is past."""
         node = Node(initial=state(3, 30), settings=SpreadSettings(join_timeout_s=10.0, tie_patience_s=1.0))
         node.start()

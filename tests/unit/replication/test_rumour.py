@@ -53,20 +53,20 @@ class EventTests(SynchronousTestCase):
     @given(states)
     def test_a_round_trip_keeps_all_fields(self, one: State) -> None:
         """Keep generation, value, origin and time."""
-        heard = decode_event(encode_event(one))
-        assert isinstance(heard, FullState)
-        assert heard.state.to_json() == one.to_json()
+        announced = decode_event(encode_event(one))
+        assert isinstance(announced, FullState)
+        assert announced.state.to_json() == one.to_json()
 
     @LAW
     @given(st.binary(max_size=64))
-    def test_any_bytes_are_a_state_or_refused(self, payload: bytes) -> None:
+    def test_arbitrary_bytes_parse_or_are_refused(self, payload: bytes) -> None:
         """Raise nothing but RemoteProtocolError."""
         try:
             decode_event(payload)
         except RemoteProtocolError:
             return
 
-    def test_with_a_value_it_is_a_state_whatever_else_it_says(self) -> None:
+    def test_an_event_with_a_value_is_always_a_full_state(self) -> None:
         """Ignore a tag beside the value, which a later version may send."""
         told = {**state(7, 70).to_json(), "tag": state(7, 70).tag}
         assert state_told(json.dumps(told).encode()) == state(7, 70)
@@ -98,7 +98,7 @@ class EventTests(SynchronousTestCase):
         assert node.store.current == state(1, 1)
         assert node.replicator.counters["events_malformed"] == 2
 
-    def test_those_of_one_push_pull_are_judged_one_by_one(self) -> None:
+    def test_events_of_a_push_pull_are_validated_individually(self) -> None:
         """Skip foreign, malformed and refused events, and take the next one."""
         node = Node()
         bad = [
@@ -112,7 +112,7 @@ class EventTests(SynchronousTestCase):
             assert node.store.current == state(held + 1, 1)
         assert (node.replicator.counters["events_malformed"], node.replicator.counters["states_refused"]) == (1, 1)
 
-    def test_events_of_other_names_are_none_of_ours(self) -> None:
+    def test_events_of_other_names_are_ignored(self) -> None:
         """Change nothing, and count nothing."""
         node = Node()
         node.replicator.receive_events([event(state(1, 1), name="deploy")], node.now)
@@ -135,12 +135,12 @@ class OwnEventTests(SynchronousTestCase):
         assert at == node.now
         assert rumour.payload is not None
         assert rumour.raw is None
-        heard = decode_event(rumour.payload)
-        assert isinstance(heard, FullState)
-        assert heard.state.to_json() == node.store.current.to_json()
+        announced = decode_event(rumour.payload)
+        assert isinstance(announced, FullState)
+        assert announced.state.to_json() == node.store.current.to_json()
         assert sorted(one.name for one in rumour.direct) == ["b", "c"]
 
-    def test_alone_the_event_still_goes_into_the_slot(self) -> None:
+    def test_a_single_node_still_queues_the_event(self) -> None:
         """Let gossip carry it to members that appear soon."""
         node = Node()
         node.write(7)
@@ -164,7 +164,7 @@ class OwnEventTests(SynchronousTestCase):
         assert node.replicator.counters["events_sent"] == len(sent)
         assert node.replicator.next_deadline() is None
 
-    def test_an_own_state_that_was_overtaken_makes_no_event(self) -> None:
+    def test_a_superseded_local_state_makes_no_event(self) -> None:
         """Leave the event to the node that wrote the newer state."""
         node = Node()
         node.meet(member("b"))
@@ -173,7 +173,7 @@ class OwnEventTests(SynchronousTestCase):
         node.turn()
         assert node.rumours == []
 
-    def test_overtaken_while_it_waits_for_its_turn(self) -> None:
+    def test_superseded_while_rate_limited(self) -> None:
         """Drop an event that waited for a token if its state is no longer the newest."""
         node = Node()
         node.meet(member("b"))
@@ -201,7 +201,7 @@ class OwnEventTests(SynchronousTestCase):
 class RelayTests(SynchronousTestCase):
     """Events of other nodes."""
 
-    def test_a_new_event_is_merged_and_travels_on(self) -> None:
+    def test_a_new_event_is_merged_and_relayed(self) -> None:
         """Pass on the same bytes by gossip. In a small cluster, send no direct copies."""
         node = Node()
         node.meet(member("b"), member("c"))
@@ -212,7 +212,7 @@ class RelayTests(SynchronousTestCase):
         assert node.store.current == state(1, 1)
         assert node.sources == [Source.EVENT]
 
-    def test_a_state_that_is_held_already_travels_on(self) -> None:
+    def test_a_known_state_is_relayed(self) -> None:
         """Pass it on, because other members may not have the state yet."""
         node = Node()
         node.replicator.receive_original(state(1, 1), node.now)
@@ -220,7 +220,7 @@ class RelayTests(SynchronousTestCase):
         node.turn()
         assert len(node.rumours) == 1
 
-    def test_an_event_that_was_overtaken_is_dropped(self) -> None:
+    def test_a_superseded_event_is_dropped(self) -> None:
         """Pass on the newest state only."""
         node = Node(initial=state(3, 30))
         for old in (state(2, 99), state(3, 29)):
@@ -228,7 +228,7 @@ class RelayTests(SynchronousTestCase):
             node.turn()
         assert (node.rumours, node.store.current) == ([], state(3, 30))
 
-    def test_of_two_events_in_one_turn_the_newer_travels(self) -> None:
+    def test_of_two_events_in_one_turn_the_newer_is_relayed(self) -> None:
         """Accept them in any order."""
         for order in ((state(1, 1), state(2, 2)), (state(2, 2), state(1, 1))):
             node = Node()
@@ -237,7 +237,7 @@ class RelayTests(SynchronousTestCase):
             node.turn()
             assert [rumour.raw for _, rumour in node.rumours] == [event(state(2, 2)).raw]
 
-    def test_an_event_that_is_not_admitted_does_not_travel(self) -> None:
+    def test_a_refused_event_is_not_relayed(self) -> None:
         """Count it as refused if it is more than GENERATION_LEAP_MAX ahead."""
         node = Node()
         node.replicator.receive_events([event(state(GENERATION_LEAP_MAX + 1))], node.now)
@@ -245,7 +245,7 @@ class RelayTests(SynchronousTestCase):
         assert (node.store.current, node.rumours) == (state(0, 42), [])
         assert node.replicator.counters["states_refused"] == 1
 
-    def test_the_events_of_a_push_pull_are_one_maximum_and_do_not_travel(self) -> None:
+    def test_only_the_maximum_of_a_push_pull_is_merged_and_none_is_relayed(self) -> None:
         """Make one change of them, without those that are refused."""
         node = Node()
         seen = [state(2, 2), state(5, 50), state(5, 49), state(GENERATION_LEAP_MAX * 2), state(1, 1)]
@@ -308,7 +308,7 @@ class CopyTests(SynchronousTestCase):
         more = sum(len(rumour.direct) for _, rumour in node.rumours) - copies
         assert 0.08 * SETTINGS.direct_copies_per_s < more <= 0.1 * SETTINGS.direct_copies_per_s + 1
 
-    def test_those_who_are_gone_get_no_copy(self) -> None:
+    def test_departed_members_get_no_copy(self) -> None:
         """Skip failed and left members, but not leaving ones."""
         node = Node()
         node.meet(
@@ -347,9 +347,7 @@ class BucketTests(SynchronousTestCase):
 
     @LAW
     @given(st.floats(0.5, 5000.0), st.integers(1, 100), st.floats(0.0, 3.0))
-    def test_when_it_is_empty_the_next_one_comes_later_and_does_come(
-        self, rate: float, burst: int, later: float
-    ) -> None:
+    def test_an_empty_bucket_refills(self, rate: float, burst: int, later: float) -> None:
         """Name a time after now at which there is a token."""
         bucket, now = TokenBucket(rate, burst), 1.7e9
         bucket.take(burst, now)

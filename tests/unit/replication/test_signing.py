@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import LocalProtocolError, UndecipherableError
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
 from onevalue.replication.signing import NONCE_HEADER, NONCE_SIZE, SIGNATURE_HEADER, Signer
+from tests.support.golden import check_wording
 from tests.support.strategies import LAW
 from tests.unit.gossip.test_wire_envelope import NEW, OLD, envelope
 
@@ -54,7 +55,7 @@ def flipped(data: bytes) -> list[bytes]:
 class SignedTests(SynchronousTestCase):
     """Nodes with a key."""
 
-    def test_a_request_and_its_answer_are_taken(self) -> None:
+    def test_a_signed_request_and_response_verify(self) -> None:
         """Check this with and without a label, and with bodies of all sizes."""
         for label in (b"", b"blue", bytes(LABEL_SIZE_MAX)):
             for body in (BODY, b"", bytes(70000)):
@@ -74,7 +75,7 @@ class SignedTests(SynchronousTestCase):
             SIGNATURE_HEADER: "96f195f3a88661229bff2e36a997993c71c01d3e870efbc66f0251e05a490587"
         }
 
-    def test_each_bit_counts(self) -> None:
+    def test_every_bit_is_covered(self) -> None:
         """Refuse any change of body, nonce or signature, and any byte more or less."""
         one = signer(OLD)
         nonce, made = ask(one)
@@ -90,14 +91,14 @@ class SignedTests(SynchronousTestCase):
             for other in flipped(bytes.fromhex(signature)):
                 refused(check, nonce, other.hex(), BODY)
 
-    def test_the_direction_counts(self) -> None:
+    def test_the_direction_is_covered(self) -> None:
         """Refuse a request as an answer, and an answer as a request."""
         one = signer(OLD)
         nonce, signature = ask(one)
         refused(one.check_answer, nonce, signature, BODY)
         refused(one.check_request, nonce, reply(one, nonce), BODY)
 
-    def test_the_request_that_is_answered_counts(self) -> None:
+    def test_the_nonce_is_covered(self) -> None:
         """Refuse the answer to an earlier request with the same body."""
         one = signer(OLD)
         earlier, _ = ask(one)
@@ -105,7 +106,7 @@ class SignedTests(SynchronousTestCase):
         assert earlier != nonce
         refused(one.check_answer, nonce, reply(one, earlier), BODY)
 
-    def test_the_cluster_counts(self) -> None:
+    def test_the_label_is_covered(self) -> None:
         """Refuse another key or label, also if a part of the label is moved into the body."""
         for other in (
             signer(NEW, label=b"blue"),
@@ -117,10 +118,10 @@ class SignedTests(SynchronousTestCase):
             nonce, signature = ask(other)
             ours = signer(OLD, label=b"blue")
             why = refused(ours.check_request, nonce, signature, BODY)
-            assert "does its sender have the cluster's key and label?" in why
+            check_wording(why)
             refused(ours.check_answer, nonce, reply(other, nonce), BODY)
 
-    def test_what_is_missing_or_malformed_is_refused_with_its_name(self) -> None:
+    def test_a_missing_or_malformed_header_is_named(self) -> None:
         """Accept no header that a stranger may write, of any length."""
         one = signer(OLD)
         nonce, signature = ask(one)
@@ -133,7 +134,7 @@ class SignedTests(SynchronousTestCase):
             for form in (None, "", nonce[:-1], nonce + "00", nonce[:-1] + "A", nonce + "\n", "٣" * 32, "0" * 10**6):
                 assert NONCE_HEADER in refused(check, form, signature, BODY)
 
-    def test_a_source_of_nonces_that_gives_too_little_is_a_fault(self) -> None:
+    def test_short_entropy_is_an_error(self) -> None:
         """Raise, because a short nonce could come twice."""
         short = Signer(envelope(OLD), lambda size: bytes(size - 1))
         with pytest.raises(LocalProtocolError):
@@ -148,7 +149,7 @@ class SignedTests(SynchronousTestCase):
         st.lists(st.sampled_from([bytes(16), OLD, NEW]), min_size=1, max_size=3, unique=True),
         st.lists(st.sampled_from([bytes(16), OLD, NEW]), min_size=1, max_size=3, unique=True),
     )
-    def test_taken_is_what_was_signed_with_a_key_of_the_ring(
+    def test_only_keys_of_the_ring_verify(
         self, label: bytes, other_label: bytes, body: bytes, other_body: bytes, keys: list[bytes], ring: list[bytes]
     ) -> None:
         """For any label, body and keys, accept exactly what the cluster has signed."""
@@ -164,7 +165,7 @@ class SignedTests(SynchronousTestCase):
 
     @LAW
     @given(st.none() | st.text(max_size=70), st.none() | st.text(max_size=70), st.binary(max_size=70))
-    def test_any_headers_are_refused(self, nonce: str | None, signature: str | None, body: bytes) -> None:
+    def test_arbitrary_headers_are_refused(self, nonce: str | None, signature: str | None, body: bytes) -> None:
         """Raise nothing but UndecipherableError."""
         one = signer(OLD)
         refused(one.check_request, nonce, signature, body)
@@ -183,7 +184,7 @@ class RingTests(SynchronousTestCase):
         nonce, signature = ask(signer(OLD, NEW))
         refused(signer(NEW).check_request, nonce, signature, BODY)
 
-    def test_a_rotation_does_not_break_what_is_under_way(self) -> None:
+    def test_a_rotation_does_not_break_requests_in_flight(self) -> None:
         """Accept an answer under the new key to a request under the old one."""
         ours, theirs = envelope(OLD, NEW), envelope(OLD, NEW)
         a, b = Signer(ours, os.urandom), Signer(theirs, os.urandom)
@@ -198,7 +199,7 @@ class RingTests(SynchronousTestCase):
         ours.keyring = ours.keyring.used(NEW)
         b.check_request(*ask(a), BODY)
 
-    def test_a_key_that_was_removed_vouches_for_nothing(self) -> None:
+    def test_a_removed_key_no_longer_verifies(self) -> None:
         """Refuse its signatures from the next call on."""
         ours = envelope(NEW, OLD)
         receiver = Signer(ours, os.urandom)
@@ -209,7 +210,7 @@ class RingTests(SynchronousTestCase):
         refused(receiver.check_request, nonce, signature, BODY)
 
 
-class MovingTests(SynchronousTestCase):
+class MigrationTests(SynchronousTestCase):
     """A cluster that moves from plain to signed while it runs."""
 
     def test_without_a_key_nothing_is_signed_or_checked(self) -> None:
@@ -222,7 +223,7 @@ class MovingTests(SynchronousTestCase):
             plain.check_request(*given_headers, BODY)
             plain.check_answer(*given_headers, BODY)
 
-    def test_while_incoming_is_not_verified_anything_is_taken(self) -> None:
+    def test_anything_is_accepted_while_verification_is_off(self) -> None:
         """Accept unsigned bodies, other keys and malformed headers."""
         moving = signer(OLD, incoming=False)
         assert not moving.requires_signatures
@@ -237,12 +238,12 @@ class MovingTests(SynchronousTestCase):
         assert (signature, reply(silent, NONCE)) == (None, None)
         silent.check_answer(nonce, reply(signer(OLD), nonce), BODY)
 
-    def test_the_answer_to_a_node_without_a_key_is_not_signed(self) -> None:
+    def test_the_response_to_a_node_without_a_key_is_unsigned(self) -> None:
         """Sign nothing without a valid nonce."""
         for nonce in (None, "", NONCE[:-1], NONCE.replace("a", "A"), "0" * 10**6):
             assert signer(OLD, incoming=False).answer(nonce, BODY) == {}
 
-    def test_neighbouring_steps_of_the_move_understand_each_other(self) -> None:
+    def test_adjacent_migration_steps_interoperate(self) -> None:
         """Check each step with the next one, in both directions."""
         steps = [
             signer(),

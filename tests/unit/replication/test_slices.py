@@ -25,7 +25,7 @@ def copies(everybody: list[Member], origin: str) -> Counter[str]:
 class SliceTests(SynchronousTestCase):
     """Direct copies in clusters of all sizes."""
 
-    def test_slices_are_about_as_many_as_they_are_long(self) -> None:
+    def test_slices_form_a_square(self) -> None:
         """Keep all members in order, each once."""
         for count in (0, 1, 2, 3, 4, 5, 99, 100, 101, 1500, 5000):
             everybody = members(count)
@@ -35,7 +35,7 @@ class SliceTests(SynchronousTestCase):
             assert len(cut) <= math.sqrt(count) + 1
 
     @takes_long
-    def test_a_small_cluster_is_reached_straight(self) -> None:
+    def test_a_small_cluster_is_reached_directly(self) -> None:
         """Send one copy to each member, all from the origin."""
         for count in (1, 2, 500, MAX + 1):
             everybody = members(count)
@@ -44,7 +44,7 @@ class SliceTests(SynchronousTestCase):
                 assert all(targets_of_head(everybody, one.name, MAX) == [] for one in everybody[:: max(1, count // 9)])
 
     @takes_long
-    def test_a_large_cluster_is_reached_over_heads(self) -> None:
+    def test_a_large_cluster_is_reached_through_heads(self) -> None:
         """Send one copy to each member but the origin, and only some from each node."""
         for count in (MAX + 2, MAX + 3, 1500, 2500):
             everybody = members(count)
@@ -55,7 +55,7 @@ class SliceTests(SynchronousTestCase):
                 assert got == Counter(one.name for one in everybody if one.name != origin)
                 assert len(targets_of_origin(everybody, origin, MAX)) <= 2 * size + 1
 
-    def test_those_who_are_gone_are_no_heads(self) -> None:
+    def test_departed_members_are_not_heads(self) -> None:
         """Make slices of the present members only."""
         everybody = [
             Member(one.name, one.address, one.port, Status.FAILED, suspect=False, tags={}) if index % 3 == 0 else one

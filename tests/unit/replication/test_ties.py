@@ -22,7 +22,7 @@ class TieTests(SynchronousTestCase):
         """Let the original push its state."""
         return self.node.replicator.receive_original(one, self.node.now)
 
-    def test_a_tie_is_raised_after_its_patience(self) -> None:
+    def test_a_tie_is_broken_after_its_timeout(self) -> None:
         """Write the same value once, and not before."""
         assert not self.push(state(3, 29)).changed
         assert self.node.replicator.next_deadline() == self.begun + PATIENCE_S
@@ -32,7 +32,7 @@ class TieTests(SynchronousTestCase):
         assert self.node.raised == [(self.begun + PATIENCE_S, state(3, 30))]
         assert self.node.replicator.next_deadline() is None
 
-    def test_further_pushes_do_not_put_it_off(self) -> None:
+    def test_further_pushes_do_not_postpone_it(self) -> None:
         """Count from the first push: the original pushes all the time."""
         for _ in range(8):
             self.push(state(3, 29))
@@ -46,14 +46,14 @@ class TieTests(SynchronousTestCase):
             self.node.run(1.0)
         assert 2 <= len(self.node.raised) <= 4
 
-    def test_it_is_no_tie(self) -> None:
+    def test_cases_that_are_not_ties(self) -> None:
         """Do nothing for an older generation, the same state, or a larger value."""
         for pushed in (state(2, 99), state(3, 30), state(3, 31), state(4, 0)):
             self.push(pushed)
             self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 
-    def test_our_own_nodes_make_no_ties(self) -> None:
+    def test_onevalue_nodes_cause_no_ties(self) -> None:
         """Do nothing: they take our state from the answer."""
         said = Node("other", initial=state(3, 29)).replicator.sync_message()
         self.node.replicator.receive_sync_message(said, self.node.now)
@@ -70,7 +70,7 @@ class TieTests(SynchronousTestCase):
         self.node.run(PATIENCE_S + 1)
         assert self.node.raised == []
 
-    def test_a_larger_value_at_the_same_generation_waits_its_own_patience(self) -> None:
+    def test_a_greater_value_at_the_same_generation_restarts_the_timeout(self) -> None:
         """Count from the new value."""
         self.push(state(3, 29))
         self.node.run(4.0)
@@ -81,7 +81,7 @@ class TieTests(SynchronousTestCase):
         self.node.run(0.2)
         assert [one for _, one in self.node.raised] == [state(3, 35)]
 
-    def test_two_nodes_that_raise_at_once_make_the_same_state(self) -> None:
+    def test_concurrent_tie_breaks_produce_the_same_state(self) -> None:
         """Cause no new conflict."""
         nodes = [Node("b", initial=state(3, 30)), Node("c", initial=state(3, 30))]
         for node in nodes:

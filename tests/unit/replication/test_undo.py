@@ -8,7 +8,7 @@ from onevalue.document.values import Value
 from onevalue.replication.undo import (
     ANY_VALUE,
     CANDIDATES_MAX,
-    QUESTIONS_MAX,
+    QUERIES_MAX,
     CannotUndoError,
     Reversal,
     Undo,
@@ -20,6 +20,7 @@ from onevalue.store.crdt.local_writes import apply_write
 from onevalue.store.crdt.merging import merge
 from onevalue.store.state import ERA_SIZE, State, with_context
 from onevalue.store.store import Source, Store
+from tests.support.golden import check_wording
 from tests.support.journals import MemoryJournal
 
 
@@ -56,21 +57,21 @@ class UndoTests(SynchronousTestCase):
         failed = Deferred.fromCoroutine(self.undo.propose(tag))
         return self.failureResultOf(failed, kind).value
 
-    def test_the_last_write_is_taken_back(self) -> None:
+    def test_the_last_write_is_reverted(self) -> None:
         """Bring back the value before; at the first write that is the initial one."""
         self.make(state(1, 43), state(2, 44))
         assert self.propose() == Reversal(state(2, 44), state(2, 44), state(1, 43), 43)
         self.make(state(1, 43))
         assert self.propose().value == 42
 
-    def test_a_new_era_of_a_strict_cluster_is_no_write(self) -> None:
+    def test_a_new_strict_era_is_not_a_write(self) -> None:
         """Take back the last write before it."""
         self.make(state(4, 44), state(5, 55), state(5, 55).in_next_strict_era())
         assert self.propose().value == 44
         self.make(state(4, 44), state(5, 55).in_next_strict_era(), state(ERA_SIZE + 6, 66))
         assert self.propose().value == 55
 
-    def test_an_undone_undo_brings_the_value_back(self) -> None:
+    def test_undoing_an_undo_restores_the_value(self) -> None:
         """Treat an undo as any other write."""
         self.make(state(1, 43), state(2, 42))
         assert self.propose().value == 43
@@ -81,7 +82,7 @@ class UndoTests(SynchronousTestCase):
         found = self.propose()
         assert (found.undoes, found.value) == (state(2, 44), 43)
 
-    def test_a_program_that_writes_the_same_value_every_minute_costs_one_question(self) -> None:
+    def test_repeated_identical_writes_cost_one_query(self) -> None:
         """Ask only about the write that seems to have changed the value, and where the own history has a hole."""
         self.make(
             state(1, 43, "n2"), *(state(generation, 44, "n2") for generation in range(2, 900) if generation != 500)
@@ -91,17 +92,17 @@ class UndoTests(SynchronousTestCase):
         assert self.propose().undoes == state(2, 44)
         assert self.asked == [state(501, 44).tag, state(2, 44).tag]
         self.known_elsewhere.clear()
-        assert "it is not known what stood before" in str(self.refusal())
+        check_wording(self.refusal())
 
-    def test_a_cluster_whose_history_is_all_holes_is_not_asked_for_ever(self) -> None:
+    def test_queries_are_bounded_if_the_history_is_all_gaps(self) -> None:
         """Give up after some questions."""
         self.make(state(900, 44, "n2"))
         for generation in range(2, 901):
             self.known_elsewhere[state(generation, 44).tag] = state(generation - 1, 44, "n2")
-        assert "which write changed the value" in str(self.refusal())
-        assert len(self.asked) == QUESTIONS_MAX
+        check_wording(self.refusal())
+        assert len(self.asked) == QUERIES_MAX
 
-    def test_later_changes_of_other_members_stay(self) -> None:
+    def test_later_changes_of_other_keys_stay(self) -> None:
         """Take back only what the named write changed."""
         states = [state(1, {"a": 1}), state(2, {"a": 1, "b": 2}), state(3, {"a": 9, "b": 2}), state(4, {"b": 2})]
         self.make(*states)
@@ -109,41 +110,41 @@ class UndoTests(SynchronousTestCase):
         assert self.propose(states[3].tag).value == {"a": 9, "b": 2}
         assert str(self.refusal(states[2].tag)) == f".a was changed again after {states[2].tag}"
 
-    def test_what_nobody_has_changed_again_can_be_taken_back_by_itself(self) -> None:
+    def test_untouched_keys_can_be_reverted_individually(self) -> None:
         """Say how it was before; null removes a part that was not there."""
         before, written = {"a": 1, "b": {"c": True}}, {"a": 2, "b": {"c": False}, "d": 4}
         self.make(state(1, before), state(2, written), state(3, {**written, "a": 3}))
         assert self.refusal(state(2, written).tag).parts == {".b.c": True, ".d": None}
 
-    def test_what_looks_alike_was_changed_again(self) -> None:
+    def test_a_similar_value_still_counts_as_changed(self) -> None:
         """False is not 0, and a part that is gone is not null."""
         written = state(2, {"a": 0, "b": None, "c": 2})
         self.make(state(1, {"a": 1, "b": 1, "c": 1}), written, state(3, {"a": False, "c": 2}))
         assert self.refusal(written.tag).parts == {".c": 1}
 
-    def test_a_write_whose_change_is_gone_cannot_be_taken_back(self) -> None:
+    def test_an_overwritten_write_cannot_be_reverted(self) -> None:
         """Say so, instead of writing the present value again."""
         self.make(state(1, 43), state(2, 42))
         assert "nothing is left" in str(self.refusal(state(1, 43).tag))
 
-    def test_the_node_that_made_the_write_knows_what_stood_before(self) -> None:
+    def test_the_origin_knows_the_previous_state(self) -> None:
         """Ask it, since this node may have missed a state."""
         write, missed = state(7, 70, "n2"), state(6, 60, "n2")
         self.make(state(5, 50), write)
         self.known_elsewhere[write.tag] = missed
         assert self.propose().value == 60
 
-    def test_without_that_node_the_own_history_counts_unless_a_generation_is_missing(self) -> None:
+    def test_without_the_origin_a_gapless_local_history_is_used(self) -> None:
         """Offer earlier states where it does not count."""
         self.make(state(5, 50), state(6, 60, "n2"))
         assert self.propose().value == 50
         self.make(*(state(generation, generation) for generation in range(1, 20)), state(21, 21, "n2"))
         error = self.refusal()
         assert isinstance(error, CannotUndoError)
-        assert "it is not known what stood before" in str(error)
+        check_wording(error)
         assert [each.generation for each in error.candidates] == [*range(19, 19 - CANDIDATES_MAX, -1)]
 
-    def test_of_a_merged_state_the_newest_change_is_taken_back(self) -> None:
+    def test_the_newest_change_of_a_merged_state_is_reverted(self) -> None:
         """Ask the node of the side where it was made, or look into the own history."""
         first = with_context(state(1, {"a": 0, "b": 0}))
         ann = apply_write(first, State(Generation(2), {"a": 1, "b": 0}, "n1", 1.0), "n1")
@@ -156,7 +157,8 @@ class UndoTests(SynchronousTestCase):
         self.known_elsewhere.clear()
         assert self.propose().value == {"a": 1, "b": 0}, "the own history has the state before, too"
         self.make(ann, bob)
-        assert "the newest change, which was made at n2; ask that node" in str(self.refusal())
+        assert "n2" in str(self.refusal())
+        check_wording(self.refusal())
 
     def test_the_tag_of_a_merged_state_means_what_the_history_shows(self) -> None:
         """Take back all that the other side has brought, and nothing of this side; also after later writes."""
@@ -173,7 +175,7 @@ class UndoTests(SynchronousTestCase):
             self.make(first, ours, both, later)
             assert self.propose(both.tag).value == {**ours.value, "c": 3}
 
-    def test_the_undo_of_a_change_brings_back_what_it_has_beaten(self) -> None:
+    def test_undo_restores_the_overwritten_concurrent_change(self) -> None:
         """That was on all other hosts: a kill switch, say."""
         first = with_context(state(1, {"checkout": True}))
         ann = apply_write(first, State(Generation(2), {"checkout": False}, "n1", 1.0), "n1")
@@ -197,7 +199,7 @@ class UndoTests(SynchronousTestCase):
         assert "nothing to undo" in str(self.refusal())
         self.refusal(state(3, 3).tag, UnknownStateError)
 
-    def test_what_stood_before_is_the_largest_state_of_the_generation_before(self) -> None:
+    def test_the_previous_state_is_the_greatest_of_the_previous_generation(self) -> None:
         """Know nothing of a write that is not in the history."""
         history = [state(7, 1), state(6, 2), state(6, 1), state(5, 9)]
         assert state_before(history, state(7, 1).tag) == state(6, 2)

@@ -15,7 +15,7 @@ from tests.simulation.campaign import play, prepare
 
 prepare()
 gc.disable()
-assert play({SEED}).complaint is None
+assert play({SEED}).violation is None
 print(sum(type(each) is Cluster for each in gc.get_objects()))
 """
 
@@ -23,7 +23,7 @@ print(sum(type(each) is Cluster for each in gc.get_objects()))
 class PlayTests(SynchronousTestCase):
     """One process that plays thousands of seeds."""
 
-    def test_nothing_of_a_run_is_left(self) -> None:
+    def test_a_run_leaks_nothing(self) -> None:
         """Free the cluster of a run, though Python itself hardly looks for garbage."""
         played = subprocess.run([sys.executable, "-c", PROGRAM], check=True, capture_output=True, text=True)
         assert played.stdout == "0\n"

@@ -22,7 +22,7 @@ def state(generation: int, value: int = 7) -> State:
     return State(Generation(generation), value)
 
 
-class RefereeTests(SynchronousTestCase):
+class CheckerTests(SynchronousTestCase):
     """Three nodes that know each other."""
 
     def setUp(self) -> None:
@@ -76,7 +76,7 @@ class RefereeTests(SynchronousTestCase):
         if self.checker.violation is not None:
             raise Violation(self.checker.violation)
 
-    def test_a_sound_cluster_is_not_complained_about(self) -> None:
+    def test_a_healthy_cluster_passes(self) -> None:
         """Accept writes, a crash, a restart and a stop."""
         self.write(self.host, 1)
         self.cluster.crash(self.host)
@@ -131,7 +131,7 @@ class RefereeTests(SynchronousTestCase):
 
         self.check_complaint("starts with 42 at 0, but acknowledged 1 at 1", spoil)
 
-    def test_a_lost_disk_is_no_complaint(self) -> None:
+    def test_a_lost_disk_is_not_a_violation(self) -> None:
         """Accept that a node has lost its state with its disk."""
         self.write(self.host, 1)
         self.cluster.crash(self.host)
@@ -141,7 +141,7 @@ class RefereeTests(SynchronousTestCase):
         self.wait(3)
         assert (self.checker.violation, self.running(self.host).current) == (None, state(1, 1))
 
-    def test_a_write_must_stand_above_what_others_hold_for_long(self) -> None:
+    def test_a_write_must_exceed_states_that_others_have_long_had(self) -> None:
         """Complain about a write that will be lost, if nothing keeps the nodes from each other."""
         self.write_and_restart()
         known = self.checker.known(self.node)
@@ -159,7 +159,7 @@ class RefereeTests(SynchronousTestCase):
         self.start(self.host)
         self.node = self.running(self.host)
 
-    def test_after_a_disturbance_nothing_is_known_for_certain(self) -> None:
+    def test_checks_are_relaxed_after_a_fault(self) -> None:
         """Demand nothing of writes until all nodes have known each other for long again."""
         assert self.checker.known(self.node) is None
         self.write_and_restart()
@@ -167,7 +167,7 @@ class RefereeTests(SynchronousTestCase):
         self.checker.disturbed()
         assert self.checker.known(self.node) is None
 
-    def test_nobody_is_called_failed_to_whom_nothing_was_done(self) -> None:
+    def test_an_undisturbed_node_is_never_declared_failed(self) -> None:
         """Complain only where there are no faults at all."""
         serf = self.node.embedded.serf
         self.check_complaint(
@@ -193,14 +193,14 @@ class RefereeTests(SynchronousTestCase):
         for number in range(5000):
             queue.add(b"%d" % number)
 
-    def test_every_node_goes_on_with_its_work(self) -> None:
+    def test_every_node_makes_progress(self) -> None:
         """Demand that each node probes others once the faults have stopped."""
         self.checker.calm()
         assert self.checker.unsettled() == "n00000 has probed nobody since"
         self.wait(3)
         assert self.checker.unsettled() is None
 
-    def test_who_does_not_agree_is_named(self) -> None:
+    def test_a_diverged_node_is_named(self) -> None:
         """Name what differs: the value, the members, the disk, or whether the node takes writes."""
         assert self.checker.unsettled() is None
         self.spoil_current(state(9))

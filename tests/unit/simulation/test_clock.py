@@ -17,7 +17,7 @@ class ClockTests(SynchronousTestCase):
         """Note that something happens now."""
         self.done.append((self.clock.now, what))
 
-    def test_things_happen_in_the_order_of_their_times(self) -> None:
+    def test_calls_run_in_time_order(self) -> None:
         """Make calls of the same time in the order in which they were set."""
         for delay_s, what in [(2.0, "c"), (1.0, "a"), (1.0, "b"), (3.0, "late")]:
             self.node.callLater(delay_s, self.note, what)
@@ -25,7 +25,7 @@ class ClockTests(SynchronousTestCase):
         assert self.done == [(1.0, "a"), (1.0, "b"), (2.0, "c")]
         assert (self.clock.now, self.clock.steps) == (2.5, 3)
 
-    def test_what_is_cancelled_does_not_happen(self) -> None:
+    def test_a_cancelled_call_does_not_run(self) -> None:
         """Show a call as inactive once it is cancelled or made."""
         cancelled, made = self.node.callLater(1.0, self.note, "a"), self.node.callLater(1.0, self.note, "b")
         cancelled.cancel()
@@ -34,7 +34,7 @@ class ClockTests(SynchronousTestCase):
         assert self.done == [(1.0, "b")]
         assert not made.active()
 
-    def test_a_stalled_node_does_all_later_and_others_go_on(self) -> None:
+    def test_a_stall_delays_only_that_node(self) -> None:
         """Make its calls at the end of the stall, in their order."""
         other = NodeClock(self.clock)
         self.node.callLater(1.0, self.note, "a")
@@ -44,7 +44,7 @@ class ClockTests(SynchronousTestCase):
         self.clock.run_until(4.0)
         assert self.done == [(1.5, "other"), (3.0, "a"), (3.0, "b")]
 
-    def test_after_a_stall_timers_come_before_what_has_arrived(self) -> None:
+    def test_after_a_stall_timers_run_before_input(self) -> None:
         """Do as a reactor: a node that stood still may judge others before it reads their answers."""
         self.clock.call(1.0, self.node, self.note, "packet")
         self.node.callLater(2.0, self.note, "timer")
@@ -59,7 +59,7 @@ class ClockTests(SynchronousTestCase):
         self.clock.run_until(2.0)
         assert self.done == []
 
-    def test_on_a_slow_node_each_thing_takes_its_time(self) -> None:
+    def test_each_call_takes_time_on_a_slow_node(self) -> None:
         """Begin each call at the end of the one before."""
         self.node.step_s = 0.25
         for what in "abc":
@@ -74,7 +74,7 @@ class ClockTests(SynchronousTestCase):
         assert self.node.seconds() == 5.0
         assert self.node.wall_clock() == WALL_CLOCK_START_S + 5.0 - 3600.0
 
-    def test_whoever_looks_on_is_told_whose_turn_it_was(self) -> None:
+    def test_the_after_hook_gets_the_owner(self) -> None:
         """Leave out calls that belong to no node."""
         seen: list[NodeClock] = []
         self.node.callLater(1.0, self.note, "a")

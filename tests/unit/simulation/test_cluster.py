@@ -62,7 +62,7 @@ class ClusterTests(SynchronousTestCase):
         assert (seen, self.held()) == ([7, 8], [8, 8, 8])
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 2
 
-    def test_nodes_meet_and_hold_one_value(self) -> None:
+    def test_nodes_join_and_converge(self) -> None:
         """Spread values also where UDP is blocked, and with encryption."""
         for keys in ((), (KEY,)):
             self.build(replace(SETTINGS, keys=keys))
@@ -75,7 +75,7 @@ class ClusterTests(SynchronousTestCase):
             if keys:
                 assert all(node.endpoint.http_bytes for node in self.cluster.nodes)
 
-    def test_without_the_key_nothing_is_heard(self) -> None:
+    def test_a_node_without_the_key_cannot_join(self) -> None:
         """Refuse the calls of a stranger, and ignore its packets."""
         self.build(replace(SETTINGS, keys=(KEY,)))
         self.cluster.crash(self.cluster.hosts[2])

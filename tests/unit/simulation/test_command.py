@@ -16,6 +16,7 @@ from onevalue.simulation import command
 from onevalue.simulation.command import NODES_MAX
 from onevalue.simulation.network import LATENCIES
 from onevalue.simulation.planning import Plan, SimulationResult, reached, simulate
+from tests.support.golden import check_wording
 from tests.support.skips import takes_long
 
 KEYS = [
@@ -66,7 +67,7 @@ class JsonTests(SynchronousTestCase):
         assert 1 < packets < 5
         assert 100 < size < 1500
 
-    def test_one_seed_gives_one_answer(self) -> None:
+    def test_runs_are_deterministic(self) -> None:
         """Print other figures for another seed."""
         first = figures("--nodes", "5", "--loss", "0.2", "--seed", "7", "--duration", "20")
         assert figures("--nodes", "5", "--loss", "0.2", "--seed", "7", "--duration", "20") == first
@@ -79,7 +80,7 @@ class JsonTests(SynchronousTestCase):
         assert (alone["spread_s"], alone["detect_s"]) == (nothing, {"first": None, "last": None})
         assert figures("--nodes", "3", "--duration", "4")["detect_s"] == {"first": None, "last": None}
 
-    def test_a_cold_cluster_finds_itself(self) -> None:
+    def test_a_cold_cluster_converges(self) -> None:
         """Let all nodes join the first three, on both networks."""
         for latency in ("lan", "wan"):
             replicator = figures("--nodes", "6", "--cold", "--latency", latency, "--duration", "60")["spread_s"]
@@ -87,7 +88,7 @@ class JsonTests(SynchronousTestCase):
             assert replicator["last"] is not None
 
 
-class PeopleTests(SynchronousTestCase):
+class TerminalTests(SynchronousTestCase):
     """The table, the errors and the picture for people."""
 
     def test_the_table_has_the_same_figures(self) -> None:
@@ -108,7 +109,7 @@ class PeopleTests(SynchronousTestCase):
         assert "simulated 3 of 6 s" in err
         assert "simulated" not in out
 
-    def test_what_makes_no_sense_is_a_usage_error(self) -> None:
+    def test_invalid_options_are_usage_errors(self) -> None:
         """Exit with status 2, and name the option."""
         wrong: Sequence[tuple[str, str]] = [
             ("--nodes", "0"),
@@ -128,7 +129,7 @@ class PeopleTests(SynchronousTestCase):
             assert (status, out) == (2, ""), (option, value)
             assert option in err
 
-    def test_what_does_not_fit_into_memory_is_not_begun(self) -> None:
+    def test_a_run_that_exceeds_memory_is_refused(self) -> None:
         """Say how much memory is needed, instead of bringing the machine down."""
         with patch.object(command, "memory_bytes", lambda: 16_000_000_000):
             status, out, err = run("--nodes", "10000")
@@ -136,7 +137,7 @@ class PeopleTests(SynchronousTestCase):
         assert err == "onevalue: 10000 nodes need 75 GB of memory, and this machine has 16: use fewer --nodes\n"
         assert command.memory_bytes() > 100_000_000
 
-    def test_the_picture_is_written(self) -> None:
+    def test_the_plot_is_written(self) -> None:
         """Exit with 1 and the reason if the picture cannot be written, and with 2 without matplotlib."""
         with TemporaryDirectory() as folder:
             path = Path(folder) / "picture.png"
@@ -144,7 +145,8 @@ class PeopleTests(SynchronousTestCase):
             assert path.read_bytes().startswith(b"\x89PNG")
             status, _, err = run("--nodes", "2", "--duration", "1", "--plot", str(Path(folder) / "none" / "p.png"))
             assert status == 1
-            assert "the picture cannot be written" in err
+            assert "p.png" in err
+            check_wording(err, folder)
         with patch.dict(sys.modules, {"onevalue.simulation.plots": None}):
             status, out, err = run("--nodes", "2", "--plot", "p.png")
         assert (status, out) == (2, "")
@@ -184,7 +186,7 @@ class DocumentTests(SynchronousTestCase):
 class PlanTests(SynchronousTestCase):
     """The functions that the figures in docs/simulation.md are made with."""
 
-    def test_when_a_share_was_reached(self) -> None:
+    def test_quantiles(self) -> None:
         """Return None if too few nodes have it, and for a share of no nodes."""
         times = [0.3, 0.1, 0.2, 0.4]
         assert [reached(times, 4, share) for share in (0.5, 0.75, 0.99, 1.0)] == [0.2, 0.3, 0.4, 0.4]
@@ -209,19 +211,19 @@ class PlanTests(SynchronousTestCase):
         assert median(power=False) + 1 < median(power=True)
 
     @takes_long
-    def test_nodes_that_stand_still_are_called_failed(self) -> None:
+    def test_stalled_nodes_are_declared_failed(self) -> None:
         """Count each incident once."""
         outcome = simulate(Plan(nodes=10, duration_s=120, crash=False, stalling=0.2, stall_s=40))
         assert 0 < outcome.false_failures < 10
 
-    def test_the_traffic_of_each_second_is_that_of_those_who_run(self) -> None:
+    def test_traffic_counts_only_running_nodes(self) -> None:
         """Leave out a node from the second in which it dies."""
         outcome = simulate(Plan(nodes=5, duration_s=40))
         assert len(outcome.traffic) == 40
         assert min(outcome.traffic[10:]) > 50
         assert outcome.traffic_s == 19 * 5 + 21 * 4  # it dies at the end of the 20th
 
-    def test_writes_all_the_time_are_made(self) -> None:
+    def test_background_writes_are_made(self) -> None:
         """Send more packets for them."""
         idle = SimulationResult.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False)))
         busy = SimulationResult.to_json(simulate(Plan(nodes=5, duration_s=20, crash=False, writes_per_s=2.0)))

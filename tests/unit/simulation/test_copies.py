@@ -126,7 +126,7 @@ class CopyTests(SynchronousTestCase):
         self.start(third, first, second)
         assert self.held() == [(1, 7)] * 3
 
-    def test_where_nobody_has_a_value_that_of_the_folder_counts(self) -> None:
+    def test_the_copy_counts_if_no_node_has_a_value(self) -> None:
         """Restore a cluster: whether the others run or start, and alone after the time limit."""
         for others_run in (True, False):
             first, second, third = self.build(3)
@@ -162,7 +162,7 @@ class CopyTests(SynchronousTestCase):
         self.start(second)
         assert self.held() == [(6, 2)] * 2
 
-    def test_a_folder_without_marks_counts(self) -> None:
+    def test_a_directory_without_an_identity_counts(self) -> None:
         """Take it for the node's own: earlier releases left none."""
         first, second = self.build(2)
         self.start(first)

@@ -29,7 +29,7 @@ class DiskTests(SynchronousTestCase):
         """Let virtual time pass."""
         self.clock.run_until(self.clock.now + seconds)
 
-    def test_what_is_acknowledged_is_there_before_that(self) -> None:
+    def test_a_write_is_durable_before_it_is_acknowledged(self) -> None:
         """Keep the larger state, in whatever order states come."""
         done = self.journal.commit([TWO])
         self.assertNoResult(done)
@@ -72,7 +72,7 @@ class DiskTests(SynchronousTestCase):
         self.run_for(31.0)
         assert self.disk.state == TWO
 
-    def test_what_failed_to_sync_is_in_doubt_until_the_disk_takes_something(self) -> None:
+    def test_a_failed_fsync_is_in_doubt_until_the_next_write(self) -> None:
         """Show the state after a power cut, or not, unless a later transaction has replaced it."""
         found: dict[State | None, None] = {}
         for seed in range(20):

@@ -97,7 +97,7 @@ class PacketTests(NetworkTestCase):
         assert self.b.packets == [(0.01, bytes(100), A)]
         assert (self.a.endpoint.packets, self.a.endpoint.packet_bytes) == (1, 100 + IP_AND_UDP_HEADERS)
 
-    def test_packets_are_lost_doubled_and_late_as_often_as_the_link_says(self) -> None:
+    def test_loss_duplication_and_delay_match_the_link(self) -> None:
         """Keep each share within a few per cent."""
         self.build(Link(STEADY, loss=0.2))
         self.send(2000)
@@ -110,7 +110,7 @@ class PacketTests(NetworkTestCase):
         assert 0.17 < sum(at > 0.0101 for at, _, _ in self.b.packets) / 2000 < 0.23
         assert max(at for at, _, _ in self.b.packets) < 0.52
 
-    def test_delays_have_the_median_and_the_slow_end_that_are_stated(self) -> None:
+    def test_delays_have_the_stated_median_and_tail(self) -> None:
         """Draw delays of both networks that people can choose."""
         rng = Random(1)
         for latency in LATENCIES.values():
@@ -119,7 +119,7 @@ class PacketTests(NetworkTestCase):
             assert abs(drawn[19_800] / latency.slow_s - 1) < 0.06
             assert drawn[0] >= latency.floor_s
 
-    def test_a_cut_is_one_way_and_blocked_udp_both(self) -> None:
+    def test_a_partition_is_one_way_and_a_udp_block_two_way(self) -> None:
         """Deliver packets again when the fault has ended."""
         self.network.cuts[A[0], B[0]] = None
         self.send()
@@ -134,7 +134,7 @@ class PacketTests(NetworkTestCase):
         self.send()
         assert len(self.b.packets) == 1
 
-    def test_for_a_node_that_stands_still_only_so_many_packets_are_kept(self) -> None:
+    def test_buffering_for_a_stalled_node_is_bounded(self) -> None:
         """Lose the packets beyond BUFFERED_MAX."""
         self.b.clock.stalled_until = 0.5
         self.send(BUFFERED_MAX + 10)
@@ -143,7 +143,7 @@ class PacketTests(NetworkTestCase):
         self.send()
         assert len(self.b.packets) == BUFFERED_MAX + 1
 
-    def test_who_does_not_listen_gets_nothing(self) -> None:
+    def test_an_unbound_address_receives_nothing(self) -> None:
         """Drop packets also if the node closes while they are under way."""
         with pytest.raises(CannotListenError):
             self.network.attach(Endpoint(self.network, B, self.b.clock, Envelope()))
@@ -162,7 +162,7 @@ class StreamTests(NetworkTestCase):
         self.clock.run_until(self.clock.now + 20.0)
         return self.a.ended
 
-    def test_an_answer_takes_two_round_trips(self) -> None:
+    def test_a_response_takes_two_round_trips(self) -> None:
         """Count one for the connection; blocked UDP does not matter."""
         self.network.without_udp[B[0]] = None
         [(at, answer)] = self.ask()
@@ -170,7 +170,7 @@ class StreamTests(NetworkTestCase):
         assert self.a.endpoint.stream_bytes > 0
         assert self.b.endpoint.stream_bytes > 0
 
-    def test_no_answer_and_nobody_are_failures(self) -> None:
+    def test_a_missing_reply_or_listener_is_a_failure(self) -> None:
         """Refuse the connection if the host is there, and stay silent if it is switched off."""
         [(_, closed)] = self.ask(node="silent")
         assert isinstance(closed, Failure)
@@ -196,7 +196,7 @@ class StreamTests(NetworkTestCase):
             self.a.ended.clear()
         assert max(took) > 2 * RETRANSMISSION_S
 
-    def test_a_cut_that_heals_in_time_is_a_delay(self) -> None:
+    def test_a_short_partition_is_a_delay(self) -> None:
         """Answer nothing if the cut is longer than the deadline."""
         self.network.cuts[B[0], A[0]] = None
         self.clock.call(3.0, None, self.network.cuts.clear)
@@ -207,7 +207,7 @@ class StreamTests(NetworkTestCase):
         self.network.cuts[A[0], B[0]] = None
         assert self.ask(within_s=5.0) == []
 
-    def test_nonsense_is_told_to_the_other_side(self) -> None:
+    def test_a_malformed_stream_is_reported_to_the_receiver(self) -> None:
         """Close the stream without an answer."""
         nonsense = Outgoing(lambda: Ping(SequenceNumber(1), "b"), lambda _: b"\xc8", compress=False)
         self.a.endpoint.ask(StreamRequest(1, B, nonsense, 10.0))
@@ -226,7 +226,7 @@ class CallTests(NetworkTestCase):
         self.clock.run_until(self.clock.now + 3.0)
         return done
 
-    def test_a_call_brings_the_answer_back(self) -> None:
+    def test_a_call_returns_the_response(self) -> None:
         """Count the bytes of both sides."""
         self.b.endpoint.http = lambda headers, body: succeed((200, {**headers, "y": "2"}, body + b"!"))
         assert self.successResultOf(self.call()) == (200, {"x": "1", "y": "2"}, b"body!")

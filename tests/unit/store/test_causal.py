@@ -47,11 +47,11 @@ class JsonTests(SynchronousTestCase):
 
     @LAW
     @given(contexts)
-    def test_a_round_trip_keeps_all(self, context: CausalContext) -> None:
+    def test_round_trip(self, context: CausalContext) -> None:
         """Read what was written."""
         assert context_from_json(parse_json(canonical(context.to_json()))) == context
 
-    def test_what_is_malformed_is_refused(self) -> None:
+    def test_malformed_input_is_refused(self) -> None:
         """Raise the error of a peer that breaks the protocol."""
         parts = '{"parts": [%s]}'
         odd = [
@@ -74,7 +74,7 @@ class JsonTests(SynchronousTestCase):
 class BoundTests(SynchronousTestCase):
     """What it forgets."""
 
-    def test_the_oldest_go_first(self) -> None:
+    def test_the_oldest_entries_are_pruned_first(self) -> None:
         """What is forgotten counts as seen, and as old."""
         count = WRITERS_MAX + 3
         seen = {f"n{number}": number for number in range(1, count + 1)}

@@ -285,12 +285,12 @@ class Life(RuleBasedStateMachine):
 class ClusterMachineTests(SynchronousTestCase):
     """A simulated cluster keeps its promises."""
 
-    def test_any_life_of_a_cluster(self) -> None:
+    def test_random_cluster_histories(self) -> None:
         """Run random lives, and find no unhandled error in a Deferred."""
         self.check_lives(12)
 
     @pytest.mark.extended
-    def test_more_lives_of_a_cluster(self) -> None:
+    def test_more_random_cluster_histories(self) -> None:
         self.check_lives(55)
 
     def check_lives(self, count: int) -> None:
@@ -298,7 +298,7 @@ class ClusterMachineTests(SynchronousTestCase):
         gc.collect()  # what a Deferred failed with unheard is logged then
         self.flushLoggedErrors(TimeoutError)
 
-    def test_one_seed_is_one_run(self) -> None:
+    def test_runs_are_deterministic(self) -> None:
         """Send the same packets at the same times for the same seed and faults."""
         one, same, other = _played(7), _played(7), _played(8)
         assert one == same

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import TooLargeError
 from onevalue.common.types import Generation
 from onevalue.document.values import VALUE_SIZE_MAX
-from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_answer
+from onevalue.replication.sync_messages import SyncMessage, decode_sync_message, encode_response
 from onevalue.store.crdt.causal import STAMPS_MAX, WRITERS_MAX, CausalContext
 from onevalue.store.crdt.causal_parser import context_from_json
 from onevalue.store.crdt.local_writes import Intent, apply_write
@@ -30,7 +30,7 @@ def write(base, value, host="n1", for_s=0.0):
 
 def received(state):
     """Return the state as another node decodes it from a sync message."""
-    message = encode_answer(SyncMessage("n1", learning=False, state=state), changed=False, refused=None)
+    message = encode_response(SyncMessage("n1", learning=False, state=state), changed=False, refused=None)
     return decode_sync_message(message).state
 
 

@@ -32,14 +32,14 @@ class DraftTests(SynchronousTestCase):
             with pytest.raises(TooLargeError, match="limit of 10 bytes"):
                 self.drafts.read(text)
 
-    def test_what_is_far_too_large_is_not_parsed(self) -> None:
+    def test_grossly_oversized_input_is_not_parsed(self) -> None:
         """Parsed, it would be refused as no JSON."""
         with pytest.raises(TooLargeError):
             self.drafts.read(b"{" * 21)
         with pytest.raises(RemoteProtocolError, match="not JSON"):
             self.drafts.read(b"{" * 20)
 
-    def test_a_way_back_may_be_as_large_as_any_value(self) -> None:
+    def test_a_forced_write_may_exceed_the_limit(self) -> None:
         self.drafts.of("x" * (VALUE_SIZE_MAX - 2), force=True)
         with pytest.raises(TooLargeError):
             self.drafts.of("x" * (VALUE_SIZE_MAX - 1), force=True)
@@ -51,7 +51,7 @@ class DraftTests(SynchronousTestCase):
             self.drafts.of_change("y" * 20, state(1, "x"))
 
 
-class EveryWayTests(WriterRig):
+class OversizedWriteTests(WriterRig):
     """No way to write goes past the limit."""
 
     def test_each_is_refused_and_changes_nothing(self) -> None:
@@ -71,7 +71,7 @@ class EveryWayTests(WriterRig):
         assert (self.disk.commits, self.store.current) == ([], state(5, 50))
 
 
-class OnceTests(SynchronousTestCase):
+class SerializationTests(SynchronousTestCase):
     """To write the JSON of 64 KiB takes a millisecond, in which nobody is answered."""
 
     def test_the_canonical_json_of_a_new_value_is_made_once(self) -> None:

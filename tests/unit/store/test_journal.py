@@ -99,7 +99,7 @@ class DoubtTests(Opened):
     """The journal of a copied data folder."""
 
     @inlineCallbacks
-    def test_a_smaller_state_takes_the_place_of_a_doubted_one(self) -> Steps:
+    def test_a_lower_state_replaces_a_distrusted_one(self) -> Steps:
         """Say that it is durable only then. Keep what was there in the history, below what came afterwards."""
         yield self.journal.commit([state(4), state(5)])
         yield self.reopen()
@@ -131,7 +131,7 @@ class DoubtTests(Opened):
         assert [entry.source for entry in history] == [Source.SET]
 
     @inlineCallbacks
-    def test_a_doubted_state_may_count_again(self) -> Steps:
+    def test_a_distrusted_state_can_be_trusted_again(self) -> Steps:
         """Keep it as it was, with its history."""
         yield self.journal.commit([state(5)])
         yield self.reopen()
@@ -145,7 +145,7 @@ class DoubtTests(Opened):
         assert [entry.source for entry in history] == [Source.SET]
 
     @inlineCallbacks
-    def test_the_marks_go_with_the_next_write(self) -> Steps:
+    def test_the_identity_is_saved_with_the_next_write(self) -> Steps:
         """Lose none by a crash after an acknowledged write."""
         self.journal.save_home("n1")
         yield self.journal.commit([state(1)])
@@ -157,7 +157,7 @@ class CommitTests(Opened):
     """Own writes, and the history."""
 
     @inlineCallbacks
-    def test_what_was_acknowledged_is_there_after_reopening(self) -> Steps:
+    def test_acknowledged_writes_survive_reopening(self) -> Steps:
         """Keep states for which `commit` has fired. A new journal holds nothing."""
         assert self.journal.contents == Contents(None, (), None)
         assert self.journal.durable is None
@@ -169,7 +169,7 @@ class CommitTests(Opened):
         assert self.journal.durable == state(2)
 
     @inlineCallbacks
-    def test_a_past_is_there_after_reopening(self) -> Steps:
+    def test_the_causal_context_survives_reopening(self) -> Steps:
         """Keep it with the state that it belongs to, and who has changed what since the state before."""
         first = with_context(State(Generation(0), {"a": 0}))
         ann = apply_write(first, State(Generation(1), {"a": 1}, "n1", 1.0, "ann"), "n1~1")
@@ -191,7 +191,7 @@ class CommitTests(Opened):
         assert {path: stamp.author for path, stamp in newest.changes.items()} == {("a",): "joe"}
 
     @inlineCallbacks
-    def test_a_state_of_an_earlier_release_has_no_past(self) -> Steps:
+    def test_a_state_of_an_earlier_release_has_no_context(self) -> Steps:
         """That of the state before does not count for it."""
         ann = apply_write(with_context(state(0)), state(1, 5), "n1~1")
         yield self.journal.commit([ann])
@@ -201,7 +201,7 @@ class CommitTests(Opened):
         assert self.journal.contents.state.context is None
 
     @inlineCallbacks
-    def test_a_learnt_state_never_stands_in_place_of_a_write_that_it_may_lack(self) -> Steps:
+    def test_a_learnt_state_never_replaces_a_write_that_it_may_lack(self) -> Steps:
         """Write it in a transaction of its own, after the one with the write."""
         yield self.quiet()
         sent: list[Any] = []
@@ -250,7 +250,7 @@ class CommitTests(Opened):
         assert (yield self.journal.history(-1)) == []
 
     @inlineCallbacks
-    def test_all_writes_that_voters_have_decided_are_history_once(self) -> Steps:
+    def test_decided_writes_enter_the_history_once(self) -> Steps:
         """Gossip may bring one of them before the answer of the voters."""
         self.journal.learn(state(2), Source.EVENT)
         yield self.journal.when_durable(state(2))
@@ -262,26 +262,26 @@ class CommitTests(Opened):
         assert [entry.state for entry in entries] == [state(3), state(2), state(1)]
 
     @inlineCallbacks
-    def test_readings_of_the_history_are_bounded(self) -> Steps:
+    def test_history_reads_are_bounded(self) -> Steps:
         """Fail a reading above HISTORY_READS_MAX, and make later ones."""
         go_on = self.hang()
         readings = [self.journal.history(1) for _ in range(HISTORY_READS_MAX)]
-        with pytest.raises(JournalError, match="wait already"):
+        with pytest.raises(JournalError, match="already waiting"):
             yield self.journal.history(1)
         go_on()
         yield gatherResults(readings)
         assert (yield self.journal.history(1)) == []
 
     @inlineCallbacks
-    def test_a_reading_has_a_deadline(self) -> Steps:
+    def test_a_read_has_a_deadline(self) -> Steps:
         """Fail after STALL_S, but count the reading until the disk has answered."""
         go_on = self.hang()
         readings = [self.journal.history(1) for _ in range(HISTORY_READS_MAX)]
         self.clock.advance(STALL_S)
         for reading in readings:
-            with pytest.raises(JournalError, match="not answered"):
+            with pytest.raises(JournalError, match="not responded"):
                 yield reading
-        with pytest.raises(JournalError, match="wait already"):
+        with pytest.raises(JournalError, match="already waiting"):
             yield self.journal.history(1)
         done = self.quiet()
         go_on()
@@ -290,7 +290,7 @@ class CommitTests(Opened):
         assert self.clock.getDelayedCalls() == []
 
     @inlineCallbacks
-    def test_who_gives_up_a_reading_leaves_nothing(self) -> Steps:
+    def test_a_cancelled_read_leaks_nothing(self) -> Steps:
         """Leave no delayed call and no error, and make the next reading."""
         reading = self.journal.history(1)
         reading.addErrback(lambda failure: failure.trap(CancelledError) and None)
@@ -299,7 +299,7 @@ class CommitTests(Opened):
         assert (yield self.journal.history(1)) == []
 
     @inlineCallbacks
-    def test_as_many_are_kept_as_the_journal_is_told(self) -> Steps:
+    def test_the_history_length_is_configurable(self) -> Steps:
         """Keep `history_max` states from the next transaction on, also none."""
         yield self.journal.commit([state(number) for number in range(1, 6)])
         for history_max, kept in [(2, [state(9), state(5)]), (0, [])]:
@@ -330,7 +330,7 @@ class CreditTests(Opened):
         assert self.journal.contents.state.message == "INC-413"
 
     @inlineCallbacks
-    def test_they_go_with_their_states(self) -> Steps:
+    def test_they_are_pruned_with_their_states(self) -> Steps:
         """Keep no more of them than states, also without a history."""
         for first, history_max, kept in ((10, 3, 4), (20, 0, 1)):
             yield self.journal.close()
@@ -375,7 +375,7 @@ class BacklogTests(Opened):
         assert not self.journal.status()["behind"]
 
     @inlineCallbacks
-    def test_own_writes_are_history_on_both_sides_of_a_learnt_state(self) -> Steps:
+    def test_local_writes_around_a_learnt_state_all_enter_the_history(self) -> Steps:
         """Write all in the order of states: all were accepted."""
         yield self.journal.commit([state(1)])
         self.journal.save_clocks(LamportClocks(1, 1, 1))
@@ -392,7 +392,7 @@ class BacklogTests(Opened):
         ]
 
     @inlineCallbacks
-    def test_peers_and_clocks_wait_for_company(self) -> Steps:
+    def test_peers_and_clocks_are_written_lazily(self) -> Steps:
         """Write the newest of both after LAZY_S, in one transaction."""
         for number in (1, 2):
             self.journal.save_peers([Peer(f"n{number}", "127.0.0.1", 7946)])
@@ -407,7 +407,7 @@ class BacklogTests(Opened):
         assert self.journal.contents == Contents(None, (Peer("n2", "127.0.0.1", 7946),), LamportClocks(2, 2, 2))
 
     @inlineCallbacks
-    def test_peers_and_clocks_ride_with_a_write(self) -> Steps:
+    def test_peers_and_clocks_join_the_next_write(self) -> Steps:
         """Write them with the next commit, and leave no delayed call."""
         self.journal.save_clocks(LamportClocks(2**64 - 1, 2, 3))
         yield self.journal.commit([state(1)])
@@ -446,10 +446,10 @@ class WaitTests(Opened):
 
     @takes_long
     @inlineCallbacks
-    def test_too_many_that_wait_are_refused(self) -> Steps:
+    def test_too_many_waiters_are_refused(self) -> Steps:
         """Fail one more waiter at once; a cancelled one makes room."""
         waiting = [self.journal.when_durable(state(1)) for _ in range(DURABLE_WAITERS_MAX)]
-        with pytest.raises(JournalError, match="wait already"):
+        with pytest.raises(JournalError, match="already waiting"):
             yield self.journal.when_durable(state(1))
         waiting[0].addErrback(lambda failure: failure.trap(CancelledError) and None)
         waiting[0].cancel()
@@ -459,7 +459,7 @@ class WaitTests(Opened):
         assert self.clock.getDelayedCalls() == []
 
     @inlineCallbacks
-    def test_who_is_told_may_cancel_another_and_wait_again(self) -> Steps:
+    def test_a_callback_may_cancel_another_waiter_and_wait_again(self) -> Steps:
         """Do not fire the cancelled waiter, and fire the new one later."""
         first, second = (self.journal.when_durable(state(1)) for _ in range(2))
         again: list[Deferred[None]] = []
@@ -479,7 +479,7 @@ class WaitTests(Opened):
 class MemoryTests(SynchronousTestCase):
     """The journal of a node with --no-journal."""
 
-    def test_it_answers_at_once_and_makes_nothing_durable(self) -> None:
+    def test_it_is_synchronous_and_not_durable(self) -> None:
         """Keep a short history while the node runs, and show `none` as the kind."""
         clock: Any = Clock()
         journal = memory_journal(clock)

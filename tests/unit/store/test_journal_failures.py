@@ -46,7 +46,7 @@ class Filled(Opened):
         return self.in_thread(lambda connection: connection.execute("PRAGMA max_page_count=100000").fetchone())
 
 
-class TroubleTests(Filled):
+class DiskFailureTests(Filled):
     """A disk that is full, fails or hangs."""
 
     @inlineCallbacks
@@ -68,7 +68,7 @@ class TroubleTests(Filled):
         assert self.journal.contents.state == large(2)[-1]
 
     @inlineCallbacks
-    def test_a_vote_that_is_not_on_the_disk_is_not_told(self) -> Steps:
+    def test_a_vote_that_was_not_stored_fails(self) -> Steps:
         """A voter answers only when the result fires."""
         yield self.journal.save_vote("old")
         yield self.fill()
@@ -79,7 +79,7 @@ class TroubleTests(Filled):
         assert self.journal.contents.vote == "old"
 
     @inlineCallbacks
-    def test_each_change_of_the_trouble_is_told(self) -> Steps:
+    def test_observers_are_notified_of_each_problem_change(self) -> Steps:
         """Call the observer once when the trouble comes, and once when it ends."""
         told: list[bool] = []
         self.journal.observe_problem(lambda: told.append(self.journal.problem is not None))
@@ -93,7 +93,7 @@ class TroubleTests(Filled):
         assert told == [True, False]
 
     @inlineCallbacks
-    def test_learnt_states_are_tried_again_until_they_are_durable(self) -> Steps:
+    def test_learnt_states_are_retried_until_durable(self) -> Steps:
         """Double the pauses from RETRY_MIN_S to RETRY_MAX_S, and keep the largest learnt state."""
         yield self.fill()
         self.journal.save_peers([Peer(str(number), "x" * 40, number) for number in range(PEERS_MAX)])
@@ -119,7 +119,7 @@ class TroubleTests(Filled):
         assert self.journal.durable == state(11)
 
     @inlineCallbacks
-    def test_a_commit_does_not_wait_for_the_pause_after_a_failure(self) -> Steps:
+    def test_a_commit_skips_the_backoff(self) -> Steps:
         """Try the next commit at once, with all that was learnt."""
         yield self.fill()
         self.journal.learn(state(50), Source.EVENT)
@@ -140,7 +140,7 @@ class TroubleTests(Filled):
         assert self.journal.durable == state(1)
 
     @inlineCallbacks
-    def test_another_program_that_has_the_file_open_is_named_as_the_trouble(self) -> Steps:
+    def test_another_program_holding_the_file_is_reported(self) -> Steps:
         """Blame the program, not the disk, and go on when it is gone."""
         with closing(sqlite3.connect(self.folder / "journal.sqlite")) as other:
             other.execute("SELECT * FROM current").fetchall()
@@ -149,7 +149,7 @@ class TroubleTests(Filled):
         yield self.journal.commit([state(1)])
 
     @inlineCallbacks
-    def test_trouble_ends_by_itself(self) -> Steps:
+    def test_the_journal_recovers_automatically(self) -> Steps:
         """Try the disk at the pauses of a retry, also with nothing to write."""
         with self.broken():
             with pytest.raises(JournalError):
@@ -175,7 +175,7 @@ class TroubleTests(Filled):
         with as_nobody():
             self.journal = self.open()
             assert self.journal.contents.state == state(1)
-            with pytest.raises(JournalError, match="make it writable"):
+            with pytest.raises(JournalError, match="make the file writable"):
                 yield self.journal.commit([state(2)])
         (self.folder / "journal.sqlite").chmod(0o666)
         with as_nobody():
@@ -184,16 +184,16 @@ class TroubleTests(Filled):
         assert self.journal.durable == state(2)
 
     @inlineCallbacks
-    def test_a_disk_that_hangs_fails_all_but_what_is_under_way(self) -> Steps:
+    def test_a_stall_fails_everything_but_the_running_transaction(self) -> Steps:
         """Fail after STALL_S all that comes; the transaction under way ends as the disk says."""
         go_on = self.hang()
         under_way = self.journal.commit([state(1)])
         self.clock.advance(STALL_S)
-        with pytest.raises(JournalError, match="not answered"):
+        with pytest.raises(JournalError, match="not responded"):
             yield self.journal.commit([state(3)])
-        with pytest.raises(JournalError, match="not answered"):
+        with pytest.raises(JournalError, match="not responded"):
             yield self.journal.history(1)
-        assert "not answered" in str(self.journal.problem)
+        assert "not responded" in str(self.journal.problem)
         go_on()
         yield under_way
         assert (self.journal.problem, self.journal.durable) == (None, state(1))
@@ -201,13 +201,13 @@ class TroubleTests(Filled):
         assert self.journal.durable == state(2)
 
     @inlineCallbacks
-    def test_a_disk_that_hangs_fails_the_commit_behind_the_transaction_under_way(self) -> Steps:
+    def test_a_stall_fails_the_queued_commit(self) -> Steps:
         """Fail after STALL_S the own writes that the disk has not seen."""
         go_on = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.commit([state(2)])
         self.clock.advance(STALL_S)
-        with pytest.raises(JournalError, match="not answered"):
+        with pytest.raises(JournalError, match="not responded"):
             yield waiting
         done = self.quiet()
         go_on()
@@ -216,7 +216,7 @@ class TroubleTests(Filled):
         assert self.journal.durable == state(2)
 
     @inlineCallbacks
-    def test_a_fault_of_ours_is_logged_and_does_not_stop_the_journal(self) -> Steps:
+    def test_an_internal_error_is_logged_and_does_not_stop_the_journal(self) -> Steps:
         """Fail the commit, and log a traceback."""
         with pytest.raises(JournalError):
             yield self.journal.commit([cast("State", object())])
@@ -229,7 +229,7 @@ class WaitTests(Filled):
     """`when_durable` in trouble."""
 
     @inlineCallbacks
-    def test_a_transaction_that_fails_fails_all_who_wait(self) -> Steps:
+    def test_a_failed_transaction_fails_all_waiters(self) -> Steps:
         """Give its reason, and write the state later."""
         with self.broken():
             self.journal.learn(state(3), Source.EVENT)
@@ -242,14 +242,14 @@ class WaitTests(Filled):
         yield waiter
 
     @inlineCallbacks
-    def test_a_stall_fails_all_who_wait_and_who_come(self) -> Steps:
+    def test_a_stall_fails_current_and_new_waiters(self) -> Steps:
         """Give the reason, and let callers wait again after the stall."""
         go_on = self.hang()
         self.journal.learn(state(1), Source.EVENT)
         waiting = self.journal.when_durable(state(1))
         self.clock.advance(STALL_S)
         for waiter in (waiting, self.journal.when_durable(state(1))):
-            with pytest.raises(JournalError, match="not answered"):
+            with pytest.raises(JournalError, match="not responded"):
                 yield waiter
         done = self.quiet()
         go_on()
@@ -279,7 +279,7 @@ class WaitTests(Filled):
         closing = self.journal.close()
         self.clock.advance(CLOSE_TIMEOUT_S)
         yield closing
-        with pytest.raises(JournalError, match="before the disk answered"):
+        with pytest.raises(JournalError, match="before the disk responded"):
             yield waiting
         done = self.quiet()
         go_on()
@@ -291,7 +291,7 @@ class CloseTests(Filled):
     """`close`."""
 
     @inlineCallbacks
-    def test_close_writes_what_is_behind(self) -> Steps:
+    def test_close_flushes_the_backlog(self) -> Steps:
         """Write all that was committed, learnt or saved before the close."""
         made = self.journal.commit([state(1)])
         self.journal.learn(state(3), Source.EVENT)
@@ -301,7 +301,7 @@ class CloseTests(Filled):
         assert self.journal.contents == Contents(state(3), (), LamportClocks(1, 2, 3), changed=state(1))
 
     @inlineCallbacks
-    def test_close_leaves_nothing(self) -> Steps:
+    def test_close_leaks_nothing(self) -> Steps:
         """Leave no thread, no delayed call, no open log, and a free lock."""
         yield self.journal.commit([state(1)])
         threads = threading.active_count()
@@ -312,13 +312,13 @@ class CloseTests(Filled):
         self.open()
 
     @inlineCallbacks
-    def test_close_twice_does_no_harm(self) -> Steps:
+    def test_close_is_idempotent(self) -> Steps:
         """Fire both, whether the second call comes during the first or after it."""
         yield gatherResults([self.journal.close(), self.journal.close()])
         yield self.journal.close()
 
     @inlineCallbacks
-    def test_a_closed_journal_takes_nothing(self) -> Steps:
+    def test_a_closed_journal_rejects_requests(self) -> Steps:
         """Fail `commit` and `history`, and ignore the rest."""
         closing = self.journal.close()
         for refused in (self.journal.commit([state(1)]), self.journal.history(1)):
@@ -351,7 +351,7 @@ class CloseTests(Filled):
         closing = self.journal.close()
         self.clock.advance(CLOSE_TIMEOUT_S)
         yield closing
-        with pytest.raises(JournalError, match="before the disk answered"):
+        with pytest.raises(JournalError, match="before the disk responded"):
             yield waiting
         with pytest.raises(JournalError, match="another onevalue"):
             self.open()
@@ -378,7 +378,7 @@ class CloseTests(Filled):
         self.open()
 
     @inlineCallbacks
-    def test_nobody_else_gets_in_between(self) -> Steps:
+    def test_the_lock_is_held_throughout(self) -> Steps:
         """Keep other programs from changing the file while the journal is in use."""
         yield self.journal.commit([state(1)])
         other = sqlite3.connect(self.folder / "journal.sqlite", timeout=0)

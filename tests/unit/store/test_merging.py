@@ -28,10 +28,10 @@ def write(base: State, at: str, value: Any, time: float = 1.0, author: str = "")
     return apply_write(base, made, at)
 
 
-class JoinedTests(SynchronousTestCase):
+class MergeTests(SynchronousTestCase):
     """Two states, and what follows."""
 
-    def test_each_side_keeps_its_parts(self) -> None:
+    def test_each_side_keeps_its_keys(self) -> None:
         """Whoever wrote more often has no advantage."""
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(write(FIRST, "n2", {"a": 0, "b": {"x": 1}}), "n2", {"a": 0, "b": {"x": 2}}, 2.0)
@@ -41,7 +41,7 @@ class JoinedTests(SynchronousTestCase):
         assert (both.origin, both.author, both.time) == ("n2", "n2's", 2.0), "the newest change"
         assert overruled(both) == []
 
-    def test_what_python_calls_equal_is_a_change(self) -> None:
+    def test_values_that_python_considers_equal_still_differ(self) -> None:
         """From 0 to false, say, however deep in a part."""
         for old, new in [({"on": 0}, {"on": False}), ([1], [True]), ([{"n": 1}], [{"n": 1.0}]), (0.0, -0.0)]:
             base = write(FIRST, "n1", {"a": 0, "b": {"x": old}})
@@ -49,14 +49,14 @@ class JoinedTests(SynchronousTestCase):
             bob = write(write(base, "n2", {"a": 1, "b": {"x": old}}), "n2", {"a": 2, "b": {"x": old}})
             assert merge(ann, bob).text == canonical({"a": 2, "b": {"x": new}})
 
-    def test_another_order_of_members_is_no_change(self) -> None:
+    def test_key_order_is_not_a_change(self) -> None:
         """So a document that somebody's editor has sorted takes nothing from the other side."""
         base = write(FIRST, "n1", {"a": 0, "b": {"x": {"on": True, "for": 5}}})
         ann = write(base, "n1", {"a": 0, "b": {"x": {"on": False, "for": 5}}})
         bob = write(base, "n2", {"b": {"x": {"for": 5, "on": True}}, "a": 1}, 2.0)
         assert merge(ann, bob).text == b'{"a":1,"b":{"x":{"for":5,"on":false}}}'
 
-    def test_the_later_change_stands(self) -> None:
+    def test_last_write_wins(self) -> None:
         """Name the other, also one that was removed."""
         ann, bob = write(FIRST, "n1", {"b": {"x": 0}}), write(FIRST, "n2", {"a": 5, "b": {"x": 0}}, 2.0)
         both = merge(ann, bob)
@@ -67,7 +67,7 @@ class JoinedTests(SynchronousTestCase):
         assert not stands(ann, "n1", both)
         assert stands(bob, "n2", both)
 
-    def test_a_wrong_clock_is_in_no_later_write(self) -> None:
+    def test_clock_skew_does_not_spread_to_later_writes(self) -> None:
         """Keep the order of the changes by their marks alone: each state has the time of its own clock, for people."""
         ahead = write(FIRST, "n1", {"a": 1, "b": {"x": 0}}, 9000.0)
         ann = write(write(ahead, "n2", {"a": 3, "b": {"x": 0}}, 4.5), "n2", {"a": 2, "b": {"x": 0}}, 5.0)
@@ -76,7 +76,7 @@ class JoinedTests(SynchronousTestCase):
         both = merge(ann, write(ahead, "n3", {"a": 1, "b": {"x": 1}}, 4.0))
         assert (both.value, both.time, both.author) == ({"a": 2, "b": {"x": 1}}, 5.0, "n2's")
 
-    def test_what_follows_from_the_other_stays_as_it_is(self) -> None:
+    def test_a_descendant_state_is_kept_as_is(self) -> None:
         """Return the very same object, so that nobody is told of news."""
         ann = write(FIRST, "n1", {"a": 1})
         later = write(ann, "n2", {"a": 2})
@@ -84,7 +84,7 @@ class JoinedTests(SynchronousTestCase):
         assert merge(later, ann) is later
         assert merge(later, later) is later
 
-    def test_of_other_eras_and_versions_the_larger_wins_whole(self) -> None:
+    def test_across_eras_and_releases_the_greater_state_wins_whole(self) -> None:
         """Strict states have no past, and what an earlier release sends has none."""
         ann = write(FIRST, "n1", {"a": 1})
         strict = State(Generation(ERA_SIZE + 1), 7)
@@ -98,7 +98,7 @@ class JoinedTests(SynchronousTestCase):
 
     @LAW
     @given(st.lists(st.tuples(st.integers(0, 2), objects, st.integers(1, 3)), max_size=6), st.randoms())
-    def test_nodes_that_meet_agree(self, writes: list[tuple[int, Value, int]], rng: Any) -> None:
+    def test_replicas_converge(self, writes: list[tuple[int, Value, int]], rng: Any) -> None:
         """Come to one state in whatever order they exchange theirs, and stay there."""
         heads = [FIRST] * 3
         for at, value, time in writes:
@@ -115,7 +115,7 @@ class JoinedTests(SynchronousTestCase):
 class CreditTests(SynchronousTestCase):
     """Who has changed what."""
 
-    def test_each_part_has_its_author(self) -> None:
+    def test_each_key_has_its_author(self) -> None:
         """Also those whose write a node has missed."""
         ann = write(FIRST, "n1", {"a": 1, "b": {"x": 0}})
         bob = write(ann, "n2", {"a": 1, "b": {"x": 1}})

@@ -14,8 +14,9 @@ from onevalue.document.schema_keywords import WARNINGS_MAX
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
 from onevalue.store.schema import FAULT_LENGTH_MAX, SCHEMA_SIZE_MAX, Schema
 from onevalue.store.stage import Stage, staged
+from tests.support.golden import check_wording
 
-ADVICE = " (schema). onevalue set --force writes it all the same"
+ADVICE = " (schema). To write it anyway, use onevalue set --force"
 
 RULE = {"$ref": "#/$defs/rule"}
 
@@ -36,7 +37,7 @@ def fault(document: object, value: Value) -> str:
 class RefusalTests(SynchronousTestCase):
     """`Schema.refusal`."""
 
-    def test_a_refusal_names_the_part_and_what_would_fit(self) -> None:
+    def test_a_refusal_names_the_key_and_the_requirement(self) -> None:
         cases: list[tuple[Value, Value, str]] = [
             ({"maximum": 100}, 250, ".percent must be at most 100, not 250"),
             ({"exclusiveMinimum": 0.5}, 0, ".percent must be above 0.5, not 0"),
@@ -50,13 +51,13 @@ class RefusalTests(SynchronousTestCase):
             ({"required": ["a b"]}, {}, '.percent."a b" is missing'),
             ({"properties": {"a": {}}, "additionalProperties": False}, {"b": 1}, ".percent.b is unknown"),
             ({"properties": {"a": False}}, {"a": 1}, ".percent.a is not allowed"),
-            ({"uniqueItems": True}, [1, 1], ".percent does not fit `uniqueItems`: it has non-unique elements"),
+            ({"uniqueItems": True}, [1, 1], ".percent violates `uniqueItems`: it has non-unique elements"),
         ]
-        for demand, part, told in cases:
-            assert fault({"properties": {"percent": demand}}, {"percent": part}) == told
+        for subschema, part, expected in cases:
+            assert fault({"properties": {"percent": subschema}}, {"percent": part}) == expected
         assert fault({"type": "object"}, 42) == "the value must be of type object, not 42"
 
-    def test_of_alternatives_those_are_named_that_fit_the_furthest(self) -> None:
+    def test_the_deepest_matching_alternatives_are_reported(self) -> None:
         flag = {"type": "object", "properties": {"on": {"type": "boolean"}}}
         assert fault({"anyOf": [{"type": "null"}, flag]}, {"on": 1}) == ".on must be of type boolean, not 1"
         assert fault({"properties": {"a/b": {"anyOf": [{"type": "null"}, flag]}}}, {"a/b": {"on": 1}}) == (
@@ -64,10 +65,9 @@ class RefusalTests(SynchronousTestCase):
         )
         both = fault({"oneOf": [{"type": "null"}, {"maximum": 1}]}, 2)
         assert both == "the value must be of type null, not 2, or the value must be at most 1, not 2"
-        too_many = "the value fits none of the alternatives in the schema, or too many"
-        assert fault({"oneOf": [{"maximum": 1}, {"maximum": 2}]}, 0) == too_many
+        check_wording(fault({"oneOf": [{"maximum": 1}, {"maximum": 2}]}, 0))
 
-    def test_alternatives_within_alternatives_cannot_hold_up_a_node(self) -> None:
+    def test_nested_unions_cannot_stall_a_node(self) -> None:
         """Together they have 3 ** 60 faults."""
         rules = [{"type": "array", name: items} for name, items in (("items", RULE), ("prefixItems", [RULE]))]
         rule = {"$defs": {"rule": {"anyOf": [{"type": "integer"}, *rules]}}, **RULE}
@@ -76,61 +76,63 @@ class RefusalTests(SynchronousTestCase):
             value = [value]
         assert "must be of type integer" in fault(rule, value)
 
-    def test_a_refusal_without_a_place_is_still_a_refusal(self) -> None:
+    def test_a_violation_without_a_location_is_still_refused(self) -> None:
         """There are schemas in which the place cannot be found."""
-        for demand in (
+        for subschema in (
             {"unevaluatedProperties": False, "anyOf": [{"properties": {"a": {}}}]},
             {"properties": {"b": {"$ref": "#/properties/c/anyOf/0"}, "c": {"anyOf": [{"type": "null"}]}}},
         ):
-            assert fault(demand, {"b": 1}) == "the value does not fit"
-            assert schema(demand).refusal({}) is None
+            check_wording(fault(subschema, {"b": 1}))
+            assert schema(subschema).refusal({}) is None
         inner = {"$id": "https://shop.example/b", "anyOf": [{"type": "null"}]}
-        assert "fits none" in fault({"$ref": "https://shop.example/b", "$defs": {"b": inner}}, 1)
+        check_wording(fault({"$ref": "https://shop.example/b", "$defs": {"b": inner}}, 1))
 
     def test_a_refusal_is_short_however_large_the_value_is(self) -> None:
         name = "x" * VALUE_SIZE_DEFAULT
         assert len(fault({"maxProperties": 0}, {name: name})) < 150
         assert len(fault({"additionalProperties": {"type": "null"}}, {name: 1})) == FAULT_LENGTH_MAX
 
-    def test_what_fits_is_not_refused(self) -> None:
+    def test_valid_values_are_accepted(self) -> None:
         assert schema({"maximum": 100}).refusal(100) is None
         assert schema({"format": "date"}).refusal("tomorrow") is None
 
     def test_in_a_rollout_the_old_and_the_new_value_must_fit(self) -> None:
         limit = schema({"properties": {"percent": {"maximum": 100}}})
-        for old, new, told in [
+        for old, new, expected in [
             (10, 20, None),
             (10, 250, f".percent must be at most 100, not 250{ADVICE}"),
             (300, 20, f"the value before the rollout: .percent must be at most 100, not 300{ADVICE}"),
         ]:
-            assert limit.refusal(staged({"percent": old}, Stage(("web-1",), {"percent": new}))) == told
+            assert limit.refusal(staged({"percent": old}, Stage(("web-1",), {"percent": new}))) == expected
 
-    def test_no_pattern_can_hold_up_a_node(self) -> None:
+    def test_no_pattern_can_stall_a_node(self) -> None:
         """An engine that tries all ways to match needs longer than the world exists."""
         evil = {"pattern": "^(a|aa|a*)+(a+)+$"}
         assert "must match" in fault(evil, "a" * (VALUE_SIZE_DEFAULT - 3) + "!")
         for pattern in ("^(?=a)(a+)+$", r"^(a+)+\1$"):
-            with pytest.raises(ValueError, match=r"in \.pattern: .*could hold up a node"):
+            with pytest.raises(ValueError, match=r"\.pattern: ") as error:
                 schema({"pattern": pattern})
+            check_wording(error.value)
 
 
 class SchemaTests(SynchronousTestCase):
-    """What is no schema, or one that a node does not take."""
+    """Invalid and unsupported schemas."""
 
-    def test_a_fault_of_the_schema_is_named(self) -> None:
-        for text, told in [
-            (b"{", "is no JSON Schema: not JSON: "),
+    def test_schema_errors_are_described(self) -> None:
+        for text, expected in [
+            (b"{", "JSON"),
             (b'{"type": "null", "type": "null"}', 'duplicate key "type"'),
-            (b"[]", "is no JSON Schema: it must be an object"),
+            (b"[]", "object"),
             (b'{"properties": {"a": {"maximum": "x"}}}', r'\.properties\.a\.maximum must be of type number, not "x"'),
-            (b" " * SCHEMA_SIZE_MAX + b"{}", f"has more than {SCHEMA_SIZE_MAX} bytes"),
+            (b" " * SCHEMA_SIZE_MAX + b"{}", f"{SCHEMA_SIZE_MAX} bytes"),
             (b'{"$schema": "https://shop.example/draft"}', "https://shop.example/draft"),
         ]:
-            with pytest.raises(ValueError, match=told):
+            with pytest.raises(ValueError, match=expected) as error:
                 Schema(text)
+            check_wording(error.value)
 
-    def test_a_word_that_is_no_type_is_named_with_the_one_that_is_meant(self) -> None:
-        for given, told in [
+    def test_an_unknown_type_gets_a_suggestion(self) -> None:
+        for given, expected in [
             ("int", '"int" is not a type: use "integer"'),
             ("Integer", '"Integer" is not a type: use "integer"'),
             ("bool", '"bool" is not a type: use "boolean"'),
@@ -139,22 +141,23 @@ class SchemaTests(SynchronousTestCase):
             ("percent", '"percent" is not a type: use one of null, boolean, integer, number, string, array, object'),
             (5, "a type must be one of null, boolean, "),
         ]:
-            with pytest.raises(ValueError, match=re.escape(f"is no JSON Schema: .properties.a.type: {told}")):
+            with pytest.raises(ValueError, match=re.escape(f".properties.a.type: {expected}")):
                 schema({"properties": {"a": {"type": given}}})
 
-    def test_habits_of_older_drafts_are_named(self) -> None:
-        for part, told in [
-            ({"required": True}, 'It stands beside "properties", and lists names: ["percent"]'),
-            ({"items": [{}]}, "write prefixItems"),
-            ({"$schema": "draft-07"}, "is of a draft that nodes do not know, by its $schema: 'draft-07'. Leave it out"),
+    def test_syntax_of_older_drafts_gets_a_hint(self) -> None:
+        for document, keyword in [
+            ({"required": True}, "properties"),
+            ({"items": [{}]}, "prefixItems"),
+            ({"$schema": "draft-07"}, "draft-07"),
         ]:
-            with pytest.raises(ValueError, match=re.escape(told)):
-                schema(part)
+            with pytest.raises(ValueError, match=keyword) as error:
+                schema(document)
+            check_wording(error.value)
 
-    def test_a_word_that_checks_nothing_is_named_with_the_one_that_is_meant(self) -> None:
+    def test_an_unknown_keyword_gets_a_suggestion(self) -> None:
         """Without it, the schema lets pass what its writer wants to refuse."""
         idle = " is ignored, because it is not a JSON Schema keyword. "
-        for document, told in [
+        for document, expected in [
             ({"maxium": 3, "type": "integer"}, f".maxium{idle}Use maximum"),
             ({"type": "object", "Properties": {}}, f".Properties{idle}Use properties"),
             ({"properties": {"a": {"anyOf": [{"type": "null"}, {"max": 1}]}}}, f".properties.a.anyOf.1.max{idle}Use"),
@@ -163,10 +166,10 @@ class SchemaTests(SynchronousTestCase):
             ({"checkout": True, "percent": 5}, "it has no JSON Schema keyword, so it validates nothing. "),
         ]:
             [warning] = schema(document).warnings
-            assert warning.startswith(f"/etc/schema.json: {told}"), warning
+            assert warning.startswith(f"/etc/schema.json: {expected}"), warning
         assert len(schema({"type": "null", **{f"max{each}": 1 for each in range(99)}}).warnings) == WARNINGS_MAX
 
-    def test_names_of_members_notes_and_words_of_older_drafts_are_no_mistakes(self) -> None:
+    def test_property_names_annotations_and_legacy_keywords_cause_no_warning(self) -> None:
         for document in (
             True,
             {},
@@ -177,7 +180,7 @@ class SchemaTests(SynchronousTestCase):
         ):
             assert schema(document).warnings == []
 
-    def test_a_reference_that_leaves_the_file_is_refused(self) -> None:
+    def test_an_external_reference_is_refused(self) -> None:
         """Fetch nothing."""
         for place in (
             "http://127.0.0.1:9/a",
@@ -186,17 +189,18 @@ class SchemaTests(SynchronousTestCase):
             "other.json",
             "#/$defs/b",
         ):
-            with pytest.raises(ValueError, match="has a reference to what is not in this file: "):
+            with pytest.raises(ValueError, match="reference") as error:
                 schema({"properties": {"a": {"$ref": place}}, "$defs": {"a": {}}})
+            check_wording(error.value)
         inner = {"$id": "https://shop.example/a", "$ref": "#/$defs/b", "$defs": {"b": {"type": "null"}}}
         assert fault(inner, 1) == "the value must be of type null, not 1"
 
-    def test_an_older_draft_is_taken_by_its_name(self) -> None:
+    def test_an_older_draft_is_selected_by_its_uri(self) -> None:
         """`dependencies` means nothing in later drafts."""
         older = {"dependencies": {"a": ["b"]}}
         assert fault(older, {"a": 1}) == ".b is missing"
 
-    def test_people_can_tell_schemas_apart(self) -> None:
+    def test_facts_identify_the_schema(self) -> None:
         """The hash is the beginning of what `sha256sum schema.json` prints."""
         text = b'{"title": "Flags"}'
         facts = {"path": "/etc/schema.json", "title": "Flags", "hash": hashlib.sha256(text).hexdigest()[:16]}

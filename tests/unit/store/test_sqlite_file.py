@@ -93,14 +93,14 @@ class Folder(SynchronousTestCase):
         self.path = self.folder / FILE_NAME
 
 
-class KeepingTests(Folder):
+class PersistenceTests(Folder):
     """What the file keeps."""
 
     def test_a_new_file_holds_nothing(self) -> None:
         """Return no state, no peers and no clocks."""
         assert sqlite_file.open_file(self.path) == Contents(None, (), None)
 
-    def test_folder_and_file_are_for_their_owner_only(self) -> None:
+    def test_directory_and_file_are_private(self) -> None:
         """Make the folder with mode 0700, and the file with 0600."""
         folder = self.folder / "deep" / "er"
         os.close(lock_directory(folder))
@@ -147,7 +147,7 @@ class KeepingTests(Folder):
         assert [entry.source.value for entry in read_history(self.path)] == ["set", "event", "set", "event"]
         assert read_generation(self.path) == 4
 
-    def test_the_file_tells_since_when_the_value_is_the_same(self) -> None:
+    def test_the_file_records_when_the_value_last_changed(self) -> None:
         """Return the oldest state of the last ones with this value, as far as they are kept."""
         sqlite_file.open_file(self.path)
         changes: list[tuple[Value, int]] = [(0, 1), (1, 2), (1, 2), ({"a": 1}, 4), (1, 5), (1, 5), (1, 5)]
@@ -177,14 +177,14 @@ class KeepingTests(Folder):
             write(self.path, [state(read_generation(self.path) + 1)], history_max=history_max)
             assert [entry.state.generation for entry in read_history(self.path)] == kept
 
-    def test_a_reading_ends_when_its_values_are_too_many_bytes(self) -> None:
+    def test_a_read_stops_at_the_size_limit(self) -> None:
         """Return the newest states, up to the one that passes the bound."""
         sqlite_file.open_file(self.path)
         size = HISTORY_READ_SIZE_MAX // 4
         write(self.path, [state(generation, "x" * size) for generation in range(1, 9)])
         assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 6, 5]
 
-    def test_a_damaged_entry_is_left_out_of_a_reading(self) -> None:
+    def test_a_read_skips_damaged_entries(self) -> None:
         """Return all others, whichever column is damaged."""
         sqlite_file.open_file(self.path)
         write(self.path, [state(generation, "text") for generation in range(1, 9)])
@@ -194,7 +194,7 @@ class KeepingTests(Folder):
                 connection.execute(f"UPDATE history SET {damage} WHERE generation = {generation}")
         assert [entry.state.generation for entry in read_history(self.path)] == [8, 7, 1]
 
-    def test_a_transaction_of_nothing_writes_all_the_same(self) -> None:
+    def test_an_empty_transaction_still_writes(self) -> None:
         """Write to the disk, and change nothing of the contents."""
         sqlite_file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:
@@ -203,7 +203,7 @@ class KeepingTests(Folder):
             assert self.path.with_name(f"{FILE_NAME}-wal").stat().st_size > PAGE_SIZE
         assert sqlite_file.open_file(self.path) == Contents(None, (), None)
 
-    def test_what_is_rolled_back_was_never_there(self) -> None:
+    def test_a_rollback_leaves_no_trace(self) -> None:
         """Keep nothing of a transaction without commit, and all of the next one on the same connection."""
         sqlite_file.open_file(self.path)
         with closing(sqlite_file.connect(self.path)) as connection:
@@ -286,7 +286,7 @@ class MigrationTests(Folder):
         assert "Another program has it open" in str(error.value)
         assert "have room" not in str(error.value)
 
-    def test_a_start_that_was_cut_short_does_no_harm(self) -> None:
+    def test_an_interrupted_start_is_harmless(self) -> None:
         """Make the file again if it was never renamed."""
         for name in (".new", ".new-journal", ".new-wal"):
             self.path.with_name(FILE_NAME + name).write_bytes(b"half")
@@ -363,7 +363,7 @@ class RefusalTests(Folder):
     def test_a_log_without_its_file_is_refused(self) -> None:
         """Make no new file, which would take over the pages of the old log."""
         self.path.rename(self.path.with_name(f"{FILE_NAME}-wal"))
-        self.assert_refused("is gone")
+        self.assert_refused("is missing")
 
     def test_the_file_of_another_program_is_refused(self) -> None:
         """Refuse a database with another application id."""
@@ -378,7 +378,7 @@ class RefusalTests(Folder):
             connection.execute(f"PRAGMA user_version={len(sqlite_file.MIGRATIONS) + 1}")
         self.assert_refused("schema version", "newer")
 
-    def test_what_is_no_file_is_refused(self) -> None:
+    def test_a_path_that_is_not_a_file_is_refused(self) -> None:
         """Refuse a folder in the place of the file."""
         self.path.unlink()
         self.path.mkdir()
@@ -390,7 +390,7 @@ class RefusalTests(Folder):
 class LockTests(Folder):
     """One process a folder, and who may write there."""
 
-    def test_a_folder_is_locked_once(self) -> None:
+    def test_a_directory_is_locked_once(self) -> None:
         """Refuse a second lock, and name the folder, until the first is closed."""
         lock = lock_directory(self.folder)
         with pytest.raises(JournalError) as error:
@@ -399,14 +399,14 @@ class LockTests(Folder):
         os.close(lock)
         os.close(lock_directory(self.folder))
 
-    def test_a_folder_that_cannot_be_made_is_refused(self) -> None:
+    def test_a_directory_that_cannot_be_created_is_refused(self) -> None:
         """Name the file that is in its place."""
         self.path.write_text("in the way")
         with pytest.raises(JournalError) as error:
             lock_directory(self.path)
         assert str(self.path) in str(error.value)
 
-    def test_a_folder_that_is_not_writable_is_refused(self) -> None:
+    def test_an_unwritable_directory_is_refused(self) -> None:
         """Name the folder, and the user who must be able to write there."""
         self.folder.chmod(0o555)
         with pytest.raises(JournalError) as error, as_nobody():
@@ -414,20 +414,20 @@ class LockTests(Folder):
         assert str(self.folder) in str(error.value)
         assert "permissions" in str(error.value)
 
-    def test_a_folder_of_ours_is_closed_to_others_who_may_write(self) -> None:
+    def test_our_directory_loses_write_access_for_others(self) -> None:
         """Take away their right to write, but not to read."""
         for mode, mended in [(0o777, 0o755), (0o770, 0o750), (0o755, 0o755), (0o700, 0o700)]:
             self.folder.chmod(mode)
             assert close_to_writers(self.folder) is None
             assert stat.S_IMODE(self.folder.stat().st_mode) == mended
 
-    def test_a_shared_folder_stays_as_it_is(self) -> None:
+    def test_a_shared_directory_is_left_unchanged(self) -> None:
         """Warn of a folder such as /tmp, where others need to write."""
         self.folder.chmod(0o1777)
         assert f"{self.folder}: other users can write" in str(close_to_writers(self.folder))
         assert stat.S_IMODE(self.folder.stat().st_mode) == 0o1777
 
-    def test_a_folder_of_another_user_stays_as_it_is(self) -> None:
+    def test_a_directory_of_another_user_is_left_unchanged(self) -> None:
         """Warn, and name the owner."""
         if os.geteuid() != 0:
             raise SkipTest("only root can have a folder of another user here")

@@ -23,7 +23,7 @@ def state(value: Value, generation: int = 5) -> State:
     return State(Generation(generation), value, "n1", 12.5, "ann", "INC-412")
 
 
-class SeenTests(SynchronousTestCase):
+class VisibilityTests(SynchronousTestCase):
     """`State.on`, `stage_of` and `plain`."""
 
     def test_only_hosts_in_the_stage_read_the_new_value(self) -> None:
@@ -40,7 +40,7 @@ class SeenTests(SynchronousTestCase):
             assert found.on("web-1") is found
             assert (stage_of(value), plain(value)) == (None, value)
 
-    def test_a_state_in_a_rollout_keeps_its_facts_and_has_the_tag_of_no_state(self) -> None:
+    def test_a_staged_view_keeps_its_metadata_and_has_a_synthetic_tag(self) -> None:
         found = state(staged(OLD, STAGE))
         for host in ("web-1", "web-2"):
             seen = found.on(host)
@@ -55,7 +55,7 @@ class SeenTests(SynchronousTestCase):
         assert found.stage is None
         assert found.on("web-1").value == {"release": "v1.2", "checkout": False}
 
-    def test_nonsense_in_the_reserved_member_is_no_rollout(self) -> None:
+    def test_a_malformed_reserved_key_is_not_a_rollout(self) -> None:
         """Programs still read the value without that member."""
         whole: list[Value] = [7, {}, {"on": "web-1", "next": {}, "from": ""}, {"on": ["web-1"], "next": 7, "from": "x"}]
         for nonsense in whole:
@@ -66,7 +66,7 @@ class SeenTests(SynchronousTestCase):
 class StepTests(SynchronousTestCase):
     """`State.newest` and `step_between`."""
 
-    def test_each_write_of_a_rollout_has_a_word(self) -> None:
+    def test_each_rollout_step_is_described(self) -> None:
         first, second, new = staged(OLD, Stage(("web-1",), STAGE.next)), staged(OLD, STAGE), dict(STAGE.next)
         steps: list[tuple[Value, Value, str]] = [
             (OLD, first, "on 1 host"),
@@ -90,7 +90,7 @@ class StagedTests(SynchronousTestCase):
 
     @LAW
     @given(st.dictionaries(texts | st.sampled_from(["$", "$rollouts", "$s", "!"]), values, max_size=4))
-    def test_of_one_generation_the_state_without_the_rollout_is_larger(self, old: dict[str, Value]) -> None:
+    def test_within_a_generation_the_state_without_the_rollout_wins(self, old: dict[str, Value]) -> None:
         """So a return is never lost to a stage that was written at the same moment."""
         try:
             value = staged(old, STAGE)
@@ -119,7 +119,7 @@ class StagedTests(SynchronousTestCase):
 class StoreTests(SynchronousTestCase):
     """`Store.here`."""
 
-    def test_programs_read_what_holds_on_this_host(self) -> None:
+    def test_programs_read_the_value_for_this_host(self) -> None:
         store = Store(state(OLD), "web-9")
         assert store.here is store.current
         store.merge(state(staged(OLD, STAGE), 6), Source.EVENT)
@@ -131,7 +131,7 @@ class StoreTests(SynchronousTestCase):
 class ReportTests(SynchronousTestCase):
     """`fails_on` and `report_from_json`."""
 
-    def test_a_program_fails_if_it_does_not_work_with_what_its_host_reads_now(self) -> None:
+    def test_only_a_failure_with_the_current_value_counts(self) -> None:
         found = state(staged(OLD, STAGE))
         new, old = STAGE.next_tag, state(OLD).value_tag
         for host, etag, fails in (("web-1", new, True), ("web-1", old, False), ("web-2", old, True)):
@@ -139,7 +139,7 @@ class ReportTests(SynchronousTestCase):
             assert not fails_on(found, host, Report(etag, ok=True))
         assert not fails_on(found, "web-1", None)
 
-    def test_a_report_comes_back_from_json(self) -> None:
+    def test_report_round_trip(self) -> None:
         """Ignore all else, which anybody may send."""
         report = Report("0" * 16, ok=False, reason="it has no database")
         assert report_from_json(report.to_json()) == report

@@ -76,7 +76,7 @@ class OrderTests(SynchronousTestCase):
         value: Value = {"b": [1, 2.5, None], "a": "\u00e9\n\U0001f600", "": True}
         assert canonical(value) == '{"":true,"a":"é\\n😀","b":[1,2.5,null]}'.encode()
 
-    def test_origin_and_time_are_no_part_of_the_order(self) -> None:
+    def test_origin_and_time_do_not_affect_the_order(self) -> None:
         """Treat states that differ in these alone as equal: also their hashes and tags."""
         one, other = State(Generation(3), 7, "a", 1.0), State(Generation(3), 7, "b", 2.0)
         assert one == other
@@ -107,7 +107,7 @@ class OrderTests(SynchronousTestCase):
 
     @LAW
     @given(values)
-    def test_the_canonical_text_means_the_value(self, value: Value) -> None:
+    def test_canonical_json_parses_back_to_the_value(self, value: Value) -> None:
         """Read canonical JSON, and write the same text again."""
         assert canonical(json.loads(canonical(value))) == canonical(value)
 
@@ -117,7 +117,7 @@ class MergeTests(SynchronousTestCase):
 
     @LAW
     @given(st.lists(any_states, min_size=1, max_size=6), st.randoms(use_true_random=False))
-    def test_any_order_and_repeats_give_one_winner(self, seen: list[State], chance: random.Random) -> None:
+    def test_merge_is_commutative_and_idempotent(self, seen: list[State], chance: random.Random) -> None:
         """Hold the same value on nodes that saw the same states, repeated and in any order."""
         again = seen + chance.choices(seen, k=5)
         chance.shuffle(again)
@@ -129,7 +129,7 @@ class MergeTests(SynchronousTestCase):
 
     @LAW
     @given(any_states, any_states, any_states)
-    def test_groups_do_not_matter(self, one: State, other: State, third: State) -> None:
+    def test_merge_is_associative(self, one: State, other: State, third: State) -> None:
         """Merge (a with b) with c to the same as a with (b with c)."""
 
         def joined(left: State, right: State) -> State:
@@ -139,7 +139,7 @@ class MergeTests(SynchronousTestCase):
 
         assert joined(joined(one, other), third) == joined(one, joined(other, third))
 
-    def test_merge_tells_whether_it_changed_anything(self) -> None:
+    def test_merge_returns_whether_it_changed_anything(self) -> None:
         """Return True for a larger state only; of equal states keep the first with its origin and time."""
         store = Store(State(Generation(3), 5, "here", 1.0))
         for other, changed in ((state(2, 9), False), (state(3, 4), False), (state(3, 5), False), (state(3, 6), True)):
@@ -164,7 +164,7 @@ class JsonTests(SynchronousTestCase):
             one.time,
         )
 
-    def test_the_edges_are_states(self) -> None:
+    def test_boundary_values_are_accepted(self) -> None:
         """Accept the smallest and the largest of each field, missing origin and time, and unknown fields."""
         for obj in (
             {"generation": 0, "value": VALUE_MIN},
@@ -177,7 +177,7 @@ class JsonTests(SynchronousTestCase):
             assert (read.generation, read.value) == (obj["generation"], obj["value"])
             assert (read.origin, read.time) == (obj.get("origin", ""), obj.get("time", 0.0))
 
-    def test_anything_odd_is_refused(self) -> None:
+    def test_malformed_states_are_refused(self) -> None:
         """Refuse missing fields, wrong types, numbers out of range, and text that UTF-8 cannot express."""
         good: dict[str, object] = {"generation": 1, "value": 1, "origin": "a", "time": 1.0}
         bad: dict[str, list[object]] = {
@@ -197,7 +197,7 @@ class JsonTests(SynchronousTestCase):
 class ObserverTests(SynchronousTestCase):
     """Observers are called once per change, in order."""
 
-    def test_each_change_is_told_once_in_order_with_its_source(self) -> None:
+    def test_observers_get_each_change_once_in_order_with_its_source(self) -> None:
         """Report no merge that changes nothing. Whoever is told sees the new state."""
         store, told = Store(state(5, 50)), []
         store.observe(lambda change: told.append((change, store.current)))
@@ -208,7 +208,7 @@ class ObserverTests(SynchronousTestCase):
             (Change(state(6, 60), state(8, 2), Source.SET, state(8, 2)), state(8, 2)),
         ]
 
-    def test_an_observer_that_ended_is_not_told(self) -> None:
+    def test_an_unsubscribed_observer_is_not_called(self) -> None:
         """Do not call an observer that has ended, also if it did so during a change."""
         store, told = Store(state(0)), []
 
@@ -236,7 +236,7 @@ class ObserverTests(SynchronousTestCase):
 class ConditionTests(SynchronousTestCase):
     """What a writer may demand of the state that it replaces."""
 
-    def test_tags_that_must_be_there_or_must_not(self) -> None:
+    def test_if_match_and_if_none_match(self) -> None:
         """Demand one of some states, none of some, or both; or no state, which is always refused."""
         here, other, more = state(5, 50).tag, state(5, 51).tag, state(6, 50).tag
         for condition, made in (

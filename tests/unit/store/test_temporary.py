@@ -31,7 +31,7 @@ def taken_back(state: State) -> Any:
 class TemporaryTests(SynchronousTestCase):
     """One host."""
 
-    def test_each_part_goes_back_to_what_it_was(self) -> None:
+    def test_each_key_reverts_to_its_previous_value(self) -> None:
         """Whatever it was, and wherever it stands."""
         for before, during in (
             ({"debug": False}, {"debug": True}),
@@ -49,7 +49,7 @@ class TemporaryTests(SynchronousTestCase):
             state = write(write(FIRST, before), during, 60.0)
             assert (state.value, taken_back(state)) == (during, before)
 
-    def test_it_knows_until_when(self) -> None:
+    def test_the_expiry_time_is_recorded(self) -> None:
         """Also after a way over disk and wire."""
         state = write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0)
         [each] = context_of(state).temporary
@@ -61,25 +61,25 @@ class TemporaryTests(SynchronousTestCase):
         state = write(write(FIRST, {"debug": True, "x": 1}, 60.0), {"debug": "sql", "x": 1})
         assert taken_back(state) == {"debug": "sql", "flags": {"new": "a"}}
 
-    def test_what_somebody_has_removed_does_not_come_back(self) -> None:
+    def test_a_removed_key_is_not_restored(self) -> None:
         """Not even a part of it."""
         first = write(FIRST, {"a": 1, "log": {"level": 1, "size": 2}})
         state = write(write(first, {"a": 1, "log": {"size": 2}}, 60.0), {"a": 1})
         assert taken_back(state) == {"a": 1}
 
-    def test_a_longer_one_goes_back_to_the_beginning(self) -> None:
+    def test_an_extended_ttl_reverts_to_the_original_value(self) -> None:
         """Not to what was to end before."""
         state = write(write(FIRST, {"debug": True}, 60.0), {"debug": "sql"}, 600.0)
         assert taken_back(state)["debug"] is False
 
-    def test_what_lost_against_it_comes_back(self) -> None:
+    def test_an_overwritten_concurrent_change_is_restored(self) -> None:
         """It would have stood without it."""
         first = write(FIRST, {"debug": False})
         ann = write(first, {"debug": True}, 60.0, "n1", 1002.0)
         both = merge(ann, write(first, {"debug": "sql"}, 0.0, "n2", 1001.0))
         assert (both.value, taken_back(both)) == ({"debug": True}, {"debug": "sql"})
 
-    def test_a_past_has_bounds(self) -> None:
+    def test_the_context_is_bounded(self) -> None:
         """Refuse what would not go back, and keep the marks of what does."""
         check_two_level_limits(FIRST, write(FIRST, {"debug": True, "flags": {"new": "a"}}, 60.0))
         many = write(FIRST, {f"p{number}": 1 for number in range(TEMPORARY_MAX)}, 60.0)

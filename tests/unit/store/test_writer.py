@@ -85,7 +85,7 @@ class WriterTests(WriterRig):
         assert (made, made.origin, made.time) == (state(6, 60), "me", 1234.5)
         assert self.store.current == made
 
-    def test_each_end_is_counted_once(self) -> None:
+    def test_each_result_is_counted_once(self) -> None:
         """Count as metrics show it, also writes that are refused at once."""
         for value in (60, 70):
             self.writer.write(value)
@@ -99,7 +99,7 @@ class WriterTests(WriterRig):
         ended = {ACKNOWLEDGED: 2, "conflict": 1, "not_durable": 1, "not_ready": 1}
         assert {result: count for result, count in self.writer.results.items() if count} == ended
 
-    def test_closed_it_takes_no_more_writes_and_ends_those_under_way(self) -> None:
+    def test_close_rejects_new_writes_and_finishes_pending_ones(self) -> None:
         """Refuse new writes, of which a stopping node could tell nobody."""
         first = self.writer.write(1)
         self.writer.close()
@@ -109,7 +109,7 @@ class WriterTests(WriterRig):
         assert self.successResultOf(first) == self.store.current == state(6, 1)
         assert self.disk.commits == [[state(6, 1)]]
 
-    def test_writes_of_one_turn_stand_together_in_one_commit(self) -> None:
+    def test_writes_of_one_turn_share_a_commit(self) -> None:
         """Begin the commit in the next turn, and count as busy until then."""
         later: list[Callable[[], None]] = []
         self.make(self.disk, later.append)
@@ -123,7 +123,7 @@ class WriterTests(WriterRig):
         assert [self.successResultOf(each).generation for each in done] == [6, 7, 8]
         self.successResultOf(idle)
 
-    def test_writes_during_a_commit_stand_together_in_the_next(self) -> None:
+    def test_writes_during_a_commit_share_the_next(self) -> None:
         """Give each write its own generation, and acknowledge them in order."""
         order: list[int] = []
         for number in range(5):
@@ -148,7 +148,7 @@ class WriterTests(WriterRig):
         self.disk.end()
         assert self.successResultOf(done) == state(6, 80)
 
-    def test_when_the_disk_fails_during_the_commit_its_writes_are_open(self) -> None:
+    def test_a_disk_failure_during_the_commit_leaves_its_writes_in_doubt(self) -> None:
         """Report the writes of the commit as in doubt, and those behind it as refused."""
         upon = Condition.of(state(5, 50).tag)
         first, behind = self.writer.write(60, upon), [self.writer.write(70), self.writer.write(80)]
@@ -249,7 +249,7 @@ class WriterTests(WriterRig):
                 self.disk.end()
         self.pending(self.writer.write(large, force=True))
 
-    def test_of_two_writes_upon_one_state_one_is_made(self) -> None:
+    def test_of_two_conditional_writes_one_succeeds(self) -> None:
         """The other hears of it when readers see what was in its way."""
         upon = Condition.of(state(6, 0).tag)
         self.writer.write(0)
@@ -272,7 +272,7 @@ class WriterTests(WriterRig):
         assert [self.successResultOf(each).generation for each in done[:2]] == [GENERATION_MAX - 1, GENERATION_MAX]
         self.refused(done[2], ExhaustedError)
 
-    def test_a_long_row_of_slow_changes_is_cut_into_several_commits(self) -> None:
+    def test_many_slow_changes_are_split_into_several_commits(self) -> None:
         """Reads get their turn between them."""
 
         def slow(value: Value) -> Value:
@@ -285,7 +285,7 @@ class WriterTests(WriterRig):
         self.disk.end()
         assert len(self.disk.commits[1]) == 2
 
-    def test_who_gives_up_does_not_disturb_the_others(self) -> None:
+    def test_a_cancelled_write_does_not_affect_the_others(self) -> None:
         """Make a write although its client no longer waits."""
         impatient, patient = self.writer.write(60), self.writer.write(70)
         impatient.addErrback(lambda _: None)
@@ -294,7 +294,7 @@ class WriterTests(WriterRig):
         self.disk.end()
         assert self.successResultOf(patient) == self.store.current == state(7, 70)
 
-    def test_idle_is_when_nothing_is_under_way_and_nothing_waits(self) -> None:
+    def test_idle_means_nothing_is_running_or_queued(self) -> None:
         """Fire at once without writes; else after the last commit, also one that failed."""
         self.successResultOf(self.writer.when_idle())
         for error in (None, FULL):
@@ -308,7 +308,7 @@ class WriterTests(WriterRig):
             for one in idle:
                 self.successResultOf(one)
 
-    def test_who_writes_again_at_once_goes_into_the_next_commit(self) -> None:
+    def test_an_immediate_rewrite_joins_the_next_commit(self) -> None:
         """Make one commit for all clients that do so."""
         self.writer.write(0)
         again: list[Deferred[State]] = []
@@ -340,7 +340,7 @@ class ChangeTests(WriterRig):
         """Add a number to the value."""
         return Deferred.fromCoroutine(self.writer.change(lambda value: int(str(value)) + more, condition, author="me"))
 
-    def test_changes_of_one_node_stand_one_upon_the_other(self) -> None:
+    def test_local_changes_are_serialized(self) -> None:
         """Compute each from the write that waits before it."""
         done = [self.change() for _ in range(10)]
         self.disk.end()
@@ -348,7 +348,7 @@ class ChangeTests(WriterRig):
         assert [self.successResultOf(each).value for each in done] == list(range(51, 61))
         assert self.store.current.author == "me"
 
-    def test_a_state_of_another_node_has_the_change_computed_anew(self) -> None:
+    def test_a_remote_state_makes_the_change_recompute(self) -> None:
         """Lose neither, whether the state comes before the commit or during it."""
         first, second = self.change(), self.change()
         self.store.merge(state(9, 90), Source.EVENT)
@@ -372,13 +372,13 @@ class ChangeTests(WriterRig):
         self.disk.end()
         assert self.successResultOf(done) == state(6, 51)
 
-    def test_a_node_that_takes_no_writes_computes_nothing(self) -> None:
+    def test_a_node_that_is_not_ready_computes_nothing(self) -> None:
         """Refuse it first: the value may not be that of the cluster yet. Count the refusal."""
         self.writer.close()
         self.refused(Deferred.fromCoroutine(self.writer.change(lambda _: 1 // 0)), NotReadyError)
         assert self.writer.results["not_ready"] == 1
 
-    def test_other_nodes_that_are_always_faster_end_it(self) -> None:
+    def test_retries_are_bounded(self) -> None:
         """Acknowledge the last attempt, which was made, and superseded like the others."""
         done = self.change()
         for generation in range(1, CHANGE_ATTEMPTS_MAX + 1):

@@ -91,7 +91,7 @@ class CrashTests(SynchronousTestCase):
                 seen.add((host.told, None if found is None else found.generation))
         assert seen == {(None, 6), ("made", 6), ("made", 9)}  # the larger state reaches the disk later
 
-    def test_nobody_waits_for_ever(self) -> None:
+    def test_no_write_waits_indefinitely(self) -> None:
         """End the wait for a state that nobody has given to the journal."""
         host = Host(1)
         waiting = host.journal.when_durable(state(9, 90))

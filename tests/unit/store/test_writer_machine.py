@@ -144,6 +144,6 @@ class Life(RuleBasedStateMachine):
 class WriterMachineTests(SynchronousTestCase):
     """The writer keeps its promises."""
 
-    def test_any_course_of_writes(self) -> None:
+    def test_random_write_sequences(self) -> None:
         """Run random courses."""
         run_state_machine_as_test(Life, settings=LONG_LAW)

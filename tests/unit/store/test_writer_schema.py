@@ -48,12 +48,12 @@ class SchemaTests(WriterRig):
         assert self.made(self.writer.write(BAD, force=True)).message == "(schema ignored)"
         assert self.made(self.writer.change(lambda value: value, force=True)).message == "(schema ignored)"
 
-    def test_the_mark_has_room_behind_a_long_message(self) -> None:
+    def test_the_note_fits_after_a_long_message(self) -> None:
         message = self.made(self.writer.write(BAD, message="ü" * (MESSAGE_SIZE_MAX // 2), force=True)).message
         assert message.endswith("ü (schema ignored)")
         assert MESSAGE_SIZE_MAX - 1 <= len(message.encode()) <= MESSAGE_SIZE_MAX
 
-    def test_force_leaves_no_mark_on_a_value_that_fits(self) -> None:
+    def test_force_adds_no_note_to_a_valid_value(self) -> None:
         assert self.made(self.writer.write(GOOD, message="INC-412", force=True)).message == "INC-412"
 
     def test_the_end_of_a_rollout_is_never_refused(self) -> None:

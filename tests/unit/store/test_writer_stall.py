@@ -19,7 +19,7 @@ class StallTests(WriterRig):
         """Return why the write was not durable."""
         return str(self.refused(done, NotDurableError))
 
-    def test_who_waits_behind_a_stalled_commit_is_refused(self) -> None:
+    def test_writes_queued_behind_a_stalled_commit_are_refused(self) -> None:
         """Give the reason after STALL_S; the write in the commit waits for the disk."""
         first, second = self.writer.write(60), self.writer.write(70)
         self.clock.advance(STALL_S)
@@ -32,7 +32,7 @@ class StallTests(WriterRig):
         """Take writes again when the disk has answered."""
         first = self.writer.write(60)
         self.clock.advance(STALL_S)
-        assert "has not answered" in self.reason(self.writer.write(70))
+        assert "has not responded" in self.reason(self.writer.write(70))
         self.disk.end()
         assert self.successResultOf(first) == state(6, 60)
         second = self.writer.write(80)
@@ -46,7 +46,7 @@ class StallTests(WriterRig):
         waiting = [self.writer.write(60), self.writer.write(70)]
         self.clock.advance(STALL_S)
         for done in waiting:
-            assert "has not answered" in self.reason(done)
+            assert "has not responded" in self.reason(done)
         assert self.store.current == state(5, 50)
         self.successResultOf(self.writer.when_idle())
 

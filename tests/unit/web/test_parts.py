@@ -150,7 +150,7 @@ class UndoTests(KeysTestCase):
         """Use its answer: here a state is missing."""
         self.learn(1)
         self.node.store.merge(State(Generation(5), 5, "n2"), Source.EVENT)
-        assert "it is not known what stood before 5-" in self.undo(status=409)["detail"]
+        assert "the state before 5-" in self.undo(status=409)["detail"]
         self.node.known_before[self.node.store.current.tag] = State(Generation(4), 4, "n2", 0.0, "ann")
         assert (self.undo()["value"], self.undo()["before"]["author"]) == (4, "ann")
 

@@ -62,17 +62,17 @@ class StatementTests(SynchronousTestCase):
         before = node.store.current
         cases: list[tuple[Response, bytes]] = [
             (tell(node), b"has no signature"),
-            (tell(node, envelope(NEW, label=b"blue")), b"cluster's key and label?"),
-            (tell(node, envelope(OLD, label=b"red")), b"cluster's key and label?"),
-            (tell(node, envelope(OLD)), b"cluster's key and label?"),
+            (tell(node, envelope(NEW, label=b"blue")), b"cluster's key and label"),
+            (tell(node, envelope(OLD, label=b"red")), b"cluster's key and label"),
+            (tell(node, envelope(OLD)), b"cluster's key and label"),
             (tell(node, envelope(OLD, label=b"blue", outgoing=False)), b"has no signature"),
-            (tell(node, ours, OneValue_Nonce=None), b"OneValue-Nonce must be 32 hex digits"),
-            (tell(node, ours, OneValue_Nonce="0" * 31), b"OneValue-Nonce must be 32 hex digits"),
-            (tell(node, ours, OneValue_Nonce="0" * 8000), b"OneValue-Nonce must be 32 hex digits"),
-            (tell(node, ours, OneValue_Nonce="0" * 32), b"cluster's key and label?"),
-            (tell(node, ours, OneValue_Signature="0" * 63), b"OneValue-Signature must be 64 hex digits"),
-            (tell(node, ours, OneValue_Signature="\xff" * 64), b"OneValue-Signature must be 64 hex digits"),
-            (tell(node, ours, OneValue_Signature="0" * 64), b"cluster's key and label?"),
+            (tell(node, ours, OneValue_Nonce=None), b"OneValue-Nonce must be 32 lowercase hex digits"),
+            (tell(node, ours, OneValue_Nonce="0" * 31), b"OneValue-Nonce must be 32 lowercase hex digits"),
+            (tell(node, ours, OneValue_Nonce="0" * 8000), b"OneValue-Nonce must be 32 lowercase hex digits"),
+            (tell(node, ours, OneValue_Nonce="0" * 32), b"cluster's key and label"),
+            (tell(node, ours, OneValue_Signature="0" * 63), b"OneValue-Signature must be 64 lowercase hex digits"),
+            (tell(node, ours, OneValue_Signature="\xff" * 64), b"OneValue-Signature must be 64 lowercase hex digits"),
+            (tell(node, ours, OneValue_Signature="0" * 64), b"cluster's key and label"),
         ]
         for response, why in cases:
             assert (response.status, response.headers["content-type"]) == (403, "text/plain; charset=utf-8")

@@ -46,7 +46,7 @@ class SpreadingTests(SynchronousTestCase):
 
     def hear(self, name: str, tag: str, at: float, held_s: float | None = None) -> None:
         """Let a host say at `at` for how long it has held a state."""
-        self.fleet.hear(name, HostStatus(tag, held_s=held_s), at)
+        self.fleet.record(name, HostStatus(tag, held_s=held_s), at)
 
     def add(self, new: State, now: float, *, measured: bool = True) -> None:
         """Add a change that comes now."""

@@ -168,7 +168,7 @@ class StreamTests(LiveTestCase):
         found = dict(self.heard(wire))
         assert conditions(found["hosts"]) == ["down", "has it"]
         assert found["history"]["events"][0]["text"] == "member failed: n2"
-        assert "No other member answers" in found["hosts"]["headline"]["text"]
+        assert "No other member is reachable" in found["hosts"]["headline"]["text"]
 
     def test_a_host_that_is_down_still_counts(self) -> None:
         """Count a host that only the journal remembers. Do not count a Serf agent, which never has the value."""
@@ -223,7 +223,7 @@ class StreamTests(LiveTestCase):
     def test_a_new_start_is_told_if_there_was_a_value_before(self) -> None:
         """Say for some minutes that this node was started."""
         started = State(Generation(3), 7, "n1", WALL_TIME_S - 3600)
-        for state, more in ((started, "This host was started 10 s ago."), (None, "")):
+        for state, more in ((started, "This host restarted 10 s ago."), (None, "")):
             node = WebNode(clock=TurnClock(), state=state)
             self.clock, node.replicator.holds = node.clock, lambda _: True
             node.membership.set_members(make_member("n1", http="http:8080"))

@@ -135,7 +135,7 @@ class ValueTests(RedisTestCase):
 
     def test_a_node_that_stops_asks_clients_to_try_again(self) -> None:
         self.node.context.writer.close()
-        assert self.client().ask("SET", "value", "7") == b"-LOADING this node is stopping; write on another\r\n"
+        assert self.client().ask("SET", "value", "7") == b"-LOADING this node is stopping; write to another node\r\n"
 
     def test_a_large_value_waits_for_its_turn(self) -> None:
         client = self.client()

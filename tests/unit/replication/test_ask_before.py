@@ -14,7 +14,7 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.gossip.wire.encryption import Envelope
 from onevalue.replication import Replicator
 from onevalue.replication.broadcaster import EXCHANGE_TIME_MAX_S, Broadcaster
-from onevalue.replication.http_exchange import answer_statement
+from onevalue.replication.http_exchange import handle_sync_request
 from onevalue.replication.signing import Signer
 from onevalue.replication.sync_messages import Exchange, SyncMessage, decode_sync_message, encode_sync_message
 from onevalue.store.state import State
@@ -73,7 +73,7 @@ class AskBeforeTests(SynchronousTestCase):
         if self.is_old:
             said.pop("before", None)
         node, body = self.writing, json.dumps(said).encode()
-        answered = answer_statement(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
+        answered = handle_sync_request(node.replicator, SIGNER, node.journal, None, None, body, self.clock.seconds())
         return answered.addCallback(lambda answer: decode_sync_message(answer[0]))
 
     def write(self, value: Value, message: str = "") -> State:
@@ -84,7 +84,7 @@ class AskBeforeTests(SynchronousTestCase):
         """Return what n1 learns."""
         return self.successResultOf(self.broadcaster.ask_before(write.origin, write.tag))
 
-    def test_the_member_that_made_the_write_answers(self) -> None:
+    def test_the_origin_responds(self) -> None:
         """Return the state with its author and message; None for what n2 does not know."""
         first, second = self.write(1, "INC-1"), self.write(2)
         found = self.before(second)
@@ -93,19 +93,19 @@ class AskBeforeTests(SynchronousTestCase):
         assert self.before(first) is None  # the initial value is in no history
         assert self.before(State(Generation(2), 3, "n2")) is None
 
-    def test_large_values_fit_the_answer(self) -> None:
+    def test_large_values_fit_the_response(self) -> None:
         """Send the state before whole, and of the present one only the tag."""
         first, second = (self.write(letter * (VALUE_SIZE_MAX - 2)) for letter in "ab")
         assert self.before(second) == first
 
-    def test_a_member_of_the_version_before_ignores_the_question(self) -> None:
+    def test_an_older_release_ignores_the_query(self) -> None:
         """Learn nothing, and do no harm."""
         self.write(1)
         second = self.write(2)
         self.is_old = True
         assert self.before(second) is None
 
-    def test_a_member_that_is_gone_or_silent_is_no_error(self) -> None:
+    def test_a_missing_or_silent_member_is_not_an_error(self) -> None:
         """Return None at once, or after the time of an exchange."""
         self.write(1)
         second = self.write(2)
@@ -117,7 +117,7 @@ class AskBeforeTests(SynchronousTestCase):
         self.clock.advance(EXCHANGE_TIME_MAX_S)
         assert self.successResultOf(asked) is None
 
-    def test_the_question_is_an_exchange_too(self) -> None:
+    def test_the_query_is_also_an_exchange(self) -> None:
         """Have n2 take a state that only n1 has."""
         second = self.write(1)
         newer = State(Generation(7), 70, "n1")

@@ -62,7 +62,7 @@ class EventTests(SynchronousTestCase):
         """What the node holds."""
         return self.node.store.current
 
-    def test_who_knows_the_base_derives_the_past(self) -> None:
+    def test_a_node_with_the_base_derives_the_context(self) -> None:
         """Ask nobody."""
         for value in (1, {"a": 1}, {"a": 1, "b": 2}):
             self.other.write(value)
@@ -89,7 +89,7 @@ class EventTests(SynchronousTestCase):
         assert self.held.context is not None
         assert self.held.context.stamp(("b",)).time == first
 
-    def test_a_change_here_stands_beside_it(self) -> None:
+    def test_a_concurrent_local_change_is_kept(self) -> None:
         """Merge both, and tell nobody but by the own event."""
         self.other.write({"a": 1})
         self.hear()
@@ -100,7 +100,7 @@ class EventTests(SynchronousTestCase):
         assert self.held.value == {"a": 5, "b": 2}
         assert len(self.node.rumours) == 3, "the own write, and two events of b that are passed on"
 
-    def test_who_lacks_the_base_asks_at_once(self) -> None:
+    def test_a_node_without_the_base_fetches_at_once(self) -> None:
         """Show nothing in between: the node may have what the other lacks."""
         self.other.write(1)
         self.other.event()  # which is lost
@@ -110,10 +110,10 @@ class EventTests(SynchronousTestCase):
         self.node.answer("b", self.other.current)
         assert self.held.digest == self.other.current.digest
 
-    def test_one_that_nobody_explains_counts_after_a_while(self) -> None:
+    def test_a_value_without_context_is_merged_after_a_timeout(self) -> None:
         """Take the larger value whole, and say so."""
         told: list[State] = []
-        self.node.replicator.tell_whole = told.append
+        self.node.replicator.on_whole = told.append
         self.other.write(1)
         self.other.event()
         self.other.write(2)
@@ -124,7 +124,7 @@ class EventTests(SynchronousTestCase):
         self.node.run(PATIENCE_S)
         assert (self.held.value, told) == (2, [self.other.current])
 
-    def test_at_the_port_of_gossip_silence_is_a_cut(self) -> None:
+    def test_silence_on_the_gossip_port_means_a_partition(self) -> None:
         """If one of the two takes calls there, wait for the end of the cut, say what is missed, and lose nothing."""
         for who, http in [("me", "http:8080"), ("b", "http:8080"), ("me", "-")]:
             self.setUp()
@@ -143,7 +143,7 @@ class EventTests(SynchronousTestCase):
             self.node.replicator.receive_sync_message(SyncMessage("b", False, self.other.current), self.node.now)
             assert self.held.value == {"checkout": False, "percent": 2}
 
-    def test_a_node_that_has_stood_still_waits_anew(self) -> None:
+    def test_a_paused_node_restarts_the_timeout(self) -> None:
         """The answer may be there, and unread. Without it, what was written here would be lost."""
         self.node.write(7)
         self.node.turn()
@@ -159,7 +159,7 @@ class EventTests(SynchronousTestCase):
         assert self.held.context.contains(self.other.current.context)
         assert self.node.store.writer in self.held.context.versions
 
-    def test_of_who_takes_no_calls_it_counts_at_once(self) -> None:
+    def test_a_value_from_an_uncallable_node_is_merged_at_once(self) -> None:
         """Wait for nobody who cannot be asked."""
         self.node.meet(member("b", http="-"))
         self.other.write(1)
@@ -168,7 +168,7 @@ class EventTests(SynchronousTestCase):
         self.hear()
         assert self.held.value == 2
 
-    def test_after_a_cut_nothing_counts_without_its_past(self) -> None:
+    def test_after_a_partition_nothing_is_merged_without_context(self) -> None:
         """The events of a push/pull may be of another side."""
         self.node.write(7)
         self.node.turn()
@@ -181,7 +181,7 @@ class EventTests(SynchronousTestCase):
         self.node.run(2 * PATIENCE_S)
         assert self.held.value == 7
 
-    def test_a_smaller_one_that_nobody_can_explain_is_left_to_its_sender(self) -> None:
+    def test_a_lower_state_without_context_is_left_to_its_sender(self) -> None:
         """Of two nodes the one with the smaller state asks, and merges."""
         for value in range(3):
             self.node.write(value)
@@ -196,7 +196,7 @@ class EventTests(SynchronousTestCase):
 class BasesTests(SynchronousTestCase):
     """What a node remembers."""
 
-    def test_as_many_as_are_allowed(self) -> None:
+    def test_known_bases_are_bounded(self) -> None:
         """Forget the state that was used least lately."""
         bases, states = KnownBases("a", "1", FIRST), [FIRST]
         for value in range(KNOWN_MAX):
@@ -206,7 +206,7 @@ class BasesTests(SynchronousTestCase):
         assert bases.derived(event, DeltaBase(FIRST.digest, "1")) is None
         assert bases.derived(event, DeltaBase(states[1].digest, "1")) is not None
 
-    def test_marks_that_do_not_fit_are_left_out(self) -> None:
+    def test_stamps_that_do_not_fit_are_omitted(self) -> None:
         """Then the past follows from no base, and the others ask."""
         also = {(f"part-{number}",): Stamp(1.7e9, number, "web-1~x7k2", "ann") for number in range(20)}
         payload = encode_event(state(21, "x" * 50), "a", DeltaBase(FIRST.digest, "x7k2", Intent(also=also)))

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.gossip.settings import SpreadSettings
-from onevalue.replication.digest_comparison import CALLED_EVERY, mark_of
+from onevalue.replication.digest_comparison import CALLED_EVERY, ack_digest_of
 from tests.support.replication_node import Node, member, members, state
 
 WANTED = SpreadSettings().members_to_notify
@@ -26,19 +26,19 @@ class ComparingTests(SynchronousTestCase):
         node, called = _settled(), []
         for compared in (0, 1, WANTED, WANTED + 1, 0):
             for each in members(compared):
-                node.replicator.compare(each.name, node.replicator.held_mark)
+                node.replicator.compare(each.name, node.replicator.ack_digest)
             asked = node.round()
             called.append(len(asked))
             for name in asked:
                 node.answer(name, node.store.current)
         assert called == [WANTED, WANTED - 1, 0, 0, WANTED]
 
-    def test_some_rounds_call_whatever_was_compared(self) -> None:
+    def test_some_rounds_ignore_the_comparisons(self) -> None:
         """Or nobody would notice a member that takes no calls."""
         node, called = _settled(), 0
         for _ in range(3 * CALLED_EVERY):
             for each in members(WANTED):
-                node.replicator.compare(each.name, node.replicator.held_mark)
+                node.replicator.compare(each.name, node.replicator.ack_digest)
             asked = node.round()
             called += len(asked)
             for name in asked:
@@ -47,22 +47,22 @@ class ComparingTests(SynchronousTestCase):
 
     def test_a_member_that_holds_another_state_is_called_at_once(self) -> None:
         """Whichever is the newer one: only the exchange tells."""
-        for mark in (mark_of(state(7, 1)), b"of a later release"):
+        for mark in (ack_digest_of(state(7, 1)), b"of a later release"):
             node = _settled()
             before = len(node.asked)
             node.replicator.compare("m00003", mark)
             node.turn()
             assert [name for _, name in node.asked[before:]] == ["m00003"]
 
-    def test_an_ack_tells_who_has_the_value(self) -> None:
+    def test_an_ack_shows_who_is_in_sync(self) -> None:
         """As an exchange does."""
         node = _settled()
         node.write(43)
         assert node.replicator.holds("m00003") is None
-        node.replicator.compare("m00003", node.replicator.held_mark)
+        node.replicator.compare("m00003", node.replicator.ack_digest)
         assert node.replicator.holds("m00003") is True
 
-    def test_what_does_not_count(self) -> None:
+    def test_ignored_acks(self) -> None:
         """Ignore members that cannot be called, and all acks while learning or without anti-entropy."""
         stranger, idle = _settled(), _settled(settings=SpreadSettings(members_to_notify=0))
         stranger.replicator.compare("serf", b"?")
@@ -70,7 +70,7 @@ class ComparingTests(SynchronousTestCase):
         learning = Node()
         learning.start()
         learning.meet(*members(10))
-        assert learning.replicator.held_mark == b""
+        assert learning.replicator.ack_digest == b""
         learning.replicator.compare("m00009", b"?")
         for node in (stranger, idle, learning):
             before = len(node.asked)
@@ -87,5 +87,5 @@ class ComparingTests(SynchronousTestCase):
         for name in list(node.under_way):
             node.answer(name, None if name == "old" else node.store.current)
         for name in ("b", "c"):
-            node.replicator.compare(name, node.replicator.held_mark)
+            node.replicator.compare(name, node.replicator.ack_digest)
         assert len(node.round()) == WANTED

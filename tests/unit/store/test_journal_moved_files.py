@@ -13,7 +13,7 @@ from onevalue.common.errors import JournalError
 from tests.unit.store.test_journal import Opened, Steps, state
 
 
-class PlaceTests(Opened):
+class MovedFileTests(Opened):
     """The files of an open journal."""
 
     @inlineCallbacks
@@ -25,7 +25,7 @@ class PlaceTests(Opened):
         assert self.journal.durable == state(1)
 
     @inlineCallbacks
-    def test_nothing_is_acknowledged_without_the_folder(self) -> Steps:
+    def test_nothing_is_acknowledged_without_the_directory(self) -> Steps:
         """Fail after `rm -r`."""
         yield self.journal.commit([state(1)])
         shutil.rmtree(self.folder)

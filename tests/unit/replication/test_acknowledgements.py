@@ -54,16 +54,16 @@ class Desk:
 class AskingTests(SynchronousTestCase):
     """Which members are asked."""
 
-    def test_as_many_as_are_missing_and_one_more(self) -> None:
+    def test_queries_the_missing_members_plus_one(self) -> None:
         """Send the whole state, and ask for an answer when it is on the disk."""
         desk = Desk(members(20))
         written = desk.write(7, 3)
         assert len(desk.asked()) == 2 + SPARE
         exchange = desk.node.under_way[desk.asked()[0]]
-        said = desk.node.replicator.statement_for(exchange)
+        said = desk.node.replicator.request_for(exchange)
         assert (said.confirm, said.state) == (True, written)
 
-    def test_never_more_at_once_than_the_bound(self) -> None:
+    def test_parallel_queries_are_bounded(self) -> None:
         """Ask the other members when some have answered."""
         desk = Desk(members(40))
         written = desk.write(7, 1, by_all=True)
@@ -86,7 +86,7 @@ class AskingTests(SynchronousTestCase):
         desk.holds(desk.asked()[0], written)
         assert desk.results[1] == Confirmed(2, 2, None, None)
 
-    def test_not_always_the_same_members(self) -> None:
+    def test_the_queried_members_vary(self) -> None:
         """Choose them at random."""
         desk = Desk(members(20))
         seen: dict[str, None] = {}
@@ -97,7 +97,7 @@ class AskingTests(SynchronousTestCase):
                 desk.holds(name, written)
         assert len(seen) > 10
 
-    def test_who_does_not_answer_is_asked_again_after_a_pause(self) -> None:
+    def test_a_silent_member_is_retried_after_a_pause(self) -> None:
         """Ask another member meanwhile."""
         desk = Desk(members(3))
         written = desk.write(7, 2)
@@ -132,7 +132,7 @@ class CountingTests(SynchronousTestCase):
         desk.holds(desk.asked()[0], written)
         assert desk.only == Confirmed(3, 3, None, None)
 
-    def test_what_stands_above_counts_and_is_told(self) -> None:
+    def test_a_newer_state_counts_and_is_reported(self) -> None:
         """Return the newest state that any member holds."""
         desk = Desk(members(3))
         desk.write(7, 3)
@@ -141,7 +141,7 @@ class CountingTests(SynchronousTestCase):
         desk.holds(two, state(6, 60))
         assert desk.only == Confirmed(3, 3, state(6, 60), None)
 
-    def test_the_newest_is_told_in_whatever_order_members_answer(self) -> None:
+    def test_the_newest_state_is_reported_in_any_response_order(self) -> None:
         """Keep the newer state when an older one comes later."""
         desk = Desk(members(3))
         desk.write(7, 3)
@@ -162,7 +162,7 @@ class CountingTests(SynchronousTestCase):
         assert desk.only.winner == state(1, 8)
         desk.node.run(60.0)
 
-    def test_a_member_may_say_by_the_tag_alone_what_it_holds(self) -> None:
+    def test_a_tag_alone_can_confirm(self) -> None:
         """Count a member that answers with a tag, as it does for a large value."""
         for named in (None, f"9-{'0' * 16}"):
             desk = Desk([member("a")])
@@ -174,7 +174,7 @@ class CountingTests(SynchronousTestCase):
             desk.node.replicator.answered(desk.node.under_way.pop("a"), said, desk.node.now)
             assert desk.only == Confirmed(2, 2, None, None)
 
-    def test_what_came_before_it_was_asked_for_counts_too(self) -> None:
+    def test_an_earlier_confirmation_counts(self) -> None:
         """Notice a newer state, or a winner, that came before `confirm` was called."""
         desk = Desk(members(3))
         for came, superseded_by, winner in ((state(5, 50), state(5, 50), None), (state(6, 60), None, state(6, 60))):
@@ -187,7 +187,7 @@ class CountingTests(SynchronousTestCase):
             desk.node.run(1.0)
             assert desk.results.pop() == Confirmed(1, 4, superseded_by, winner)
 
-    def test_all_are_our_own_nodes_that_are_there_at_the_time(self) -> None:
+    def test_all_means_the_onevalue_members_present_at_the_time(self) -> None:
         """Count members that cannot be called too: then "all" is never reached."""
         others = [member("a"), member("agent", http=None), member("b", status=Status.FAILED), member("c", http="-")]
         desk = Desk(others)
@@ -197,7 +197,7 @@ class CountingTests(SynchronousTestCase):
         desk.node.run(5.0)
         assert desk.only == Confirmed(2, 3, None, None)
 
-    def test_who_comes_later_is_none_of_all(self) -> None:
+    def test_a_later_member_is_not_part_of_all(self) -> None:
         """Do not ask a member that joined after the write."""
         desk = Desk([member("a"), member("b")])
         written = desk.write(7, 1, by_all=True)
@@ -224,13 +224,13 @@ class CountingTests(SynchronousTestCase):
         desk.holds(two, written)
         assert desk.only == Confirmed(2, 2, None, None)
 
-    def test_alone_all_is_one(self) -> None:
+    def test_all_is_one_on_a_single_node(self) -> None:
         """End at once."""
         desk = Desk([])
         desk.write(7, 1, by_all=True)
         assert desk.only == Confirmed(1, 1, None, None)
 
-    def test_one_answer_serves_all_writes_that_wait(self) -> None:
+    def test_one_response_serves_all_waiting_writes(self) -> None:
         """Count a member that holds the newest state for all older writes. Own writes that follow beat none of them."""
         desk = Desk([member("a")])
         for value in (7, 8, 9):
@@ -250,7 +250,7 @@ class CountingTests(SynchronousTestCase):
         desk.holds("a", second)
         assert [result.held for result in desk.results] == [2, 2]
 
-    def test_an_answer_in_another_name_does_not_count(self) -> None:
+    def test_a_response_under_another_name_does_not_count(self) -> None:
         """Ignore an answer from another node at the member's address."""
         desk = Desk([member("a")])
         written = desk.write(7, 2)
@@ -260,7 +260,7 @@ class CountingTests(SynchronousTestCase):
             desk.node.replicator.answered(exchange, said, desk.node.now)
         assert desk.results == []
 
-    def test_who_holds_it_and_has_not_written_it_is_not_sent_it_again(self) -> None:
+    def test_the_value_is_not_resent_to_a_member_that_has_it_in_memory(self) -> None:
         """Send the tag of a large value."""
         desk = Desk([member("a")])
         large = "x" * 5000
@@ -268,16 +268,16 @@ class CountingTests(SynchronousTestCase):
         written = desk.node.store.current
         desk.node.replicator.confirm(written, 2, by_all=False, until=desk.node.now + 5, done=desk.results.append)
         desk.node.turn()
-        assert desk.node.replicator.statement_for(desk.node.under_way["a"]).state == written
+        assert desk.node.replicator.request_for(desk.node.under_way["a"]).state == written
         desk.holds("a", written, durable=False)
         desk.node.run(PAUSE_S)
-        assert desk.node.replicator.statement_for(desk.node.under_way["a"]).state is None
+        assert desk.node.replicator.request_for(desk.node.under_way["a"]).state is None
 
 
 class EndTests(SynchronousTestCase):
     """When the wait ends."""
 
-    def test_when_the_time_is_up_with_what_there_is(self) -> None:
+    def test_a_timeout_returns_the_partial_result(self) -> None:
         """Return the result so far, and ask no more members."""
         desk = Desk(members(2))
         written = desk.write(7, 3, within_s=1.0)
@@ -291,7 +291,7 @@ class EndTests(SynchronousTestCase):
         assert desk.asked() == []
         assert desk.node.replicator.next_deadline() is None
 
-    def test_when_the_node_stops_all_hear_how_far_they_are(self) -> None:
+    def test_shutdown_returns_the_partial_results(self) -> None:
         """Return the result so far once."""
         desk = Desk(members(3))
         written = desk.write(7, 3, within_s=1.0)

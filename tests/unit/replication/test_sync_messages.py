@@ -13,7 +13,7 @@ from onevalue.replication.sync_messages import (
     SYNC_MESSAGE_SIZE_MAX,
     SyncMessage,
     decode_sync_message,
-    encode_answer,
+    encode_response,
     encode_sync_message,
 )
 from onevalue.store.state import GENERATION_MAX, ORIGIN_LENGTH_MAX, State
@@ -27,7 +27,7 @@ GOOD = {
 }
 
 
-class StatementTests(SynchronousTestCase):
+class SyncMessageTests(SynchronousTestCase):
     """Encoding and decoding."""
 
     @LAW
@@ -35,27 +35,27 @@ class StatementTests(SynchronousTestCase):
     def test_a_round_trip_keeps_all_fields(self, name: str, learning: bool, state: State) -> None:
         """Check requests and answers."""
         said = SyncMessage(name, learning, state)
-        for body in (encode_sync_message(said), encode_answer(said, changed=True, refused="why")):
-            heard = decode_sync_message(body)
-            assert heard.state is not None
-            assert (heard.name, heard.learning, heard.state.to_json()) == (name, learning, state.to_json())
+        for body in (encode_sync_message(said), encode_response(said, changed=True, refused="why")):
+            announced = decode_sync_message(body)
+            assert announced.state is not None
+            assert (announced.name, announced.learning, announced.state.to_json()) == (name, learning, state.to_json())
 
     @LAW
     @given(states, states)
-    def test_what_stood_before_a_write_is_asked_and_answered(self, write: State, before: State) -> None:
+    def test_the_before_field_round_trips(self, write: State, before: State) -> None:
         """Name the write by its tag, and answer with the whole state, with author and message."""
         asked = SyncMessage("a", learning=False, state=None, named=write.tag, before=write.tag)
         assert decode_sync_message(encode_sync_message(asked)).before == write.tag
         told = SyncMessage("b", learning=False, state=write, before=before)
-        heard = decode_sync_message(encode_answer(told, changed=False, refused=None)).before
-        assert isinstance(heard, State)
-        assert heard.to_json() == before.to_json()
+        announced = decode_sync_message(encode_response(told, changed=False, refused=None)).before
+        assert isinstance(announced, State)
+        assert announced.to_json() == before.to_json()
 
-    def test_the_bytes_of_a_statement(self) -> None:
+    def test_wire_format(self) -> None:
         """Write the fields of gossip-wire.md 7.4 in canonical JSON."""
         said = SyncMessage("b", learning=False, state=State(Generation(3), 30, "b", 5.0))
         assert json.loads(encode_sync_message(said)) == GOOD
-        assert json.loads(encode_answer(said, changed=False, refused=None)) == {
+        assert json.loads(encode_response(said, changed=False, refused=None)) == {
             **GOOD,
             "changed": False,
             "refused": None,
@@ -68,7 +68,7 @@ class StatementTests(SynchronousTestCase):
         body = json.dumps({**GOOD, "more": other, "state": {**GOOD["state"], "more": other}}).encode()
         assert decode_sync_message(body) == decode_sync_message(json.dumps(GOOD).encode())
 
-    def test_nonsense_is_refused(self) -> None:
+    def test_malformed_messages_are_refused(self) -> None:
         """Refuse missing fields, wrong types, invalid text and invalid states."""
         decode_sync_message(json.dumps(GOOD).encode())
         bad: dict[str, list[object]] = {
@@ -91,13 +91,17 @@ class StatementTests(SynchronousTestCase):
             with pytest.raises(RemoteProtocolError):
                 decode_sync_message(json.dumps(obj).encode())
 
-    def test_a_tag_stands_for_a_state_if_its_generation_can_be_one(self) -> None:
+    def test_a_tag_needs_a_valid_generation(self) -> None:
         """Accept the largest generation, and one spelling only."""
         digits = "0123456789abcdef"
         told = {"name": "b", "learning": False}
         for generation in (0, 7, GENERATION_MAX):
-            heard = decode_sync_message(json.dumps({**told, "tag": f"{generation}-{digits}"}).encode())
-            assert (heard.state, heard.generation, heard.tag) == (None, generation, f"{generation}-{digits}")
+            announced = decode_sync_message(json.dumps({**told, "tag": f"{generation}-{digits}"}).encode())
+            assert (announced.state, announced.generation, announced.tag) == (
+                None,
+                generation,
+                f"{generation}-{digits}",
+            )
         generations = (GENERATION_MAX + 1, "9" * 19, "1" * 20, "01", "-1", "", "\u0661")
         odd: list[object] = [f"{text}-{digits}" for text in generations]
         odd += [digits, f"1{digits}", f"1-{digits[:-1]}", f"1-{digits}0", f"1-{digits.upper()}", f"1-{digits}\n"]
@@ -117,7 +121,7 @@ class StatementTests(SynchronousTestCase):
 
     @LAW
     @given(st.binary(max_size=200) | values.map(lambda value: json.dumps(value).encode()))
-    def test_any_bytes_are_a_statement_or_refused(self, body: bytes) -> None:
+    def test_arbitrary_bytes_parse_or_are_refused(self, body: bytes) -> None:
         """Raise nothing but RemoteProtocolError."""
         try:
             decode_sync_message(body)
@@ -126,12 +130,12 @@ class StatementTests(SynchronousTestCase):
 
     @LAW
     @given(st.text(max_size=12), st.text(max_size=12))
-    def test_what_was_read_can_be_said(self, name: str, origin: str) -> None:
+    def test_a_parsed_message_can_be_encoded(self, name: str, origin: str) -> None:
         """Encode again every statement that was accepted."""
         state = {"generation": 1, "value": 1, "origin": origin}
         body = json.dumps({"name": name, "learning": True, "state": state}).encode()
         try:
-            heard = decode_sync_message(body)
+            announced = decode_sync_message(body)
         except RemoteProtocolError:
             return
-        assert decode_sync_message(encode_sync_message(heard)) == heard
+        assert decode_sync_message(encode_sync_message(announced)) == announced

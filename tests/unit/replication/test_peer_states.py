@@ -8,10 +8,10 @@ from onevalue.store.state import State
 from tests.support.replication_node import Node, member, state
 
 
-class HoldingsTests(SynchronousTestCase):
+class PeerStatesTests(SynchronousTestCase):
     """`PeerStates`, by itself and in exchanges."""
 
-    def test_who_holds_the_state_is_known_from_exchanges(self) -> None:
+    def test_exchanges_reveal_who_is_in_sync(self) -> None:
         """Return None for members that have not answered."""
         holdings, old, now, more = (
             PeerStates(),
