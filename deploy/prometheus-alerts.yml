@@ -1,19 +1,19 @@
 # Alerts for a cluster that Prometheus scrapes at /metrics as one job. docs/monitoring.md says what each means and what to
-# do. "page" wakes somebody: the value is, or may soon be, wrong somewhere. "ticket" can wait until the morning.
+# do. Severity "page": the value is, or may soon be, wrong on some host. "ticket" can wait for working hours.
 groups:
   - name: onevalue
     rules:
       - alert: OneValueNodesDisagree
-        # Less than another had a minute ago: nodes are scraped at different times, and writes go on meanwhile.
+        # Compare with a minute ago, because nodes are scraped at different times while writes continue.
         expr: onevalue_value_generation < on (job) group_left () max by (job) (onevalue_value_generation offset 1m)
         for: 1m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has been behind other nodes of {{ $labels.job }} for a minute"
-          description: "A healthy cluster agrees within a second. Look for a partition, or for nodes that are isolated."
+          description: "A healthy cluster converges within a second. Check for a partition or isolated nodes."
 
       - alert: OneValueNodesSeeDifferentMembers
-        # Or all count the same, but fewer than there are: two halves.
+        # The second clause catches an even split, in which all nodes count the same number of members.
         expr: |
           max by (job) (onevalue_members{status="alive"}) > min by (job) (onevalue_members{status="alive"})
           or min by (job) (onevalue_members{status="alive"}) < count by (job) (onevalue_info)
@@ -21,15 +21,15 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Nodes of {{ $labels.job }} see different members"
-          description: "The cluster is divided, or a node is cut off. When it heals, the changes of both sides are merged by key."
+          description: "The cluster is partitioned. When it heals, the changes from both sides are merged by key."
 
       - alert: OneValueIsolated
         expr: onevalue_isolated == 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} hears no other member"
-          description: "It serves what it holds, which may be old. Look at its network, and whether keys and labels agree."
+          summary: "{{ $labels.instance }} has lost contact with all peers"
+          description: "It may be serving a stale value. Check its network, and that its keys and label match the cluster's."
 
       - alert: OneValueDiskTrouble
         expr: onevalue_journal_healthy == 0
@@ -37,23 +37,23 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk"
-          description: "It serves reads and learns, but refuses own writes. /v1/status names the trouble under journal."
+          description: "It serves reads and receives updates, but rejects writes. See journal in /v1/status."
 
       - alert: OneValueFileTrouble
         expr: onevalue_value_file_healthy == 0 or onevalue_value_dir_healthy == 0
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} cannot write the file of the value"
-          description: "Programs that read it see an old value. /v1/status names the trouble under value_file or value_dir."
+          summary: "{{ $labels.instance }} cannot write its value file or directory"
+          description: "Programs that read it see a stale value. See value_file or value_dir in /v1/status."
 
       - alert: OneValueMissed
         expr: onevalue_value_missed == 1
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} knows of a newer value, and cannot get it"
-          description: "Programs there go on with an old value. /v1/status names the host and the port, under health."
+          summary: "{{ $labels.instance }} knows of a newer value but cannot fetch it"
+          description: "Programs there are using a stale value. See health in /v1/status for the host and port."
 
       - alert: OneValueChangeLost
         expr: max by (job) (onevalue_changes_lost) > 0
@@ -68,8 +68,8 @@ groups:
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "A program on {{ $labels.instance }} has failed with the value"
-          description: "It may go on with an old value. `onevalue members` on any host says why it failed."
+          summary: "A program on {{ $labels.instance }} failed to apply the value"
+          description: "It may still be using a stale value. `onevalue members` on any host says why it failed."
 
       - alert: OneValueHostUnhealthy
         # Whatever makes `onevalue status --check` exit with 1, unless a more specific alert pages for this host.
@@ -95,8 +95,8 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} takes no writes"
-          description: "It is still learning what its cluster holds, or it is stopping. /readyz says why."
+          summary: "{{ $labels.instance }} is not accepting writes"
+          description: "It is in its initial sync, or is shutting down. /readyz says why."
 
       - alert: OneValueAllDown
         expr: max by (job) (up) == 0 and on (job) last_over_time(onevalue_info[1d])
@@ -104,24 +104,24 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "No node of {{ $labels.job }} can be scraped"
-          description: "All are down, or Prometheus is cut off from them; then no other alert of theirs would come either."
+          description: "All nodes are down or unreachable from Prometheus, so their other alerts cannot fire."
 
       - alert: OneValueDown
-        # Of jobs in which there was a node within a day, whatever they are called.
+        # Covers any job, whatever its name, that had a OneValue node in the last day.
         expr: up == 0 and on (job) last_over_time(onevalue_info[1d])
         for: 2m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped"
-          description: "The node, its host or the way to it is down. The others hold the value, and go on."
+          description: "The node, its host or the network is down. The other nodes continue to serve the value."
 
       - alert: OneValueVoterSilent
         expr: max by (job) (onevalue_voters_silent) > 0
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "A voter of {{ $labels.job }} has been silent for 5 minutes"
-          description: "`onevalue status --all` names it. With more than half of the voters silent, nobody can write."
+          summary: "A voter of {{ $labels.job }} has not responded for 5 minutes"
+          description: "`onevalue status --all` names it. Writes fail unless a majority of the voters is up."
 
       - alert: OneValueRolloutStands
         # Each stage changes the number of hosts.
@@ -130,8 +130,8 @@ groups:
           and on (job) max by (job) (changes(onevalue_rollout_hosts[1h])) == 0
         labels: {severity: ticket}
         annotations:
-          summary: "A rollout of {{ $labels.job }} has stood still for an hour"
-          description: "Perhaps its command was ended. To take the rollout back, run `onevalue rollout --back` on any host."
+          summary: "A rollout of {{ $labels.job }} has been stalled for an hour"
+          description: "Its command may have been killed. To roll it back, run `onevalue rollout --back` on any host."
 
       - alert: OneValueOffForDays
         # An example for a value that is a switch. Remove it where 0 or false is the usual value.
@@ -141,16 +141,16 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The switch of {{ $labels.job }} has been off for 3 days"
-          description: "Perhaps somebody forgot to turn it on again. `onevalue history` says who turned it off, and why."
+          description: "It may have been left off by mistake. `onevalue history` says who turned it off, and why."
 
       - alert: OneValueMemberFailed
-        # Those who failed long ago, too: they are lost, and no members any more, until they come or are forced to leave.
+        # Includes lost members, which failed long ago and count until they return or are forced to leave.
         expr: max by (job) (onevalue_members{status="failed"} + on (job, instance) onevalue_members_lost) > 0
         for: 10m
         labels: {severity: ticket}
         annotations:
           summary: "{{ $value }} members of {{ $labels.job }} have failed"
-          description: "`onevalue members` names them. One that will not come back: `onevalue force-leave NAME`."
+          description: "`onevalue members` lists them. If one will not return, run `onevalue force-leave NAME`."
 
       - alert: OneValueSpreadsSlowly
         expr: histogram_quantile(0.99, sum by (job, le) (rate(onevalue_spread_seconds_bucket[10m]))) > 5
@@ -158,7 +158,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "A write takes more than 5 s to reach some nodes of {{ $labels.job }}"
-          description: "Gossip is lost, or wall clocks differ: the figure is the difference of two of them."
+          description: "Gossip packets are being lost, or clocks are skewed: the delay is measured across two hosts' clocks."
 
       - alert: OneValueAgentAway
         expr: onevalue_agent_connected == 0
@@ -166,46 +166,46 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} has lost its Serf agent"
-          description: "It goes on with the members last known, but hears of no new ones. /v1/status says why, in engine."
+          description: "It keeps its last member list, but does not discover new members. See engine in /v1/status."
 
       - alert: OneValueDoubtsItself
         expr: onevalue_health_score > 2
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} seems slow to itself"
-          description: "Its host is overloaded, or loses packets: it accuses others later, and may be accused."
+          summary: "{{ $labels.instance }} has a poor local health score"
+          description: "Its host is overloaded or dropping packets. It detects failures more slowly, and may itself be suspected."
 
       - alert: OneValueStalls
         expr: increase(onevalue_reactor_stalls_total[10m]) > 5
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} stands still again and again"
-          description: "Its host gives it too little processor, or swaps. `onevalue_reactor_lag_max_seconds` says for how long."
+          summary: "{{ $labels.instance }} stalls repeatedly"
+          description: "It is starved of CPU, or its host is swapping. `onevalue_reactor_lag_max_seconds` shows for how long."
 
       - alert: OneValueMalformed
         expr: sum by (job, instance, kind) (rate(onevalue_malformed_total[5m])) > 0.2
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} gets gossip that it cannot read ({{ $labels.kind }})"
-          description: "undecipherable: another key. mislabelled: another cluster. malformed: a stranger, or a fault."
+          summary: "{{ $labels.instance }} is receiving unreadable gossip ({{ $labels.kind }})"
+          description: "undecipherable: wrong key. mislabelled: another cluster. malformed: unrelated traffic, or a bug."
 
       - alert: OneValueDenied
         expr: sum by (job, instance) (rate(onevalue_http_requests_denied_total[5m])) > 0.2 or sum by (job, instance) (rate(onevalue_rpc_events_total{event="wrong_keys"}[5m])) > 0.2
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} turns requests away"
-          description: "HTTP: wrong or missing tokens, or a foreign Host header; the log names the clients. Agent RPC: wrong keys."
+          summary: "{{ $labels.instance }} is denying requests"
+          description: "HTTP: wrong or missing tokens, or an unexpected Host header; the log names the clients. Agent RPC: wrong keys."
 
       - alert: OneValueErrors
         expr: increase(onevalue_http_errors_total[15m]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has met an unexpected error"
-          description: "The log has it, with the id that the client was told. Please report it."
+          summary: "{{ $labels.instance }} had an internal error"
+          description: "The log has the details, under the id that was returned to the client. Please report it."
 
       - alert: OneValueFull
         expr: onevalue_http_watchers / onevalue_http_watchers_max > 0.9 or onevalue_http_connections / onevalue_http_connections_max > 0.9 or onevalue_rpc_clients / onevalue_rpc_clients_max > 0.9 or onevalue_redis_clients / onevalue_redis_clients_max > 0.9
@@ -213,4 +213,4 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "{{ $labels.instance }} is nearly out of connections"
-          description: "Raise the limit of open files, or spread the clients over more nodes; clients of Redis or the agent RPC may be left over."
+          description: "Raise the open file limit, or spread clients over more nodes. Check for leaked Redis or agent RPC connections."

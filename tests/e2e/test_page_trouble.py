@@ -261,7 +261,7 @@ async def test_a_host_in_trouble_stands_first_with_its_reason(house: House, brow
     await browser.says("mends", f"check whether {missing} is running and reachable, or remove it from --join")
     shutil.rmtree(folder)
     await one.call("PUT", "/v1/value", json={"a": 1})  # a number would not fit the value folders
-    await browser.says("headline", "The value file of n2 is old:", 20)
+    await browser.says("headline", "The value file of n2 is stale:", 20)
     await browser.says("mends", "see `onevalue status` on n2")
     await browser.says("hosts", "has trouble")
     names = browser.script(

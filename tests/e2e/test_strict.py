@@ -122,7 +122,7 @@ async def test_an_open_cluster_becomes_strict_and_open_again(house: House) -> No
     await nodes[0].stop()
     nodes[0].options = ["--forget-voters"]
     assert await nodes[0].spawn().ended() == 1
-    assert "still runs. Stop all other nodes first" in nodes[0].output
+    assert "Stop all other nodes first" in nodes[0].output
     for node in nodes:
         await node.stop()
         shutil.rmtree(house.folder / node.name) if node is not nodes[0] else None

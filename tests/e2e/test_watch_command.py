@@ -123,7 +123,7 @@ SLOW_DISK = """
 import os, time
 import onevalue.features.files.value_file as value_file
 
-value_file.HEARD_WITHIN_S = 60.0
+value_file.NOTIFY_DELAY_MAX_S = 60.0
 fsync = os.fsync
 
 def slow(descriptor):

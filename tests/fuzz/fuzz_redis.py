@@ -30,7 +30,7 @@ def answers(data: bytes, size: int) -> tuple[bytes, bytes]:
 def run(data: bytes) -> None:
     """See Target."""
     written, value = answers(data, max(1, len(data)))
-    assert b"-ERR the node failed" not in written
+    assert b"-ERR internal error" not in written
     assert (written, value) == answers(data, PIECE_SIZE)
 
 

@@ -21,7 +21,7 @@ class Bug:
         self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
     ) -> tuple[Vote, VoterReply]:
         """Answer as a voter should."""
-        return register.answer(vote, me, names, held, era, call)
+        return register.handle_call(vote, me, names, held, era, call)
 
 
 class VoteStays(Bug):

@@ -122,7 +122,7 @@ class Game:
         self,
         seed: int,
         count: int = 3,
-        answer: AnswerRule = register.answer,
+        answer: AnswerRule = register.handle_call,
         proposer: type[Proposer] = Proposer,
         node: type[Node] = Node,
     ) -> None:
@@ -254,7 +254,7 @@ class Game:
                 self._answered(node)
         elif node.round is None and begins:
             if self.rng.random() < 0.3:
-                node.proposer.ask_first()
+                node.proposer.require_prepare()
             lost = {voter for voter in node.vote.era.voters if voter not in [each.me for each in self.nodes]}
             if not node.vote.era.voters:
                 node.round = node.proposer.begin()

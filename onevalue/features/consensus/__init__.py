@@ -1,1 +1,1 @@
-"""Strict clusters (`--voters`): CASPaxos decides each write, so one of several writers wins (docs/strict.md)."""
+"""Strict clusters (`--voters`): linearizable writes, decided by CASPaxos (docs/strict.md)."""

@@ -13,7 +13,7 @@ from twisted.logger import Logger
 from onevalue.common.errors import JournalError
 from onevalue.document.values import canonical
 from onevalue.features.consensus.lineage import Lineage, Verdict, verdict
-from onevalue.features.consensus.messages import IncomingCall, decode_answer, encode_answer, vote_in, vote_text
+from onevalue.features.consensus.messages import IncomingCall, decode_reply, decode_vote, encode_reply, encode_vote
 from onevalue.features.consensus.readiness import Messages
 from onevalue.features.consensus.register import Epoch, Read, Vote, VoterReply
 from onevalue.features.consensus.voting import Calls
@@ -22,7 +22,7 @@ from onevalue.replication.sync_messages import load_json
 from onevalue.store.journal.journal import Journal
 
 LINEAGE_CALL = b'{"ask":"lineage",'
-"""How the query for a lineage begins. The rest is a `look` from epoch 0, which older releases answer as well."""
+"""Prefix of a lineage query. The rest is a `look` call from epoch 0, which older releases also respond to."""
 
 RETRY_S = 0.5
 """Pause between two attempts to reach a verdict."""
@@ -73,7 +73,7 @@ class VoterAdmission(Service):
         self._admitted = admitted
         self._words = words
         self._can_discard = can_discard
-        disk, vote = vote_in(journal.contents.vote) if journal.contents.vote else ("", Vote())
+        disk, vote = decode_vote(journal.contents.vote) if journal.contents.vote else ("", Vote())
         self._own = _lineage(disk, vote, copied=copied)
         self._checking: Deferred[None] | None = None
         self.pending = None if self._own.empty else self._why(self._others)
@@ -95,14 +95,14 @@ class VoterAdmission(Service):
 
     def answer(self, disk: str, vote: Vote) -> bytes:
         """Return the response to another voter's query, given this voter's current disk id and vote."""
-        body = encode_answer(VoterReply(False, disk, Vote(vote.era)), IncomingCall(self._name, 0, Read()))
+        body = encode_reply(VoterReply(False, disk, Vote(vote.era)), IncomingCall(self._name, 0, Read()))
         return b'{"copied":true,' + body[1:] if self._own.copied and self.pending else body
 
     async def query(self, name: str) -> Lineage:
         """Return the lineage of a member. Raise as `Calls.call` if it is unreachable, or is not a voter."""
         call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
         body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
-        answer, fields = decode_answer(body, Epoch()), load_json(body, "an answer", ANSWER_SIZE_MAX)
+        answer, fields = decode_reply(body, Epoch()), load_json(body, "a response", ANSWER_SIZE_MAX)
         found = _lineage(answer.disk, answer.vote, copied=isinstance(fields, dict) and fields.get("copied") is True)
         held = answer.state or answer.vote.era.base
         return replace(found, has_open_value=held is not None and held.generation > 0 and not held.is_strict)
@@ -125,7 +125,7 @@ class VoterAdmission(Service):
                 await deferLater(self._reactor, RETRY_S)
 
     async def _discard(self) -> None:
-        empty = vote_text(self._new_id(), Vote())
+        empty = encode_vote(self._new_id(), Vote())
         await self._journal.save_vote(empty)
         self._journal.contents = replace(self._journal.contents, vote=empty)
         self._log.warn(

@@ -1,7 +1,8 @@
-"""The service that has the voters of a strict cluster decide writes and reads (docs/strict.md).
+"""The service that runs CASPaxos for the reads and writes of a strict cluster (docs/strict.md).
 
-`register` has the rules of a voter, and `rounds` those of a round. This module makes the calls, keeps the vote on the
-disk, and gives each client its answer. A node that is no voter hands its operations to one.
+`register` is the acceptor and `rounds` the proposer. This module drives them: it batches operations into rounds,
+retries, and completes each client's request. Other nodes forward their operations to the leader, the first available
+voter by name. The leader only avoids contention; safety does not depend on it.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -21,13 +22,13 @@ from onevalue.common.scheduler import cancel
 from onevalue.common.types import Rng
 from onevalue.features.consensus.messages import (
     Forwarded,
-    decode_asked,
+    decode_call,
     decode_outcomes,
-    encode_answer,
-    encode_handed,
+    encode_forwarded,
     encode_outcomes,
+    encode_reply,
 )
-from onevalue.features.consensus.operations import AGAIN_S, HANDED_TIME_MAX_S, Operations, Waiting
+from onevalue.features.consensus.operations import FORWARD_TIME_MAX_S, RETRY_AFTER_S, Operations, Waiting
 from onevalue.features.consensus.readiness import WRITES, Messages, Readiness
 from onevalue.features.consensus.register import EnterEpoch, Epoch, Read, Voter
 from onevalue.features.consensus.rounds import Chosen, Operation, OperationResult, Proposer, QuorumCall, Round
@@ -38,53 +39,56 @@ from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.5
-"""Longest pause after the first failed round, and after many."""
+"""Maximum backoff after the first failed round, and after many."""
 
-LOOK_INTERVAL_S, LOOK_SOON_S = 10.0, 1.0
-"""Seconds between two looks at all voters: is one silent, or has one a new disk? The shorter time counts while an era
-begins, and while one is silent.
+POLL_INTERVAL_S, POLL_FAST_S = 10.0, 1.0
+"""Interval at which voters are polled for failures and new disks.
+
+The shorter one applies while an epoch is starting or a voter is unresponsive.
 """
 
 FRESH_S = 1.0
-"""Seconds after a good round in which the next one sends its writes at once. Later it first asks whether a majority is
-there: if not, it can say for sure that nothing was written.
+"""How long after a successful round the next may skip the prepare phase.
+
+After that it prepares first, so that without a majority it can guarantee that nothing was written.
 """
 
 GATHER_TIME_MAX_S = 0.01
-"""Seconds that a round waits until the clients of the one before have their answers, which wait for the disk."""
+"""How long a round waits for the previous round's responses, which are held until the state is on disk."""
 
 FINISH_S = 1.0
-"""Shortest time after which a voter finishes a round that nobody seems to finish."""
+"""Minimum delay before a voter completes a round that appears to be abandoned."""
 
 SKIPPED_S = 5.0
-"""Seconds for which another voter takes the place of one that has decided nothing. To find that out can take a second,
-so a write has time to try some others.
+"""How long a voter is skipped after forwarding to it has failed.
+
+Detecting a failure can take a second, which leaves a write time to try several others.
 """
 
 CHANGE_ATTEMPTS_MAX = 5
-"""How often a change is computed anew because other nodes write too."""
+"""Maximum attempts at a read-modify-write that conflicts with writes on other nodes."""
 
-TURNS_MAX = 4096
-"""Members that have handed something over and that a voter remembers. One that is forgotten hands it over again."""
+NONCES_MAX = 4096
+"""Maximum number of members whose nonce a voter remembers. An evicted member simply forwards again."""
 
 
 class Decider(Service):
-    """Decides the operations of this node, and answers the calls of other nodes.
+    """Runs this node's operations through consensus, and serves calls from other nodes.
 
     Args:
         reactor: clock and delayed calls.
-        name: name of this node.
-        names: those of `--voters`.
-        store: gets each state that was chosen.
-        journal: keeps the vote.
-        calls: how to reach the others.
-        rng: for pauses.
+        name: this node's name.
+        names: the names in `--voters`.
+        store: receives each chosen state.
+        journal: persists the vote.
+        calls: transport to other nodes.
+        rng: for backoff jitter.
         new_id: returns 16 random hex digits.
-        words: what people are told about these voters.
+        words: terms used in messages about these voters.
 
     Attributes:
-        voting: the vote of this node, and its calls to the voters.
-        readiness: whether the voters can decide.
+        voting: this node's acceptor, and its calls to the voters.
+        readiness: whether consensus is available.
     """
 
     name = "decider"
@@ -121,25 +125,25 @@ class Decider(Service):
         self._store = store
         self._journal = journal
         self._calls = calls
-        self._row = DeferredLock()
+        self._lock = DeferredLock()
         self._rng = rng
         self._new_id = new_id
         self._proposer = self._new_proposer()
         self._operations = Operations(reactor, lambda: self._problem)
-        self._replaced: tuple[Voter, ...] = ()  # the voters of the next era, once one has a new disk
-        self._settled = False  # all voters that answer are in the same strict era
-        self._begins = False  # all voters are there, so that a strict era may begin
-        self._skipped: dict[str, float] = {}  # by voter that does not decide: until when others take its place
-        self._looked_s = 0.0
+        self._replaced: tuple[Voter, ...] = ()  # the voters of the next epoch, if one has a new disk
+        self._settled = False  # all responding voters are in the same strict epoch
+        self._begins = False  # all voters respond, so a strict epoch can start
+        self._skipped: dict[str, float] = {}  # until when each failed voter is skipped
+        self._polled_s = 0.0
         self._busy = False
         self._backoff = Backoff(PAUSE_MIN_S, PAUSE_MAX_S)
-        self._decided_s = 0.0  # when the last round has ended well
-        self._look_call: IDelayedCall | None = None
+        self._decided_s = 0.0  # when the last successful round ended
+        self._poll_call: IDelayedCall | None = None
         self._finish_call: IDelayedCall | None = None
-        self._turns: dict[str, str] = {}  # by member: what its next handed operations must name
-        self._turn: dict[str, str] = {}  # by voter: what our next handed operations must name
+        self._expected_nonces: dict[str, str] = {}  # per member: the nonce that it must send next
+        self._nonces: dict[str, str] = {}  # per voter: the nonce that we must send next
 
-    # For the rest of the node -----------------------------------------------------------------------------------------
+    # Local interface --------------------------------------------------------------------------------------------------
 
     @property
     def votes(self) -> bool:
@@ -148,7 +152,7 @@ class Decider(Service):
 
     @property
     def not_ready(self) -> str | None:
-        """Why this node cannot have the voters decide; None if it can."""
+        """Why consensus is unavailable on this node, or None."""
         return self.readiness.not_ready
 
     def _is_present(self, name: str) -> bool:
@@ -156,29 +160,27 @@ class Decider(Service):
 
     @property
     def _problem(self) -> list[str]:
-        return [f"{name} does not answer" for name in self.readiness.silent] + self.readiness.strangers
+        return [f"{name} is not responding" for name in self.readiness.silent] + self.readiness.mismatches
 
     def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[OperationResult]:
-        """Have the voters decide an operation. The result fires with its outcome.
+        """Submit an operation, and fire with its result. `taken` means that another node forwarded it.
 
-        `taken`: another node has handed it over.
-
-        The result fails with:
+        Raises:
             NotReadyError: nothing was written, and nothing will be.
-            InDoubtError: it may have been written.
+            InDoubtError: the write may have been applied.
         """
         if why := self.readiness.unverified():
-            return fail(NotReadyError(why, AGAIN_S))
+            return fail(NotReadyError(why, RETRY_AFTER_S))
         outcome = self._operations.add(operation, taken=taken)
-        self._go_on()
+        self._wake()
         return outcome
 
     async def write(self, draft: State, condition: Condition | None) -> State:
-        """Have the voters decide a write. Return its state when it is on this node's disk, too, if that takes it.
+        """Commit a write. Return its state once it is also on the local disk, unless that disk is failing.
 
         Raises:
-            ConflictError: the condition does not hold. The state that refused the write is current here by now.
-            NotReadyError, InDoubtError: as `submit`.
+            ConflictError: the condition failed. The local store has caught up with the state that failed it.
+            NotReadyError, InDoubtError: as for `submit`.
         """
         operation = Operation(draft.whole, False, condition, draft.origin, draft.time, draft.author, draft.message)
         outcome = await self.submit(operation)
@@ -189,23 +191,23 @@ class Decider(Service):
         return outcome.state
 
     async def _wait_for_disk(self, state: State, time_max_s: float) -> None:
-        if self._journal.problem is None:  # a majority has the state, so a bad disk here must not delay anybody
+        if self._journal.problem is None:  # a majority has stored the state, so do not wait for a failing disk
             with suppress(JournalError, TimeoutError):
                 await self._journal.when_durable(state).addTimeout(time_max_s, self._reactor)
 
     async def change(self, make: Callable[[State], State], condition: Condition | None) -> State:
-        """Have the voters decide one change after the other, as several would hinder each other.
+        """Commit a read-modify-write. Local changes are serialized, because concurrent ones would conflict.
 
         Raises:
-            ConflictError: the condition does not hold, or other nodes were faster each time.
-            NotReadyError, InDoubtError: as `submit`.
+            ConflictError: the condition failed, or every attempt lost to a write on another node.
+            NotReadyError, InDoubtError: as for `submit`.
         """
-        await self.read()  # this node may be some milliseconds behind
+        await self.read()  # this node may lag by a few milliseconds
         timed_out = self._operations.timed_out
-        await self._row.acquire()
+        await self._lock.acquire()
         try:
-            if self._operations.timed_out != timed_out:  # else each change in the row would wait as long for itself
-                raise NotReadyError(f"{self._operations.why_undecided}; nothing was written", AGAIN_S)
+            if self._operations.timed_out != timed_out:  # fail fast, or each queued change would time out in turn
+                raise NotReadyError(f"{self._operations.why_undecided}; nothing was written", RETRY_AFTER_S)
             for _ in range(CHANGE_ATTEMPTS_MAX):
                 base = self._store.current
                 if condition is not None and (refusal := condition.refusal(base)) is not None:
@@ -213,60 +215,60 @@ class Decider(Service):
                 draft = make(base)
                 with suppress(ConflictError):
                     return await self.write(draft, Condition.of(base.tag))
-            raise ConflictError("other nodes were faster each time")
+            raise ConflictError("every attempt conflicted with a write on another node")
         finally:
-            # Not at once: if many fail, each would end within the one before.
-            self._reactor.callLater(0, self._row.release)
+            # Release in a later reactor iteration, or a long queue of failing changes would recurse.
+            self._reactor.callLater(0, self._lock.release)
 
     def submit_read(self) -> Deferred[State]:
-        """Return the newest state of the cluster. Fail as `submit`."""
+        """Return the cluster's latest state. Fails like `submit`."""
         return self.submit(Operation(reads=True)).addCallback(lambda outcome: outcome.state)
 
     async def read(self) -> State:
-        """Return the newest state of the whole cluster. Raise NotReadyError without a majority of the voters."""
+        """Perform a linearizable read, and update the store. Raise NotReadyError without a majority."""
         state = await self.submit_read()
         self._store.merge(state, Source.ANTI_ENTROPY)
         return state
 
     def startService(self) -> None:
-        """Look at all voters now, and again and again."""
+        """Start polling the voters."""
         super().startService()
         if self.votes:
-            self._look_call = self._reactor.callLater(0, self._look_in_time)
+            self._poll_call = self._reactor.callLater(0, self._poll_if_due)
 
     def stopService(self) -> None:
-        """Decide nothing more. Operations that wait end as if their time was up."""
+        """Stop running rounds. Pending operations fail as if they had timed out."""
         super().stopService()
-        cancel(self._look_call)
+        cancel(self._poll_call)
         cancel(self._finish_call)
         for waiting in self._operations:
             self._operations.give_up(waiting)
 
-    # Calls of others --------------------------------------------------------------------------------------------------
+    # Incoming calls ---------------------------------------------------------------------------------------------------
 
     async def receive(self, body: bytes) -> bytes:
-        """Return the answer to a call, when what it says is on the disk.
+        """Return the response to a call, once its effects are durable.
 
         Raises:
-            RemoteProtocolError: the body is no call.
-            JournalError: the disk has not taken the vote.
-            NotReadyError: this node cannot decide. It has done nothing.
+            RemoteProtocolError: the body is not a valid call.
+            JournalError: the vote could not be saved.
+            NotReadyError: this node cannot serve the call, and has done nothing.
         """
-        asked = decode_asked(body)
+        incoming = decode_call(body)
         if not self.votes:
             raise NotReadyError(
-                f"{self._name} is no voter: start it with the same {self._option} as the others", AGAIN_S
+                f"{self._name} is not a voter: start it with the same {self._option} as the others", RETRY_AFTER_S
             )
         if why := self.readiness.unverified():
-            raise NotReadyError(why, AGAIN_S)
-        if isinstance(asked, Forwarded):
+            raise NotReadyError(why, RETRY_AFTER_S)
+        if isinstance(incoming, Forwarded):
             if not self.voting.can_decide:
-                raise NotReadyError(f"{self._name} does not reach a majority of the voters", AGAIN_S)
-            return await self._take(asked)
-        return encode_answer(await self.voting.answer(asked.era, asked.call), asked)
+                raise NotReadyError(f"{self._name} cannot reach a majority of the voters", RETRY_AFTER_S)
+            return await self._serve_forwarded(incoming)
+        return encode_reply(await self.voting.handle(incoming.era, incoming.call), incoming)
 
     def _entered(self, _era: Epoch) -> None:
-        """Go on in a new era. Nobody can say whether writes were made that have been sent in the one before."""
+        """Switch to a new epoch. Writes that were proposed in the previous one are now in doubt."""
         self._replaced, self.readiness.emptied, self.readiness.never_voted = (), [], False
         self._proposer = self._new_proposer()
         for waiting in self._operations:
@@ -278,32 +280,32 @@ class Decider(Service):
             self.voting.me, self.voting.names, self.voting.vote.era, self._new_id, self.voting.vote.promised
         )
 
-    async def _take(self, handed: Forwarded) -> bytes:
-        """Decide what another node hands over, unless somebody has recorded and repeated its call."""
-        expected, turn = self._turns.pop(handed.name, None), self._new_id()
-        self._turns[handed.name] = turn
-        if len(self._turns) > TURNS_MAX:
-            del self._turns[next(iter(self._turns))]
-        if handed.turn != expected:
+    async def _serve_forwarded(self, forwarded: Forwarded) -> bytes:
+        """Run forwarded operations. A single-use nonce (`turn`) protects against replayed calls."""
+        expected, turn = self._expected_nonces.pop(forwarded.name, None), self._new_id()
+        self._expected_nonces[forwarded.name] = turn
+        if len(self._expected_nonces) > NONCES_MAX:
+            del self._expected_nonces[next(iter(self._expected_nonces))]
+        if forwarded.turn != expected:
             return encode_outcomes(turn, None, self._store.current)
-        # If the other node hangs up, this cancels all of them: its clients write again elsewhere.
-        taken = [self.submit(each, taken=True) for each in handed.operations]
+        # A disconnect cancels all of them, since the other node's clients will retry elsewhere.
+        taken = [self.submit(each, taken=True) for each in forwarded.operations]
         ended: Sequence[tuple[bool, Any]] = await DeferredList(taken, consumeErrors=True)
-        found = [result if well else result.value for well, result in ended]
+        found = [result if ok else result.value for ok, result in ended]
         return encode_outcomes(turn, found, self._store.current)
 
     # Operations -------------------------------------------------------------------------------------------------------
 
-    def _go_on(self) -> None:
+    def _wake(self) -> None:
         if not self._busy and self.running:
             self._busy = True
             Deferred.fromCoroutine(self._decide_all()).addErrback(self.voting.log_bug)
 
     async def _decide_all(self) -> None:
-        """Decide all that waits, in one round after the other, or hand it to a voter."""
+        """Drain the pending operations, by running rounds or by forwarding them to the leader."""
         try:
             while await self._has_work():
-                if not (await self._round() if self._decides else await self._hand()):
+                if not (await self._round() if self._should_propose else await self._forward()):
                     await deferLater(self._reactor, self._rng.uniform(0, self._backoff.failed()))
                 else:
                     self._backoff.reset()
@@ -311,41 +313,41 @@ class Decider(Service):
             self._busy = False
 
     async def _has_work(self) -> bool:
-        """Return whether there is something to decide, once the reactor has read the requests that have come."""
-        # A call for the next turn comes before the reading if it is made after the work of a thread. So make two.
+        """Let the reactor read incoming requests, then return whether a round is needed."""
+        # A zero-delay call that is scheduled from a thread's callback runs before the reactor polls, so yield twice.
         for _ in range(2 if self._operations else 0):
             await deferLater(self._reactor, 0)
         return bool(self.running and (self._operations or self._replaced or self._begins or self._unfinished))
 
     @property
-    def _decides(self) -> bool:
-        """Whether this voter makes the rounds: one does, or many would be in each other's way."""
+    def _should_propose(self) -> bool:
+        """Whether this voter should propose. Normally only the leader does, to avoid duelling proposers."""
         must = not self._operations or any(each.stays for each in self._operations)
-        return self.votes and (must or self._first == self._name)
+        return self.votes and (must or self._leader == self._name)
 
     @property
-    def _first(self) -> str:
-        """The first voter, by name, that gossip calls alive, and that has answered when it was last asked."""
+    def _leader(self) -> str:
+        """The first voter by name that is alive according to gossip and responded to its last call."""
         now = self._reactor.seconds()
         for name in self.voting.names:
-            answers = self._is_present(name) and self.voting.answering.get(name, True)
-            if answers and self._skipped.get(name, now) <= now:
+            replies = self._is_present(name) and self.voting.responding.get(name, True)
+            if replies and self._skipped.get(name, now) <= now:
                 return name
         return self.voting.names[0]
 
     @property
     def _unfinished(self) -> bool:
-        """Whether this voter has accepted what its store has not reached, and nobody has finished it for long."""
+        """Whether this voter accepted a proposal that is ahead of its store and appears to be abandoned."""
         return self._finish_call is None and self.voting.is_unfinished
 
     async def _round(self) -> bool:
-        """Make a round. Return whether it has ended well."""
+        """Run one round, and return whether it succeeded."""
         waiting = self._operations.for_round()
         operations = [each.operation for each in waiting]
         proposer = self._proposer
-        replaced, self._replaced = self._replaced, ()  # the next look finds out whether it is still true
+        replaced, self._replaced = self._replaced, ()  # the next poll finds it again if it still applies
         if replaced or self._reactor.seconds() - self._decided_s > FRESH_S:
-            proposer.ask_first()
+            proposer.require_prepare()
         held = self._store.current
         running = proposer.decide(operations, replaced, held) if self.voting.vote.era.voters else proposer.begin()
         self._begins = False
@@ -358,49 +360,49 @@ class Decider(Service):
             if (outcome := chosen.outcomes.get(each.operation)) is not None:
                 self._operations.end(each, outcome)
         if chosen.era is not None:
-            # All must know: if only this voter did and failed, the others could not go on.
-            await self.voting.ask_all(QuorumCall(EnterEpoch(chosen.era), len(self.voting.names), chosen.era))
+            # Notify all voters: if only this one knew and then failed, the others would be stuck.
+            await self.voting.call_all(QuorumCall(EnterEpoch(chosen.era), len(self.voting.names), chosen.era))
         elif own and self._operations:
-            # A round costs as much as ten writes. Clients that have their answer may write again, and share the next.
+            # A round costs as much as ten writes, so let the clients just served join the next batch.
             await self._wait_for_disk(max(own), GATHER_TIME_MAX_S)
         return True
 
     async def _run(self, running: Round) -> Chosen | None:
-        """Carry the questions of a round to all voters, and their answers back."""
-        answers: Any = None
+        """Drive a round: send each of its calls to all voters, and feed the replies back."""
+        replies: Any = None
         try:
             while True:
-                answers = await self.voting.ask_all(running.send(answers))
+                replies = await self.voting.call_all(running.send(replies))
         except StopIteration as end:
-            return end.value  # type: ignore[no-any-return]  # of a round
+            return end.value  # type: ignore[no-any-return]  # the result of the round
 
-    async def _hand(self) -> bool:
-        """Hand what waits to the first voter that can be reached. Return whether it has answered."""
-        name, waiting = self._first, self._operations.hand_over()
-        handed = Forwarded(self._name, self._turn.get(name, ""), [each.operation for each in waiting])
+    async def _forward(self) -> bool:
+        """Forward pending operations to the leader, and return whether it responded."""
+        name, waiting = self._leader, self._operations.batch_to_forward()
+        forwarded = Forwarded(self._name, self._nonces.get(name, ""), [each.operation for each in waiting])
         try:
-            calling = self._calls.call(name, encode_handed(handed), once=True)
-            answer = await calling.addTimeout(HANDED_TIME_MAX_S, self._reactor)
-            self._turn[name], outcomes, current = decode_outcomes(answer, handed.operations)
-        except Exception as error:  # noqa: BLE001  # whatever broke the call: nothing is handed to two voters
-            self._log.debug("{name} has not answered: {why}", name=name, why=str(error))
+            calling = self._calls.call(name, encode_forwarded(forwarded), once=True)
+            answer = await calling.addTimeout(FORWARD_TIME_MAX_S, self._reactor)
+            self._nonces[name], outcomes, current = decode_outcomes(answer, forwarded.operations)
+        except Exception as error:  # noqa: BLE001  # whatever the error, never forward a write twice
+            self._log.debug("forwarding to {name} failed: {why}", name=name, why=str(error))
             self._skipped[name] = self._reactor.seconds() + SKIPPED_S
-            if isinstance(error, ConnectError | NotReadyError):  # it has not got them, or has done nothing
-                self._operations.take_back(waiting)
+            if isinstance(error, ConnectError | NotReadyError):  # not delivered, or rejected without effect
+                self._operations.mark_undelivered(waiting)
             else:
                 for each in waiting:
                     self._operations.give_up(each)
             return False
         self._learn(zip(waiting, outcomes or (), strict=False), current)
-        if outcomes is None:  # the voter did not know our turn, and has done nothing
-            self._operations.take_back(waiting)
+        if outcomes is None:  # the voter rejected our nonce and did nothing
+            self._operations.mark_undelivered(waiting)
         else:
             for each, outcome in zip(waiting, outcomes, strict=True):
                 self._operations.end(each, outcome)
         return True
 
     def _learn(self, ended: Iterable[tuple[Waiting, OperationResult | Exception | None]], newest: State) -> list[State]:
-        """Put the newest state into the store, and the writes of this node into its history. Return those."""
+        """Merge the latest state into the store. Record this node's own writes in the history, and return them."""
         own = [
             outcome.state
             for each, outcome in ended
@@ -411,42 +413,44 @@ class Decider(Service):
         self._store.merge(newest, Source.VOTE)
         return own
 
-    # From time to time ------------------------------------------------------------------------------------------------
+    # Timers -----------------------------------------------------------------------------------------------------------
 
     def _finish_later(self) -> None:
-        """Finish a round that a crashed voter has left half done, unless another voter is faster."""
+        """Schedule the completion of a round that a crashed proposer may have abandoned."""
         if self._finish_call is None and self.running:
             self._finish_call = self._reactor.callLater(FINISH_S * (1 + self._rng.random()), self._finish)
 
     def _finish(self) -> None:
         self._finish_call = None
-        self._go_on()
+        self._wake()
 
-    def _look_in_time(self) -> None:
-        """Look at all voters if it is time. Find that out often: a voter may have fallen silent since the last look."""
-        self._look_call = self._reactor.callLater(LOOK_SOON_S, self._look_in_time)
-        now, rests = self._reactor.seconds(), self._settled and all(self.voting.answering.values())
+    def _poll_if_due(self) -> None:
+        """Poll the voters if a poll is due. Check often, because a voter may have failed since the last one."""
+        self._poll_call = self._reactor.callLater(POLL_FAST_S, self._poll_if_due)
+        now, stable = self._reactor.seconds(), self._settled and all(self.voting.responding.values())
         if self.readiness.unverified():
             self.readiness.log_change()
-        elif not rests or now >= self._looked_s + LOOK_INTERVAL_S:
-            self._looked_s = now
-            Deferred.fromCoroutine(self._look()).addErrback(self.voting.log_bug)
+        elif not stable or now >= self._polled_s + POLL_INTERVAL_S:
+            self._polled_s = now
+            Deferred.fromCoroutine(self._poll()).addErrback(self.voting.log_bug)
 
-    async def _look(self) -> None:
-        """Look at all voters. The first one begins a strict era, and takes up a voter with a new disk."""
-        answers = await self.voting.ask_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.era))
+    async def _poll(self) -> None:
+        """Poll all voters. The leader then starts a strict epoch, or readmits a voter that has a new disk."""
+        replies = await self.voting.call_all(QuorumCall(Read(), len(self.voting.names), self.voting.vote.era))
         era = self.voting.vote.era
-        told = {name: answer.disk for name, answer in answers.items() if answer.vote.era.number == era.number}
-        voters = tuple(Voter(voter.name, told.get(voter.name, voter.disk)) for voter in era.voters)
+        disks = {name: answer.disk for name, answer in replies.items() if answer.vote.era.number == era.number}
+        voters = tuple(Voter(voter.name, disks.get(voter.name, voter.disk)) for voter in era.voters)
         self.readiness.emptied = [voter.name for voter in voters if voter not in era.voters]
-        self.readiness.never_voted = not era.voters and len(told) == len(self.voting.names)
+        self.readiness.never_voted = not era.voters and len(disks) == len(self.voting.names)
         self.readiness.log_change()
-        self._settled = bool(era.voters) and len(told) == len(answers)  # else a voter has just heard of this era
-        if self._first != self._name:
+        self._settled = bool(era.voters) and len(disks) == len(
+            replies
+        )  # otherwise a voter has only just learned of this epoch
+        if self._leader != self._name:
             return
         if not era.voters:
-            self._begins = len(answers) == len(self.voting.names)
-            self._go_on()
+            self._begins = len(replies) == len(self.voting.names)
+            self._wake()
             return
         self._replaced = voters if self.readiness.emptied else ()
-        self._go_on()
+        self._wake()

@@ -1,4 +1,4 @@
-"""What `--voters` brings to a node: voters decide the writes of the value (docs/strict.md)."""
+"""The `--voters` feature: writes to the value go through consensus (docs/strict.md)."""
 
 from collections.abc import Iterable, Sequence
 
@@ -16,19 +16,19 @@ from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.journal.journal import Journal
 
 OLD_SHOWN_MAX = 3
-"""Members that a sentence about old ones names."""
+"""Maximum number of outdated members that a warning lists."""
 
-SILENT = "Voters of a strict cluster that have not answered."
+SILENT_HELP = "Voters of a strict cluster that are not responding."
 
 
 def prepare(config: NodeConfig, journal: Journal) -> None:
-    """Forget the voters if the options say so. Raise as `forget_voters`."""
+    """Apply `--forget-voters`, if given. Raises like `forget_voters`."""
     if config.forget_voters:
         forget_voters(journal, config.join)
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Have the voters decide the writes of this node."""
+    """Route this node's writes through consensus."""
     if config.forget_voters:
         return Feature()
     decider = Decider(
@@ -56,7 +56,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         calls={"/strict": receive},
         newest=decider.read,
         status=lambda: {"strict": decider.readiness.status()},
-        gauges=lambda: {"onevalue_voters_silent": (SILENT, len(decider.readiness.silent))},
+        gauges=lambda: {"onevalue_voters_silent": (SILENT_HELP, len(decider.readiness.silent))},
         exposure=lambda: exposure(parts.membership.members(), config.voters),
     )
 
@@ -89,10 +89,10 @@ def _admission(
 
 
 def exposure(members: Iterable[Member], voters: Sequence[str]) -> list[str]:
-    """Return a sentence for the members that may write past the voters of a strict cluster, as they are too old."""
+    """Return a warning if some members run a release old enough to bypass the voters."""
     old = [name for name in older_members(members) if name not in voters]
     if not old:
         return []
     more = f" and {len(old) - OLD_SHOWN_MAX} more" if len(old) > OLD_SHOWN_MAX else ""
     where = f"{', '.join(old[:OLD_SHOWN_MAX])}{more}"
-    return [f"writes at {where} may pass the voters by: releases before 0.2.0 can be too old for votes. Update them"]
+    return [f"writes on {where} may bypass the voters: releases before 0.2.0 may not support consensus. Upgrade them"]

@@ -1,8 +1,8 @@
-"""The JSON of `POST /strict`: calls between voters and their answers, handed operations, and the vote on the disk.
+"""JSON encoding of `POST /strict` (calls, replies and forwarded operations) and of the stored vote.
 
     {"name": "n1", "era": 1, "do": "prepare", "ballot": 7, "names": ["n1", "n2", "n3"]}
 
-What comes from another node is checked here. Each function that reads raises RemoteProtocolError for anything else.
+Input from other nodes is validated here: every decoder raises RemoteProtocolError if it is malformed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -39,14 +39,14 @@ from onevalue.store.state import (
 from onevalue.store.store import Condition
 
 TAGS_MAX = 20
-"""Tags in one condition of a handed write."""
+"""Maximum number of tags in the condition of a forwarded write."""
 
 _Object: TypeAlias = dict[str, Value]
 
 
 @dataclass(frozen=True, slots=True)
 class IncomingCall:
-    """A call as it arrives: who asks, in which era, and what."""
+    """A call, with the name and epoch of the caller."""
 
     name: str
     era: int
@@ -55,20 +55,20 @@ class IncomingCall:
 
 @dataclass(frozen=True, slots=True)
 class Forwarded:
-    """Operations of a node that is no voter, or not the first. `turn` is the one that the last answer gave."""
+    """Operations forwarded to the leader. `turn` is the nonce from its previous response."""
 
     name: str
     turn: str
     operations: Sequence[Operation]
 
 
-# Calls and answers --------------------------------------------------------------------------------------------------
+# Calls and replies --------------------------------------------------------------------------------------------------
 
 
-def encode_call(asked: IncomingCall) -> bytes:
-    """Return the body of a call."""
-    head: _Object = {"name": asked.name, "era": asked.era}
-    match asked.call:
+def encode_call(incoming: IncomingCall) -> bytes:
+    """Encode a call."""
+    head: _Object = {"name": incoming.name, "era": incoming.era}
+    match incoming.call:
         case Read():
             return canonical({**head, "do": "look"})
         case Prepare(ballot, names):
@@ -80,12 +80,12 @@ def encode_call(asked: IncomingCall) -> bytes:
             return canonical({**head, "do": "enter", "begins": _era_json(era)})
 
 
-def decode_asked(body: bytes) -> IncomingCall | Forwarded:
-    """Return the call or the handed operations in a body."""
+def decode_call(body: bytes) -> IncomingCall | Forwarded:
+    """Decode a call or a batch of forwarded operations."""
     obj = _object(load_json(body, "a call"), "a call")
-    name, do = _text(obj, "name"), obj.get("do")
+    name, do = _string(obj, "name"), obj.get("do")
     if do == "hand":
-        return Forwarded(name, _text(obj, "turn", least=0), _operations(obj.get("operations")))
+        return Forwarded(name, _string(obj, "turn", least=0), _operations(obj.get("operations")))
     era = _number(obj, "era")
     call: Call
     match do:
@@ -98,60 +98,62 @@ def decode_asked(body: bytes) -> IncomingCall | Forwarded:
         case "enter":
             call = EnterEpoch(_era(obj.get("begins")))
         case _:
-            raise RemoteProtocolError("a call has `do`: look, prepare, accept, enter or hand")
+            raise RemoteProtocolError("`do` must be look, prepare, accept, enter or hand")
     return IncomingCall(name, era, call)
 
 
-def encode_answer(answer: VoterReply, asked: IncomingCall) -> bytes:
-    """Return the body of an answer. It has the whole era only if the caller is in an older one."""
-    vote = answer.vote
-    obj: _Object = {"yes": answer.yes, "disk": answer.disk, "why": answer.why, "era": vote.era.number}
-    if vote.era.number > asked.era:
+def encode_reply(reply: VoterReply, incoming: IncomingCall) -> bytes:
+    """Encode a reply. It includes the full epoch only if the caller is in an older one."""
+    vote = reply.vote
+    obj: _Object = {"yes": reply.yes, "disk": reply.disk, "why": reply.why, "era": vote.era.number}
+    if vote.era.number > incoming.era:
         return canonical({**obj, "begins": _era_json(vote.era)})
     obj |= {"promised": vote.promised, "ballot": vote.ballot}
-    obj["proposal"] = None if vote.proposal is None or isinstance(asked.call, Accept) else _proposal_json(vote.proposal)
-    return canonical(obj if answer.state is None else {**obj, "state": answer.state.to_json()})
+    obj["proposal"] = (
+        None if vote.proposal is None or isinstance(incoming.call, Accept) else _proposal_json(vote.proposal)
+    )
+    return canonical(obj if reply.state is None else {**obj, "state": reply.state.to_json()})
 
 
-def decode_answer(body: bytes, known: Epoch) -> VoterReply:
-    """Return the answer to a call that was made in the era `known`."""
-    obj = _object(load_json(body, "an answer", ANSWER_SIZE_MAX), "an answer")
+def decode_reply(body: bytes, known: Epoch) -> VoterReply:
+    """Decode the reply to a call that was made in the epoch `known`."""
+    obj = _object(load_json(body, "a response", ANSWER_SIZE_MAX), "a response")
     number = _number(obj, "era")
     if number > known.number:
         era = _era(obj.get("begins"))
-    else:  # of an older era only the number counts
+    else:  # for an older epoch, only the number matters
         era = known if number == known.number else Epoch(base=State(Generation(number * ERA_SIZE), None))
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
     promised, ballot = (0, 0) if number > known.number else (_number(obj, "promised"), _number(obj, "ballot"))
     state = state_from_json(obj["state"]) if "state" in obj else None
     vote = Vote(era, promised, ballot, proposal)
-    return VoterReply(obj.get("yes") is True, _text(obj, "disk"), vote, state, _text(obj, "why", least=0))
+    return VoterReply(obj.get("yes") is True, _string(obj, "disk"), vote, state, _string(obj, "why", least=0))
 
 
-# Handed operations --------------------------------------------------------------------------------------------------
+# Forwarded operations -----------------------------------------------------------------------------------------------
 
 
-def encode_handed(handed: Forwarded) -> bytes:
-    """Return the body that hands operations to a voter."""
-    operations: list[Value] = [_operation_json(operation) for operation in handed.operations]
-    return canonical({"name": handed.name, "do": "hand", "turn": handed.turn, "operations": operations})
+def encode_forwarded(forwarded: Forwarded) -> bytes:
+    """Encode a batch of forwarded operations."""
+    operations: list[Value] = [_operation_json(operation) for operation in forwarded.operations]
+    return canonical({"name": forwarded.name, "do": "hand", "turn": forwarded.turn, "operations": operations})
 
 
 def encode_outcomes(turn: str, found: Sequence[OperationResult | Exception] | None, current: State) -> bytes:
-    """Return the answer to handed operations: how each has ended, and the newest state.
+    """Encode the results of forwarded operations, and the latest state.
 
-    None: nothing was done, because the turn was not the right one.
+    `found` is None if the nonce was wrong and nothing was done.
     """
-    ends: list[Value] | None = None if found is None else [_end_json(each) for each in found]
+    ends: list[Value] | None = None if found is None else [_result_json(each) for each in found]
     return canonical({"turn": turn, "outcomes": ends, "state": current.to_json()})
 
 
-def _end_json(found: OperationResult | Exception) -> Value:
+def _result_json(found: OperationResult | Exception) -> Value:
     match found:
         case OperationResult(state, ""):
             return {"generation": state.generation}
         case OperationResult(_, refusal):
-            return {"refused": refusal[:ORIGIN_LENGTH_MAX]}  # it names all tags of the condition
+            return {"refused": refusal[:ORIGIN_LENGTH_MAX]}  # truncated: it lists every tag of the condition
         case InDoubtError():
             return {"open": True}
         case _:
@@ -161,34 +163,34 @@ def _end_json(found: OperationResult | Exception) -> Value:
 def decode_outcomes(
     body: bytes, operations: Sequence[Operation]
 ) -> tuple[str, Sequence[OperationResult | Exception] | None, State]:
-    """Return the next turn, the outcomes of the operations that were handed, and the newest state."""
-    obj = _object(load_json(body, "an answer"), "an answer")
+    """Return the next nonce, the results of the forwarded operations, and the latest state."""
+    obj = _object(load_json(body, "a response"), "a response")
     current, found = state_from_json(obj.get("state")), obj.get("outcomes")
     if found is None:
-        return _text(obj, "turn"), None, current
+        return _string(obj, "turn"), None, current
     if not isinstance(found, list) or len(found) != len(operations):
-        raise RemoteProtocolError("each operation has an outcome")
+        raise RemoteProtocolError("expected one outcome per operation")
     ended = [
-        _ended(_object(each, "an outcome"), operation, current)
+        _result(_object(each, "an outcome"), operation, current)
         for each, operation in zip(found, operations, strict=True)
     ]
-    return _text(obj, "turn"), ended, current
+    return _string(obj, "turn"), ended, current
 
 
-def _ended(obj: _Object, operation: Operation, current: State) -> OperationResult | Exception:
+def _result(obj: _Object, operation: Operation, current: State) -> OperationResult | Exception:
     if "generation" in obj:
         if operation.reads:
             return OperationResult(current)
         return OperationResult(operation.state_at(Generation(_number(obj, "generation"))))
     if "refused" in obj:
-        return OperationResult(current, _text(obj, "refused"))
+        return OperationResult(current, _string(obj, "refused"))
     if obj.get("open") is True:
-        return InDoubtError("the voters have not answered in time")
+        return InDoubtError("the voters did not respond in time")
     return NotReadyError(str(obj.get("nothing")), 1.0)
 
 
 def size_of(operation: Operation) -> int:
-    """Return how many bytes an operation takes in a body."""
+    """Return the encoded size of an operation in bytes."""
     return len(canonical(_operation_json(operation)))
 
 
@@ -206,16 +208,16 @@ def _operation_json(operation: Operation) -> Value:
 
 def _operations(obj: Value) -> list[Operation]:
     if not isinstance(obj, list) or len(obj) > OPERATIONS_MAX:
-        raise RemoteProtocolError(f"operations are a list of at most {OPERATIONS_MAX}")
+        raise RemoteProtocolError(f"operations must be a list of at most {OPERATIONS_MAX} items")
     return [_operation(_object(each, "an operation")) for each in obj]
 
 
 def _operation(obj: _Object) -> Operation:
     if obj.get("read") is True:
         return Operation(reads=True)
-    # The rules for a state hold for what a write brings, too.
-    facts = {name: obj[name] for name in ("value", "origin", "time", "author", "message") if name in obj}
-    state = state_from_json(facts | {"generation": 0})
+    # Validate the write as if it were a state.
+    fields = {name: obj[name] for name in ("value", "origin", "time", "author", "message") if name in obj}
+    state = state_from_json(fields | {"generation": 0})
     require_size(state.whole, VALUE_SIZE_MAX)
     condition = None
     if "none_match" in obj:
@@ -226,27 +228,27 @@ def _operation(obj: _Object) -> Operation:
 
 def _tags(obj: Value) -> tuple[str, ...]:
     if not isinstance(obj, list) or len(obj) > TAGS_MAX or not all(is_text(each, ORIGIN_LENGTH_MAX) for each in obj):
-        raise RemoteProtocolError(f"a condition has a list of at most {TAGS_MAX} tags")
+        raise RemoteProtocolError(f"a condition must be a list of at most {TAGS_MAX} tags")
     return tuple(str(each) for each in obj)
 
 
-# The vote on the disk -----------------------------------------------------------------------------------------------
+# The stored vote ----------------------------------------------------------------------------------------------------
 
 
-def vote_text(disk: str, vote: Vote) -> str:
-    """Return the JSON of a vote, with the id of the disk."""
+def encode_vote(disk: str, vote: Vote) -> str:
+    """Encode a vote and the disk id for the journal."""
     obj: _Object = {"disk": disk, "era": _era_json(vote.era), "promised": vote.promised, "ballot": vote.ballot}
     return canonical({**obj, "proposal": None if vote.proposal is None else _proposal_json(vote.proposal)}).decode()
 
 
-def vote_in(text: str) -> tuple[str, Vote]:
-    """Return the id of the disk, and the vote."""
+def decode_vote(text: str) -> tuple[str, Vote]:
+    """Decode the disk id and the vote."""
     obj = _object(load_json(text.encode(), "a vote", size_max=4 * VALUE_SIZE_MAX), "a vote")
     proposal = None if obj.get("proposal") is None else _proposal(obj["proposal"])
-    return _text(obj, "disk"), Vote(_era(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal)
+    return _string(obj, "disk"), Vote(_era(obj.get("era")), _number(obj, "promised"), _number(obj, "ballot"), proposal)
 
 
-# Parts --------------------------------------------------------------------------------------------------------------
+# Fields -------------------------------------------------------------------------------------------------------------
 
 
 def _era_json(era: Epoch) -> Value:
@@ -254,7 +256,7 @@ def _era_json(era: Epoch) -> Value:
 
 
 def _era(obj: Value) -> Epoch:
-    found = _object(obj, "an era")
+    found = _object(obj, "an epoch")
     base = None if found.get("base") is None else state_from_json(found["base"])
     return Epoch(_voters(found.get("voters")), base)
 
@@ -269,41 +271,41 @@ def _proposal(obj: Value) -> Proposal:
     found = _object(obj, "a proposal")
     last = _object(found.get("last"), "last")
     if len(last) > VOTERS_MAX or not all(is_text(each, ORIGIN_LENGTH_MAX) for pair in last.items() for each in pair):
-        raise RemoteProtocolError(f"last has the ids of at most {VOTERS_MAX} rounds")
+        raise RemoteProtocolError(f"last must contain at most {VOTERS_MAX} round ids")
     rounds: Mapping[str, Any] = last
     return Proposal(state_from_json(found.get("state")), dict(rounds), _voters(found.get("closes")))
 
 
 def _voters(obj: Value) -> tuple[Voter, ...]:
     if not isinstance(obj, list) or len(obj) > VOTERS_MAX:
-        raise RemoteProtocolError(f"voters are a list of at most {VOTERS_MAX}")
+        raise RemoteProtocolError(f"voters must be a list of at most {VOTERS_MAX} items")
     voters = []
     for each in obj:
         match each:
             case [str(name), str(disk)] if is_text(name, ORIGIN_LENGTH_MAX) and is_text(disk, ORIGIN_LENGTH_MAX):
                 voters.append(Voter(name, disk))
             case _:
-                raise RemoteProtocolError("a voter is a name and the id of its disk")
+                raise RemoteProtocolError("a voter must be a name and a disk id")
     return tuple(voters)
 
 
 def _names(obj: _Object) -> tuple[str, ...]:
     names = obj.get("names")
     if not isinstance(names, list) or len(names) > VOTERS_MAX or not all(is_text(n, ORIGIN_LENGTH_MAX) for n in names):
-        raise RemoteProtocolError(f"names are a list of at most {VOTERS_MAX} texts")
+        raise RemoteProtocolError(f"names must be a list of at most {VOTERS_MAX} strings")
     return tuple(str(name) for name in names)
 
 
 def _object(obj: Value, what: str) -> _Object:
     if not isinstance(obj, dict):
-        raise RemoteProtocolError(f"{what} is a JSON object")
+        raise RemoteProtocolError(f"{what} must be a JSON object")
     return obj
 
 
-def _text(obj: _Object, name: str, least: int = 1) -> str:
+def _string(obj: _Object, name: str, least: int = 1) -> str:
     text = obj.get(name)
     if not is_text(text, ORIGIN_LENGTH_MAX) or len(text) < least:
-        raise RemoteProtocolError(f"{name} must be a text of {least} to {ORIGIN_LENGTH_MAX} characters")
+        raise RemoteProtocolError(f"{name} must be a string of {least} to {ORIGIN_LENGTH_MAX} characters")
     return text
 
 

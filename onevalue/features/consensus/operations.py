@@ -1,4 +1,4 @@
-"""The operations of clients that wait for the voters of a strict cluster."""
+"""The queue of client operations that are waiting for consensus, and their deadlines."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -13,54 +13,54 @@ from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, Operat
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 
 OPERATION_TIME_MAX_S = 4.0
-"""Seconds after which an operation ends without a majority."""
+"""Timeout for an operation that does not reach a majority."""
 
-HANDED_TIME_MAX_S = OPERATION_TIME_MAX_S + CALL_TIME_MAX_S
-"""Seconds that a voter has for what another node hands to it. So that node hears whether anything may be written."""
+FORWARD_TIME_MAX_S = OPERATION_TIME_MAX_S + CALL_TIME_MAX_S
+"""Timeout for forwarding. It exceeds the leader's own, so that the caller learns whether a write is in doubt."""
 
-HANDED_SIZE_MAX = 96 * 1024
-"""Bytes of JSON of the operations that are handed to a voter at once. One operation may have more."""
+FORWARD_SIZE_MAX = 96 * 1024
+"""Maximum size of a forwarded batch, in bytes of JSON. A single operation may exceed it."""
 
-AGAIN_S = 1.0
-"""What refused clients are told to wait."""
+RETRY_AFTER_S = 1.0
+"""The retry delay that is suggested to rejected clients."""
 
 
 @dataclass(eq=False)
 class Waiting:
-    """An operation, and the client that waits for its outcome.
+    """A pending operation, and the Deferred that its client is waiting on.
 
     Attributes:
-        until_s: when it ends, unless a voter has it: then this node waits for the answer.
-        taken: whether another node has handed it to this voter, which then decides it and hands it to nobody.
-        handed: whether a voter may have it. Its own rounds say so by `operation.sent`.
+        until_s: its deadline, which is extended while it is being forwarded.
+        taken: it was forwarded to this voter, which must not forward it again.
+        forwarded: it may have reached the leader. For local rounds, `operation.sent` has the same role.
     """
 
     operation: Operation
     until_s: float
     taken: bool
-    handed: bool = False
+    forwarded: bool = False
     done: Deferred[OperationResult] = field(default_factory=Deferred)
-    time_up: IDelayedCall | None = None
+    timeout: IDelayedCall | None = None
 
     @property
     def stays(self) -> bool:
-        """Whether this voter must decide it.
+        """Whether this voter must propose the operation itself.
 
-        What it has sent to the voters itself it never hands to another one: it could be written twice. What it was
-        handed it decides: the other node may know that the first voter does not.
+        Forwarding a write that it has already proposed could apply it twice. An operation that was forwarded here also
+        stays, because the sender may know that the leader is unavailable.
         """
         return self.taken or self.operation.sent
 
 
 class Operations:
-    """Gives each operation its time, and each client its answer.
+    """Tracks pending operations, enforces their deadlines, and delivers their results.
 
     Args:
         reactor: clock and delayed calls.
-        problem: returns what is wrong with the voters, for errors.
+        problem: returns the voters' current problems, for error messages.
 
     Attributes:
-        timed_out: number of operations that no majority has decided in all their time.
+        timed_out: how many operations have reached their deadline without a majority.
     """
 
     def __init__(self, reactor: IReactorTime, problem: Callable[[], Sequence[str]]) -> None:
@@ -76,42 +76,39 @@ class Operations:
         return iter(tuple(self._waiting))
 
     def add(self, operation: Operation, *, taken: bool) -> Deferred[OperationResult]:
-        """Put an operation behind the others. The result fires with its outcome.
-
-        To cancel the result withdraws the operation.
-        """
+        """Enqueue an operation, and fire with its result. Cancelling the Deferred withdraws the operation."""
         waiting = Waiting(operation, self._reactor.seconds() + OPERATION_TIME_MAX_S, taken)
         waiting.done = Deferred(lambda _: self._withdraw(waiting))
-        self._wait(waiting, OPERATION_TIME_MAX_S)
+        self._set_timeout(waiting, OPERATION_TIME_MAX_S)
         self._waiting[waiting] = None
         return waiting.done
 
     def for_round(self) -> list[Waiting]:
-        """Return the first operations, as many as a round takes."""
+        """Return the oldest operations, up to the limit of one round."""
         return list(self._waiting)[:OPERATIONS_MAX]
 
-    def hand_over(self) -> list[Waiting]:
-        """Return the first operations, as many as one call takes. A voter may have them from now on."""
+    def batch_to_forward(self) -> list[Waiting]:
+        """Return the next batch to forward, and mark its writes as possibly delivered."""
         found: list[Waiting] = []
         size = 0
         for each in self.for_round():
             size += size_of(each.operation)
-            if found and size > HANDED_SIZE_MAX:
+            if found and size > FORWARD_SIZE_MAX:
                 break
             found.append(each)
-            each.handed = not each.operation.reads
-            self._wait(each, HANDED_TIME_MAX_S)
+            each.forwarded = not each.operation.reads
+            self._set_timeout(each, FORWARD_TIME_MAX_S)
         return found
 
-    def take_back(self, handed: Sequence[Waiting]) -> None:
-        """Note that no voter has got these operations. They have as much time as before."""
-        for each in handed:
-            each.handed = False
+    def mark_undelivered(self, forwarded: Sequence[Waiting]) -> None:
+        """Mark operations as not delivered, and restore their original deadlines."""
+        for each in forwarded:
+            each.forwarded = False
             if each in self._waiting:
-                self._wait(each, max(0.0, each.until_s - self._reactor.seconds()))
+                self._set_timeout(each, max(0.0, each.until_s - self._reactor.seconds()))
 
     def end(self, waiting: Waiting, outcome: OperationResult | Exception) -> None:
-        """Give a client its answer, unless its time is up."""
+        """Deliver a result, unless the operation has already ended."""
         if waiting in self._waiting:
             self._remove(waiting)
             if isinstance(outcome, Exception):
@@ -122,30 +119,30 @@ class Operations:
 
     @property
     def why_undecided(self) -> str:
-        """What a client hears whose operation ends without a majority."""
+        """The error message for an operation that did not reach a majority."""
         problem = ", ".join(self._problem())
-        return f"no majority of the voters has decided in time{problem and f': {problem}'}"
+        return f"timed out waiting for a majority of the voters{problem and f': {problem}'}"
 
     def give_up(self, waiting: Waiting) -> None:
-        """End an operation without a majority. Say that nothing was written only if that is sure."""
+        """Fail an operation. Report that nothing was written only if that is certain."""
         why = self.why_undecided
         waiting.operation.withdrawn = True
-        if waiting.handed or waiting.operation.sent:
+        if waiting.forwarded or waiting.operation.sent:
             self.end(waiting, InDoubtError(why))
         else:
             nothing = "" if waiting.operation.reads else "; nothing was written"
-            self.end(waiting, NotReadyError(f"{why}{nothing}", AGAIN_S))
+            self.end(waiting, NotReadyError(f"{why}{nothing}", RETRY_AFTER_S))
 
     def _withdraw(self, waiting: Waiting) -> None:
-        """Forget an operation for whose outcome nobody waits any more."""
+        """Drop an operation that its client has cancelled."""
         waiting.operation.withdrawn = True
         self._remove(waiting)
 
     def _remove(self, waiting: Waiting) -> None:
         del self._waiting[waiting]
-        cancel(waiting.time_up)
+        cancel(waiting.timeout)
 
-    def _wait(self, waiting: Waiting, seconds: float) -> None:
-        """Give an operation so much time from now on."""
-        cancel(waiting.time_up)
-        waiting.time_up = self._reactor.callLater(seconds, self.give_up, waiting)
+    def _set_timeout(self, waiting: Waiting, seconds: float) -> None:
+        """Reset an operation's timeout."""
+        cancel(waiting.timeout)
+        waiting.timeout = self._reactor.callLater(seconds, self.give_up, waiting)

@@ -1,11 +1,12 @@
-"""What a voter of a strict cluster has promised and accepted: the acceptor of CASPaxos (Rystsov, 2018).
+"""The acceptor of CASPaxos (Rystsov, 2018), as a pure function.
 
-In a strict cluster three or more named nodes, the voters, decide each write (docs/strict.md). A voter keeps one row on
-its disk, its `Vote`. `answer` is the whole rule of how a voter answers a call. It returns a new vote, and the caller
-sends the answer only when that vote is on the disk.
+In a strict cluster, three or more named nodes, the voters, decide each write (docs/strict.md). A voter's only
+persistent state is its `Vote`. `handle_call` returns the new vote and a reply, and the caller must make the vote
+durable before it sends the reply.
 
-Time is cut into eras. In an open era everybody may write. In a strict one the voters of the era decide, each known by
-its name and the id of its disk: a voter that has lost its disk has forgotten its promises, and is a stranger.
+The set of voters is fixed for an epoch (`era` in fields and JSON). In an open epoch any node may write. In a strict
+epoch each voter is identified by its name and a disk id: one that has lost its disk has forgotten its promises, so it
+cannot vote until the next epoch.
 """
 
 from collections.abc import Mapping
@@ -16,7 +17,7 @@ from onevalue.store.state import State
 
 
 class Voter(NamedTuple):
-    """A node that votes, with the id of its disk."""
+    """A voter's name and disk id."""
 
     name: str
     disk: str
@@ -24,11 +25,11 @@ class Voter(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Epoch:
-    """What holds until the next era.
+    """A period with a fixed set of voters.
 
     Attributes:
-        voters: who decides; none in an open era.
-        base: the state with which the era began; None in the first, open era.
+        voters: empty in an open epoch.
+        base: the state at the start of the epoch; None in the first epoch, which is open.
     """
 
     voters: tuple[Voter, ...] = ()
@@ -36,23 +37,23 @@ class Epoch:
 
     @property
     def number(self) -> int:
-        """The place in the order of eras."""
+        """The epoch's sequence number."""
         return 0 if self.base is None else self.base.era
 
     @property
     def majority(self) -> int:
-        """How many voters must say yes."""
+        """The size of a quorum."""
         return len(self.voters) // 2 + 1
 
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """What voters accept.
+    """The value that voters accept.
 
     Attributes:
         state: the new state.
-        last: for each proposer, the id of its last round that is contained in the state.
-        closes: the voters of the next era. With any, no write may follow this proposal.
+        last: for each proposer, the id of its last round that the state includes.
+        closes: the voters of the next epoch. If it is not empty, no write may follow in this epoch.
     """
 
     state: State
@@ -61,19 +62,19 @@ class Proposal:
 
     @property
     def next_era(self) -> Epoch:
-        """The era that follows once this proposal is chosen."""
+        """The epoch that starts once this proposal is chosen."""
         return Epoch(self.closes, self.state.in_next_strict_era())
 
 
 @dataclass(frozen=True, slots=True)
 class Vote:
-    """What a voter has promised and accepted in its era. This must be on its disk before it answers.
+    """A voter's persistent acceptor state, which must be on disk before the voter replies.
 
     Attributes:
-        era: the latest era that the voter knows.
+        era: the latest epoch that the voter knows.
         promised: the highest ballot that it has promised.
-        ballot: that of the proposal that it has accepted last.
-        proposal: the proposal; None if it has accepted none in this era.
+        ballot: the ballot of `proposal`.
+        proposal: the last proposal that it accepted in this epoch, if any.
     """
 
     era: Epoch = field(default_factory=Epoch)
@@ -84,12 +85,12 @@ class Vote:
 
 @dataclass(frozen=True, slots=True)
 class Read:
-    """Call: say what you have accepted."""
+    """A request for the voter's current vote."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Call: promise to accept nothing with a lower ballot. `names` are those of `--voters`, to begin a strict era."""
+    """Phase 1: promise to reject lower ballots. `names` is `--voters`, which must match to start a strict epoch."""
 
     ballot: int
     names: tuple[str, ...]
@@ -97,7 +98,7 @@ class Prepare:
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """Call: accept this proposal, and promise the next ballot to the same proposer."""
+    """Phase 2: accept this proposal, and promise the next ballot to the same proposer."""
 
     ballot: int
     proposal: Proposal
@@ -106,7 +107,7 @@ class Accept:
 
 @dataclass(frozen=True, slots=True)
 class EnterEpoch:
-    """Call: a new era has begun."""
+    """A notification that a new epoch has started."""
 
     era: Epoch
 
@@ -116,14 +117,14 @@ Call: TypeAlias = Read | Prepare | Accept | EnterEpoch
 
 @dataclass(frozen=True, slots=True)
 class VoterReply:
-    """What a voter says.
+    """A voter's reply to a call.
 
     Attributes:
-        yes: whether it has promised or accepted.
-        disk: the id of its disk.
+        yes: whether it promised or accepted.
+        disk: its disk id.
         vote: its vote after the call.
-        state: the state that its store holds; only in an open era.
-        why: why it says no, for people.
+        state: the state in its store; only in an open epoch.
+        why: the reason for a rejection.
     """
 
     yes: bool
@@ -133,16 +134,18 @@ class VoterReply:
     why: str = ""
 
 
-def answer(vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> tuple[Vote, VoterReply]:
-    """Return the vote after a call, and the answer to send when this vote is on the disk.
+def handle_call(
+    vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call
+) -> tuple[Vote, VoterReply]:
+    """Return the vote after a call, and the reply to send once that vote is on disk.
 
     Args:
-        vote: the vote before.
+        vote: the current vote.
         me: this voter.
-        names: those of `--voters`.
-        held: the state that the store of this node holds.
-        era: the number of the era that the caller knows.
-        call: what the caller asks.
+        names: the names in `--voters`.
+        held: the state in this node's store.
+        era: the caller's epoch number.
+        call: the request.
     """
     if isinstance(call, EnterEpoch):
         vote = Vote(call.era) if call.era.number > vote.era.number else vote
@@ -160,24 +163,24 @@ def answer(vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int,
 
 
 NEW_DISK = "its disk is new, so the others must take it up first"
-"""Why a voter that has lost its disk says no."""
+"""The rejection from a voter that has lost its disk. Other nodes match this string."""
 
 OTHER_VOTERS = "it was started with --voters "
-"""How the reason begins of a voter that was started with other names. Nodes of all versions know it by these words."""
+"""Prefix of the rejection from a voter with a different voter list. Nodes of all releases match this string."""
 
 
 def _refusal(vote: Vote, me: Voter, names: tuple[str, ...], era: int, call: Call) -> str:
-    """Return why a voter says no; "" if it says yes."""
+    """Return the reason for rejecting a call, or "" to grant it."""
     why = ""
     if era != vote.era.number:
-        why = f"it is in era {vote.era.number}, not {era}"
+        why = f"it is in epoch {vote.era.number}, not {era}"
     elif not isinstance(call, Prepare | Accept):
         why = ""
     elif vote.era.voters and me not in vote.era.voters:
         why = NEW_DISK
     elif not vote.era.voters and call.names != names:
         why = f"{OTHER_VOTERS}{','.join(names) or 'nobody'}"
-    # A ballot is promised once: so two proposers never both have a majority for it, and ballots need no names.
+    # Each ballot is promised only once, so two proposers cannot both win it, and ballots need no proposer id.
     elif call.ballot < vote.promised or (call.ballot == vote.promised and isinstance(call, Prepare)):
         why = "it has promised a higher ballot"
     return why

@@ -1,8 +1,8 @@
-"""Rounds of a strict cluster: how a voter has the others decide writes and reads, on the register of `register`.
+"""The proposer of CASPaxos, without I/O. `register` is the acceptor.
 
-A round asks all voters to promise, and then to accept what the operations make of the newest state. Who accepts also
-promises the next ballot to the same proposer, so that its next round needs no promises. Each round is a generator, so
-that this module needs no network: it yields a `QuorumCall`, and gets the answers by `send`.
+A round collects promises from a majority, applies a batch of operations to the latest accepted state, and has a
+majority accept the result. Accepting also promises the next ballot, so the same proposer can skip the prepare phase
+next time. A round is a generator: it yields a `QuorumCall` and receives the replies through `send`.
 """
 
 from collections.abc import Callable, Generator, Mapping, Sequence
@@ -16,20 +16,20 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.store.store import Condition
 
 OPERATIONS_MAX = 64
-"""Operations that a round takes. The others wait for the next one."""
+"""Maximum number of operations in a round. The rest wait for the next one."""
 
 
 @dataclass(eq=False)
 class Operation:
-    """A write or a read of a client, anywhere in the cluster.
+    """A read or write from a client anywhere in the cluster.
 
     Attributes:
-        value: what to write; not used if `reads`.
-        reads: whether the client only wants the newest state.
-        condition: a demand on the state that a write replaces.
-        origin, time, author, message: facts of the new state.
-        sent: whether a proposal with this write has been sent. Then it may be made, though nobody says so.
-        withdrawn: whether its client was told that no majority has decided in time. No proposal may take it up then.
+        value: the value to write; unused if `reads`.
+        reads: whether this is a read.
+        condition: a precondition on the state that the write replaces.
+        origin, time, author, message: metadata for the new state.
+        sent: the write has been proposed, so it may be applied even if the round fails.
+        withdrawn: its client has timed out or gone, so no new proposal may include it.
     """
 
     value: Value = None
@@ -43,17 +43,17 @@ class Operation:
     withdrawn: bool = field(default=False, repr=False)
 
     def state_at(self, generation: Generation) -> State:
-        """Return the state that this write makes."""
+        """Return the state that this write produces."""
         return State(generation, self.value, self.origin, self.time, self.author, self.message)
 
 
 @dataclass(frozen=True, slots=True)
 class OperationResult:
-    """How an operation has ended.
+    """The result of an operation.
 
     Attributes:
-        state: what was written or read, or the state that refused the write.
-        refusal: why the write was refused; "" if it was not.
+        state: the state that was written or read, or the one that failed the condition.
+        refusal: why the write was rejected, or "".
     """
 
     state: State
@@ -62,9 +62,9 @@ class OperationResult:
 
 @dataclass(frozen=True, slots=True)
 class QuorumCall:
-    """A call to all voters. Enough have answered when so many have said yes, or when no more can.
+    """A call to all voters, which completes once `needed` have granted it or that has become impossible.
 
-    Only voters of this era may say yes. The one that asks may have heard of a later era since its round began.
+    Only voters in the epoch `era` may grant it. The caller may have entered a later epoch since its round started.
     """
 
     call: Call
@@ -73,17 +73,17 @@ class QuorumCall:
 
 
 Round: TypeAlias = Generator[QuorumCall, Mapping[str, VoterReply], "Chosen | None"]
-"""The answers are by the name of the voter. The result is None if too few voters have said yes."""
+"""Replies are keyed by voter name. The result is None if there was no quorum."""
 
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """What a majority has accepted. Only such a state may enter a store.
+    """What a majority has accepted. Only a chosen state may enter a store.
 
     Attributes:
-        state: the newest state.
-        outcomes: of the operations that have ended.
-        era: the next era, if one begins.
+        state: the latest state.
+        outcomes: the results of the completed operations.
+        era: the next epoch, if this round starts one.
     """
 
     state: State
@@ -92,14 +92,14 @@ class Chosen:
 
 
 class Proposer:
-    """The rounds of one voter in one era, one after the other.
+    """Runs one voter's rounds within one epoch, one at a time.
 
     Args:
         me: this voter.
-        names: those of `--voters`.
-        era: the era.
+        names: the names in `--voters`.
+        era: the epoch.
         new_id: returns a new random id.
-        ballot: the highest ballot that is known.
+        ballot: the highest known ballot.
     """
 
     def __init__(
@@ -110,21 +110,19 @@ class Proposer:
         self._names = names
         self._new_id = new_id
         self._ballot = ballot
-        self._unresolved: dict[
-            str, dict[Operation, OperationResult]
-        ] = {}  # rounds whose end this voter did not see, by id
-        self._next: tuple[int, Proposal] | None = None  # after a good round: what a promise would tell again
+        self._unresolved: dict[str, dict[Operation, OperationResult]] = {}  # rounds with an unknown outcome, by id
+        self._next: tuple[int, Proposal] | None = None  # the implicit promise from the last successful round
 
     def decide(
         self, operations: Sequence[Operation], voters: tuple[Voter, ...] = (), held: State | None = None
     ) -> Round:
-        """Decide these operations in order.
+        """Run a round that applies these operations in order.
 
         Args:
-            operations: of clients.
-            voters: those of the next era. With any, this round closes the present one.
-            held: what the store of this node holds. If no voter knows it, it was written past them, or before all of
-                them have lost their disks. Readers see it, so go on from there.
+            operations: the batch of client operations.
+            voters: the voters of the next epoch. If it is not empty, this round closes the current epoch.
+            held: the state in this node's store. It is ahead of the voters if a write bypassed them, or if they all
+                lost their disks. Readers have seen it, so the round builds on it.
         """
         needed = self.era.majority
         if self._next is not None:
@@ -133,18 +131,18 @@ class Proposer:
             ballot, promises = yield from self._prepare(needed)
             if len(promises) < needed:
                 return None
-            assert self.era.base is not None, "a strict era has a state to begin with"
+            assert self.era.base is not None, "a strict epoch has a base state"
             base = _newest(promises) or Proposal(self.era.base)
         contained = self._unresolved.get(base.last.get(self._me.name, ""), {})
-        if base.closes:  # no write may follow it: finish it, unchanged
+        if base.closes:  # no write may follow a closing proposal, so complete it unchanged
             return (yield from self._accept(ballot, base, contained, needed))
         state, outcomes = max(base.state, held or base.state), {}
-        operations = [each for each in operations if not each.withdrawn]  # the promises may have taken long
+        operations = [each for each in operations if not each.withdrawn]  # some may have timed out while preparing
         for operation in operations:
-            if operation in contained:  # somebody has finished that round, so it counts as it was judged then
+            if operation in contained:  # that round was completed after all, so its result stands
                 outcomes[operation] = contained[operation]
             else:
-                outcomes[operation], state = _judge(operation, state)
+                outcomes[operation], state = _apply(operation, state)
         proposal = base
         if state is not base.state or voters:
             number = self._new_id()
@@ -154,68 +152,68 @@ class Proposer:
                 operation.sent = operation.sent or not operation.reads
         return (yield from self._accept(ballot, proposal, outcomes, needed))
 
-    def ask_first(self) -> None:
-        """Let the next round begin with promises. So a minority finds out that it is one before it sends any write."""
+    def require_prepare(self) -> None:
+        """Force a prepare phase in the next round, so that a minority fails before it proposes any write."""
         self._next = None
 
     def begin(self) -> Round:
-        """Begin a strict era. All nodes of `--voters` must say yes, or two of them could begin without the third.
+        """Start a strict epoch. This needs every node in `--voters`, or two of them could start without the third.
 
-        If one of them holds a strict state, do not begin. Either other nodes are the voters, or all voters have lost
-        their disks. A person must find out which.
+        Do not start if one of them holds a strict state. Either the cluster has other voters, or all voters have lost
+        their disks, and an operator must find out which.
         """
-        everybody = len(self._names)
-        ballot, promises = yield from self._prepare(everybody)
-        if len(promises) < everybody:
+        total = len(self._names)
+        ballot, promises = yield from self._prepare(total)
+        if len(promises) < total:
             return None
         proposal = _newest(promises)
         if proposal is None:
-            newest = max(answer.state for answer in promises.values() if answer.state is not None)
+            newest = max(reply.state for reply in promises.values() if reply.state is not None)
             if newest.is_strict:
                 return None
             voters = tuple(Voter(name, promises[name].disk) for name in self._names)
             proposal = Proposal(newest, closes=voters)
-        return (yield from self._accept(ballot, proposal, {}, everybody))
+        return (yield from self._accept(ballot, proposal, {}, total))
 
     def _prepare(
         self, needed: int
     ) -> Generator[QuorumCall, Mapping[str, VoterReply], tuple[int, Mapping[str, VoterReply]]]:
-        """Return a new ballot, and the answers of the voters that have promised it."""
+        """Run phase 1. Return the new ballot, and the replies of the voters that promised it."""
         ballot = self._ballot = self._ballot + 1
-        answers = yield QuorumCall(Prepare(ballot, self._names), needed, self.era)
-        self._learn_ballots(answers)
-        return ballot, {name: answer for name, answer in answers.items() if answer.yes}
+        replies = yield QuorumCall(Prepare(ballot, self._names), needed, self.era)
+        self._learn_ballots(replies)
+        return ballot, {name: reply for name, reply in replies.items() if reply.yes}
 
     def _accept(
         self, ballot: int, proposal: Proposal, outcomes: Mapping[Operation, OperationResult], needed: int
     ) -> Generator[QuorumCall, Mapping[str, VoterReply], Chosen | None]:
-        answers = yield QuorumCall(Accept(ballot, proposal, self._names), needed, self.era)
-        self._learn_ballots(answers)
-        if sum(answer.yes for answer in answers.values()) < needed:
+        replies = yield QuorumCall(Accept(ballot, proposal, self._names), needed, self.era)
+        self._learn_ballots(replies)
+        if sum(reply.yes for reply in replies.values()) < needed:
             return None
-        self._unresolved.clear()  # every later proposal contains this one
+        self._unresolved.clear()  # every later proposal includes this one
         self._next = None if proposal.closes else (ballot + 1, proposal)
         return Chosen(proposal.state, outcomes, proposal.next_era if proposal.closes else None)
 
-    def _learn_ballots(self, answers: Mapping[str, VoterReply]) -> None:
-        """Make the next ballot higher than all that voters have promised in this era."""
-        promised = (each.vote.promised for each in answers.values() if each.vote.era.number == self.era.number)
+    def _learn_ballots(self, replies: Mapping[str, VoterReply]) -> None:
+        """Ensure that the next ballot exceeds every ballot that these voters have promised in this epoch."""
+        promised = (each.vote.promised for each in replies.values() if each.vote.era.number == self.era.number)
         self._ballot = max(self._ballot, *promised, 0)
 
 
-def _newest(answers: Mapping[str, VoterReply]) -> Proposal | None:
-    """Return the proposal with the highest ballot, which is not always the one with the highest generation."""
-    votes = [answer.vote for answer in answers.values() if answer.vote.proposal is not None]
+def _newest(replies: Mapping[str, VoterReply]) -> Proposal | None:
+    """Return the proposal with the highest ballot, which does not always have the highest generation."""
+    votes = [reply.vote for reply in replies.values() if reply.vote.proposal is not None]
     return max(votes, key=lambda vote: vote.ballot).proposal if votes else None
 
 
-def _judge(operation: Operation, state: State) -> tuple[OperationResult, State]:
-    """Return the outcome of an operation on a state, and the state after it."""
+def _apply(operation: Operation, state: State) -> tuple[OperationResult, State]:
+    """Apply an operation to a state. Return its result and the new state."""
     if operation.reads:
         return OperationResult(state), state
     refusal = None if operation.condition is None else operation.condition.refusal(state)
     if refusal is None and state.in_next_strict_era().generation > GENERATION_MAX:
-        refusal = "this was the last era"
+        refusal = "the epoch counter is exhausted"
     if refusal is not None:
         return OperationResult(state, refusal), state
     new = operation.state_at(Generation(state.generation + 1))

@@ -1,1 +1,1 @@
-"""Files that always hold the value (`--value-file`, `--value-dir`)."""
+"""Mirror the value to a file or a directory (`--value-file`, `--value-dir`)."""

@@ -1,4 +1,4 @@
-"""What `--value-file` and `--value-dir` bring to a node."""
+"""The `--value-file` and `--value-dir` feature."""
 
 from collections.abc import Iterator
 
@@ -12,11 +12,11 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
 
-HEALTHY = "1: the last write of the value into this place succeeded."
+HEALTHY_HELP = "1 if the last attempt to write the value there succeeded."
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Return what keeps the value in the file, in the folder, or in both."""
+    """Build the services that mirror the value to the file, the directory, or both."""
     kinds = {"value_file": (ValueFile, config.value_file), "value_dir": (ValueDir, config.value_dir)}
     copies = {
         name: kind(reactor=world.reactor, store=parts.store, path=path)
@@ -27,13 +27,15 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
     def stale_copies() -> Iterator[Problem]:
         for copy in copies.values():
             if copy.problem is not None:
-                text = f"the {copy.name} of {config.name} is old: {copy.problem.rstrip('. ')}"
-                yield Problem(text, "fix its directory: the node retries by itself", here=True)
+                text = f"the {copy.name} of {config.name} is stale: {copy.problem.rstrip('. ')}"
+                yield Problem(text, "fix its directory: the node retries automatically", here=True)
 
     parts.health.checks.append(stale_copies)
     return Feature(
         copies=[*copies.values()],
         status=lambda: {name: copy.status() for name, copy in copies.items()},
-        gauges=lambda: {f"onevalue_{name}_healthy": (HEALTHY, copy.problem is None) for name, copy in copies.items()},
+        gauges=lambda: {
+            f"onevalue_{name}_healthy": (HEALTHY_HELP, copy.problem is None) for name, copy in copies.items()
+        },
         written=lambda: gatherResults([copy.written() for copy in copies.values()], consumeErrors=True),
     )

@@ -1,1 +1,1 @@
-"""Feature flags for the clients of OpenFeature (`--ofrep`)."""
+"""Feature flags for OpenFeature clients (`--ofrep`)."""

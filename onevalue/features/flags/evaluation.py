@@ -105,7 +105,7 @@ class Flag:
         except OpenFeatureError as error:
             return error_response(error, self._key)
         except Exception as error:  # noqa: BLE001  # rules compute with whatever a client sends
-            return error_response(GeneralError(f"the rule of the flag failed: {error}"), self._key)
+            return error_response(GeneralError(f"the targeting rule failed: {error}"), self._key)
 
     def _response_for(self, result: Any) -> Response:
         """Have the library select the variant for the result of the rule."""
@@ -175,24 +175,24 @@ def _filled(flag: dict[str, Value], shared: Mapping[str, Value]) -> dict[str, Va
     return {**flag, "targeting": _rule(flag["targeting"], shared)} if flag.get("targeting") else flag
 
 
-def _rule(part: Value, shared: Mapping[str, Value]) -> Value:
+def _rule(expression: Value, shared: Mapping[str, Value]) -> Value:
     """Normalize a rule, or a subexpression of one, for the library.
 
     Inline `$ref`, which the library fails to do for non-ASCII names, and turn a weight such as 10.0 into 10.
     """
-    match part:
+    match expression:
         case {"$ref": str(name), **others} if not others and name in shared:
             return shared[name]
         case dict():
-            return {name: _rule(each, shared) for name, each in part.items()}
+            return {name: _rule(each, shared) for name, each in expression.items()}
         case list():
-            return [_rule(each, shared) for each in part]
-        case float() if part.is_integer() and abs(part) < WHOLE_MAX:
-            return int(part)
-    return part
+            return [_rule(each, shared) for each in expression]
+        case float() if expression.is_integer() and abs(expression) < WHOLE_MAX:
+            return int(expression)
+    return expression
 
 
-class _TimeIsUpError(BaseException):
+class _TimeLimitError(BaseException):
     """Rules exceeded their time limit. Not an Exception, because the library and `Flag` catch those."""
 
 
@@ -206,20 +206,20 @@ def in_limited_time(compute: Callable[[], _T]) -> _T:
     until = time.thread_time() + RULES_TIME_MAX_S
 
     def end(_signal: int, frame: FrameType | None) -> None:
-        if frame is not None and _is_of_rules(frame) and time.thread_time() >= until:
-            raise _TimeIsUpError
+        if frame is not None and _is_interpreter_frame(frame) and time.thread_time() >= until:
+            raise _TimeLimitError
 
     signal.signal(signal.SIGPROF, end)
     signal.setitimer(signal.ITIMER_PROF, RULES_TIME_MAX_S, TICK_S)
     try:
         return compute()
-    except _TimeIsUpError:
-        raise GeneralError(f"the rules of the flags compute for more than {RULES_TIME_MAX_S:g} s") from None
+    except _TimeLimitError:
+        raise GeneralError(f"the targeting rules exceeded {RULES_TIME_MAX_S:g} s of CPU time") from None
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
 
 
-def _is_of_rules(frame: FrameType) -> bool:
+def _is_interpreter_frame(frame: FrameType) -> bool:
     """Return whether this is a frame of the rule interpreter, other than a generator, which may be finalizing."""
     module = str(frame.f_globals.get("__name__"))
     return module.startswith("json_logic.") and not frame.f_code.co_flags & CO_GENERATOR

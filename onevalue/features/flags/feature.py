@@ -1,4 +1,4 @@
-"""What `--ofrep` brings to a node."""
+"""The `--ofrep` feature."""
 
 from functools import partial
 
@@ -11,7 +11,7 @@ from onevalue.node.world import World
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
-    """Return the routes for clients of OpenFeature."""
+    """Add the routes for OpenFeature clients."""
     return Feature(
         routes=lambda context, http: [Ofrep(context, http.watchers)], warnings=partial(flag_warnings, expected=True)
     )

@@ -36,7 +36,7 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch import Watchers
 
 REQUEST_SIZE_MAX = 16 * 1024
-"""Bytes of a request, which describes one user. Rules may copy them."""
+"""Maximum size of a request in bytes. It describes one user, and rules may copy its content."""
 
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
@@ -153,7 +153,7 @@ def user_of(body: bytes) -> EvaluationContext:
         OpenFeatureError: the request is malformed, or too long.
     """
     if len(body) > REQUEST_SIZE_MAX:
-        raise InvalidContextError(f"a request has at most {REQUEST_SIZE_MAX} bytes, not {len(body)}")
+        raise InvalidContextError(f"the request is {len(body)} bytes (limit {REQUEST_SIZE_MAX})")
     try:
         found = parse_json(body or b"{}")
     except RemoteProtocolError as error:

@@ -1,1 +1,1 @@
-"""The metrics of a node, for Prometheus (docs/http.md, "Metrics")."""
+"""Prometheus metrics (docs/monitoring.md)."""

@@ -1,4 +1,4 @@
-"""What the metrics say of the states that come from other nodes."""
+"""Metrics about states received from other nodes."""
 
 from collections.abc import Callable
 
@@ -8,28 +8,28 @@ from onevalue.store.store import Change, Source, Store
 SPREAD_BOUNDS_S = (*LATENCIES_S, 30.0, 60.0, 300.0, 3600.0)
 
 _FRESH = (Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY)
-"""Sources whose states were written while this node was up. What a node learns when it joins may be of any age."""
+"""Sources of states that were written while this node was up. A state received on joining may be of any age."""
 
 
 class Arrivals:
-    """Measures how states come to this node, from now on.
+    """Counts accepted states and measures their propagation delay.
 
     Args:
-        store: the value.
-        wall_clock: seconds since 1970.
+        store: holds the value.
+        wall_clock: returns Unix time.
 
     Attributes:
-        merges: number of accepted states by source; own writes have `Source.SET`.
-        replicator: seconds from a write on another node to its arrival here, by the wall clocks of the two hosts.
+        merges: accepted states by source; local writes have `Source.SET`.
+        delays: seconds from a write on another node to its arrival here, by the two hosts' wall clocks.
     """
 
     def __init__(self, store: Store, wall_clock: Callable[[], float]) -> None:
         self.merges = dict.fromkeys(Source, 0)
-        self.replicator = Histogram(SPREAD_BOUNDS_S)
+        self.delays = Histogram(SPREAD_BOUNDS_S)
         self._wall_clock = wall_clock
         store.observe(self._changed)
 
     def _changed(self, change: Change) -> None:
         self.merges[change.source] += 1
         if change.source in _FRESH and change.new.time:
-            self.replicator.observe(max(0.0, self._wall_clock() - change.new.time))  # the other clock may be ahead
+            self.delays.observe(max(0.0, self._wall_clock() - change.new.time))  # the other clock may be ahead

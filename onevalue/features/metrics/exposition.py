@@ -1,6 +1,6 @@
-"""The metrics of a node in the format of Prometheus, made anew for each scrape.
+"""Collect a node's metrics on each scrape, and render them in the Prometheus exposition format.
 
-`routes` imports this module at the first scrape, since prometheus_client takes memory that other nodes save.
+`routes` imports this module lazily, so that nodes that are never scraped do not load prometheus_client.
 """
 
 import time
@@ -23,27 +23,27 @@ from onevalue.web.counters import Served, Traffic
 from onevalue.web.extension import Extension, HttpParts
 
 MALFORMED = ("malformed", "serf_malformed", "mislabelled", "undecipherable", "events_malformed")
-"""Counters of unreadable messages; each is a kind of `onevalue_malformed_total`."""
+"""Counters of unreadable messages. Each is a `kind` of `onevalue_malformed_total`."""
 
 PROBING = {
     "suspicions": "Members that this node began to suspect.",
-    "refutations": "Suspicions against this node that it refuted.",
+    "refutations": "Suspicions of this node that it refuted.",
     "probes": "Probes of other members.",
-    "probes_failed": "Probes that nobody answered.",
+    "probes_failed": "Probes that got no ack.",
 }
-"""Counters that have a metric each, with its help text."""
+"""Failure detector counters, each exported as its own metric, with help text."""
 
-OF_THEIR_OWN = (*MALFORMED, *PROBING)
-"""Counters with a metric of their own. All others are events of `onevalue_gossip_events_total`."""
+DEDICATED = (*MALFORMED, *PROBING)
+"""Counters with a dedicated metric. All others are an `event` of `onevalue_gossip_events_total`."""
 
-ZERO_WHEN_OFF = {"onevalue_voters_silent": ("Voters of a strict cluster that have not answered.", 0.0)}
-"""Metrics that programs expect also if no option brings them."""
+ZERO_WHEN_OFF = {"onevalue_voters_silent": ("Voters of a strict cluster that are not responding.", 0.0)}
+"""Metrics that are exported even if their feature is disabled."""
 
 Family = GaugeMetricFamily | CounterMetricFamily
 
 
 class Exposition(Collector):
-    """Writes all metrics of a node and its process as text."""
+    """Renders the metrics of a node and its process."""
 
     def __init__(self, context: Context, http: HttpParts, arrivals: Arrivals) -> None:
         self._context = context
@@ -54,12 +54,12 @@ class Exposition(Collector):
         self._registry.register(self)
         OwnProcess(registry=self._registry)
 
-    def look(self) -> None:
-        """Take the figures of this moment. Call this in the thread of the reactor."""
-        self._families = [*self._now()]
+    def snapshot(self) -> None:
+        """Take a snapshot of all metrics. Must be called in the reactor thread."""
+        self._families = [*self._current()]
 
     def text(self, accept: str) -> tuple[bytes, str]:
-        """Return body and content type in the format that the Accept header `accept` prefers. Any thread may do so."""
+        """Return the body and content type for this Accept header. May be called in any thread."""
         try:
             encode, content_type = choose_encoder(accept)
         except TypeError:  # the header has a version that is not a number
@@ -67,10 +67,10 @@ class Exposition(Collector):
         return encode(self._registry), content_type
 
     def collect(self) -> Sequence[Metric]:
-        """Return the metrics of the node. The registry calls this for each text."""
+        """Return the last snapshot. The registry calls this while rendering."""
         return self._families
 
-    def _now(self) -> Iterator[Metric]:
+    def _current(self) -> Iterator[Metric]:
         context = self._context
         figures = context.membership.figures()
         yield from _value(context, self._http.last_change.state)
@@ -85,25 +85,25 @@ class Exposition(Collector):
 
 
 class OwnProcess(ProcessCollector):
-    """Metrics of the process, even where /proc/stat cannot be read, as under systemd's ProcSubset=pid.
+    """Process metrics that work without /proc/stat, as under systemd's ProcSubset=pid.
 
-    There prometheus_client's own collector cannot find the time of the boot, and shows nothing.
+    There, prometheus_client's collector cannot find the boot time and exports nothing.
     """
 
     def _boot_time(self) -> float:
         if not hasattr(time, "CLOCK_BOOTTIME"):
-            raise OSError("only Linux has this clock")  # and /proc, without which there are no such metrics
+            raise OSError("only Linux has this clock")  # other systems also lack /proc, so there are no process metrics
         return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def _value(context: Context, changed: State) -> Iterator[Metric]:
     state = context.store.current
-    who = {"name": context.name, "version": context.version}
+    info = {"name": context.name, "version": context.version}
     yield _rows(
-        GaugeMetricFamily("onevalue_info", "Name and version of this node.", labels=list(who)), [([*who.values()], 1)]
+        GaugeMetricFamily("onevalue_info", "Name and version of this node.", labels=list(info)), [([*info.values()], 1)]
     )
     yield _gauge("onevalue_value_generation", "The generation of the value that this node holds.", state.generation)
-    if state.time:  # 0: the initial value, or one from an original program, which sends no time
+    if state.time:  # 0 for the initial value, and for the original program, which sends no time
         yield _gauge(
             "onevalue_value_written_timestamp_seconds",
             "When the value was written, by the clock of the node that wrote it.",
@@ -112,22 +112,22 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
     if changed.time:
         yield _gauge(
             "onevalue_value_changed_timestamp_seconds",
-            "When a write last changed the value, by the clock of the node that took it.",
+            "When a write last changed the value, by the clock of the node that accepted it.",
             changed.time,
         )
     yield _gauge("onevalue_value_size_bytes", "Size of the value as JSON.", len(state.text))
     if isinstance(state.value, int | float):
         yield _gauge("onevalue_value_number", "The value, if it is a number, true or false.", state.value)
     fails = fails_on(state, context.name, context.applied.report)
-    yield _gauge("onevalue_applied_failed", "1: a program on this host has failed with the present value.", fails)
-    yield _gauge("onevalue_ready", "1: this node takes writes.", context.writer.not_ready is None)
+    yield _gauge("onevalue_applied_failed", "1 if a local program failed to apply the current value.", fails)
+    yield _gauge("onevalue_ready", "1 if this node accepts writes.", context.writer.not_ready is None)
     missed = context.health.missed() is not None
-    yield _gauge("onevalue_value_missed", "1: this node knows of a newer value, and cannot get it.", missed)
+    yield _gauge("onevalue_value_missed", "1 if this node knows of a newer value but cannot fetch it.", missed)
     lost = len(context_of(state).conflicts) + len(context_of(state).possibly_lost)
     yield _gauge(
         "onevalue_changes_lost", "Unresolved conflicts, plus merges that may have lost unlisted changes.", lost
     )
-    yield _gauge("onevalue_learning", "1: this node still asks the others for the value.", context.replicator.learning)
+    yield _gauge("onevalue_learning", "1 during this node's initial sync.", context.replicator.learning)
 
 
 def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
@@ -139,7 +139,7 @@ def _writes(context: Context, arrivals: Arrivals) -> Iterator[Metric]:
     yield _histogram(
         "onevalue_spread_seconds",
         "Time from a write at another node to its arrival here, by the wall clocks of the two hosts.",
-        arrivals.replicator,
+        arrivals.delays,
     )
 
 
@@ -149,10 +149,10 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     statuses = GaugeMetricFamily("onevalue_members", "Known members by status, this node included.", labels=["status"])
     yield _rows(statuses, (([status.value], count) for status, count in count_by_status(members).items()))
     health = context.health.health()
-    yield _gauge("onevalue_hosts_expected", "Hosts that should be there.", health.hosts.count)
-    yield _gauge("onevalue_hosts_up", "Those of them that are up.", health.hosts.up)
+    yield _gauge("onevalue_hosts_expected", "Hosts that are expected to be up.", health.hosts.count)
+    yield _gauge("onevalue_hosts_up", "Expected hosts that are up.", health.hosts.up)
     problems = GaugeMetricFamily(
-        "onevalue_troubles", "What is wrong with this host or another one, as far as it is known.", labels=["where"]
+        "onevalue_troubles", "Known health problems, on this host or elsewhere.", labels=["where"]
     )
     here = sum(problem.here for problem in health.problems)
     yield _rows(problems, [(["here"], here), (["elsewhere"], len(health.problems) - here)])
@@ -164,17 +164,15 @@ def _members(context: Context, figures: EngineFigures) -> Iterator[Metric]:
         len(membership.lost()),
     )
     isolated = context.health.isolated() is not None
-    yield _gauge("onevalue_isolated", "1: this node hears no other node, though it should.", isolated)
+    yield _gauge("onevalue_isolated", "1 if this node has lost contact with all of its peers.", isolated)
     contact_s = membership.last_contact_s()
     if contact_s is not None:
-        yield _gauge("onevalue_last_contact_seconds", "Time since any other member was heard.", contact_s)
+        yield _gauge("onevalue_last_contact_seconds", "Time since the last contact with any peer.", contact_s)
     if figures.agent_connected is not None:
         connected = figures.agent_connected
-        yield _gauge("onevalue_agent_connected", "1: this node is connected to its Serf agent.", connected)
+        yield _gauge("onevalue_agent_connected", "1 if this node is connected to its Serf agent.", connected)
     if figures.health_score is not None:
-        yield _gauge(
-            "onevalue_health_score", "How slowly this node reacts, by its own measure; 0 is best.", figures.health_score
-        )
+        yield _gauge("onevalue_health_score", "Lifeguard's local health score; 0 is healthy.", figures.health_score)
     for name, meaning in PROBING.items():
         if name in figures.counters:
             yield CounterMetricFamily(f"onevalue_{name}", meaning, figures.counters[name])
@@ -190,7 +188,7 @@ def _packets(figures: EngineFigures) -> Iterator[Metric]:
         "onevalue_packet_bytes", "Bytes of UDP payload, by the kind of the first message.", labels=labels
     )
     yield _rows(octets, (([direction, kind], size) for direction, kind, _, size in figures.packets))
-    queues = GaugeMetricFamily("onevalue_queue_length", "Messages that wait to be sent by gossip.", labels=["queue"])
+    queues = GaugeMetricFamily("onevalue_queue_length", "Messages queued for gossip.", labels=["queue"])
     yield _rows(queues, (([queue], length) for queue, length in figures.queues.items()))
 
 
@@ -200,61 +198,59 @@ def _events(context: Context, figures: EngineFigures) -> Iterator[Metric]:
     malformed = CounterMetricFamily("onevalue_malformed", "Messages that could not be read, by kind.", labels=["kind"])
     yield _rows(malformed, (([kind], counters[kind]) for kind in MALFORMED if kind in counters))
     for name, meaning, events in (
-        ("onevalue_gossip_events", "Other events of gossip.", figures.counters),
-        ("onevalue_exchange_events", "Other events of spreading the value.", replicator),
+        ("onevalue_gossip_events", "Other gossip events.", figures.counters),
+        ("onevalue_exchange_events", "Other replication events.", replicator),
     ):
         family = CounterMetricFamily(name, meaning, labels=["event"])
-        yield _rows(family, (([event], count) for event, count in events.items() if event not in OF_THEIR_OWN))
+        yield _rows(family, (([event], count) for event, count in events.items() if event not in DEDICATED))
 
 
 def _journal(context: Context) -> Iterator[Metric]:
     status = context.journal.status()
     if status["kind"] == "none":
         return
-    yield _gauge("onevalue_journal_healthy", "1: the last transaction succeeded.", context.journal.problem is None)
+    yield _gauge("onevalue_journal_healthy", "1 if the last transaction succeeded.", context.journal.problem is None)
     yield _gauge(
-        "onevalue_journal_behind", "1: some states from other nodes are not on disk yet.", bool(status["behind"])
+        "onevalue_journal_behind", "1 if some states from other nodes are not on disk yet.", bool(status["behind"])
     )
-    yield _gauge("onevalue_journal_waiting", "Writes that wait for a transaction.", _number(status["waiting"]))
+    yield _gauge("onevalue_journal_waiting", "Writes waiting for a transaction.", _number(status["waiting"]))
     yield CounterMetricFamily("onevalue_journal_failures", "Transactions that failed.", _number(status["failures"]))
     times = context.journal.commit_times
     yield _histogram("onevalue_journal_commit_seconds", "Duration of successful transactions.", times)
 
 
 def _reactor(lag: LagFigures) -> Iterator[Metric]:
-    yield _histogram(
-        "onevalue_reactor_lag_seconds", "How late the reactor made a delayed call, measured twice a second.", lag.lags
-    )
-    yield _gauge("onevalue_reactor_lag_max_seconds", "Largest lag of the last minute.", lag.lag_max_s)
-    yield CounterMetricFamily("onevalue_reactor_stalls", "How often this node stood still.", lag.stalls)
+    yield _histogram("onevalue_reactor_lag_seconds", "Event loop lag, sampled twice a second.", lag.lags)
+    yield _gauge("onevalue_reactor_lag_max_seconds", "Maximum lag in the last minute.", lag.lag_max_s)
+    yield CounterMetricFamily("onevalue_reactor_stalls", "Event loop stalls.", lag.stalls)
 
 
 def _http(traffic: Traffic, served: Served) -> Iterator[Metric]:
     labels = ["method", "route", "code"]
-    answers = CounterMetricFamily("onevalue_http_requests", "Answers, except for those from the cache.", labels=labels)
-    yield _rows(answers, (([method, route, str(code)], count) for method, route, code, count in served.rows()))
+    responses = CounterMetricFamily("onevalue_http_requests", "Responses, excluding cache hits.", labels=labels)
+    yield _rows(responses, (([method, route, str(code)], count) for method, route, code, count in served.rows()))
     for name, count, meaning in (
-        ("requests_remembered", traffic.requests_remembered, "Reads that were answered from the cache."),
+        ("requests_remembered", traffic.requests_remembered, "Reads served from the response cache."),
         (
             "requests_refused",
             traffic.requests_refused,
-            "Requests that were refused because they were malformed, too large or too slow.",
+            "Requests rejected as malformed, too large or too slow.",
         ),
-        ("requests_expired", traffic.requests_expired, "Refused requests that were not complete in time."),
-        ("requests_denied", traffic.requests_denied, "Requests that were answered 401, 403 or 421 before any route."),
+        ("requests_expired", traffic.requests_expired, "Requests rejected for not completing in time."),
+        ("requests_denied", traffic.requests_denied, "Requests denied with 401, 403 or 421 before routing."),
         ("errors", traffic.errors, "Unexpected errors; see the log."),
         (
             "connections_refused",
             traffic.connections_refused,
-            "Connections that were closed at once, because too many were open.",
+            "Connections rejected at the connection limit.",
         ),
-        ("watchers_refused", traffic.watchers_refused, "Streams and waiting reads that were refused."),
+        ("watchers_refused", traffic.watchers_refused, "Rejected streams and long polls."),
     ):
         yield CounterMetricFamily(f"onevalue_http_{name}", meaning, count)
     yield _gauge("onevalue_http_connections", "Open connections.", traffic.connections)
-    yield _gauge("onevalue_http_connections_max", "Limit of open connections.", traffic.connections_max)
-    yield _gauge("onevalue_http_watchers", "Streams and waiting reads.", traffic.watchers)
-    yield _gauge("onevalue_http_watchers_max", "Limit of streams and waiting reads.", traffic.watchers_max)
+    yield _gauge("onevalue_http_connections_max", "Maximum number of open connections.", traffic.connections_max)
+    yield _gauge("onevalue_http_watchers", "Open streams and long polls.", traffic.watchers)
+    yield _gauge("onevalue_http_watchers_max", "Maximum number of streams and long polls.", traffic.watchers_max)
 
 
 def _features(features: Iterable[Extension]) -> Iterator[Metric]:
@@ -269,11 +265,11 @@ def _features(features: Iterable[Extension]) -> Iterator[Metric]:
 
 def _clients(figures: ClientFigures) -> Iterator[Metric]:
     server, meaning = figures.server, figures.meaning
-    yield _gauge(f"onevalue_{server}_clients", f"Clients of {meaning}.", figures.clients)
-    yield _gauge(f"onevalue_{server}_clients_max", f"Limit of clients of {meaning}.", figures.clients_max)
+    yield _gauge(f"onevalue_{server}_clients", f"Connected {meaning} clients.", figures.clients)
+    yield _gauge(f"onevalue_{server}_clients_max", f"Maximum number of {meaning} clients.", figures.clients_max)
     requests = CounterMetricFamily(f"onevalue_{server}_requests", "Requests by command.", labels=["command"])
     yield _rows(requests, (([command], count) for command, count in figures.requests.items()))
-    events = CounterMetricFamily(f"onevalue_{server}_events", f"Other events of {meaning}.", labels=["event"])
+    events = CounterMetricFamily(f"onevalue_{server}_events", f"Other {meaning} events.", labels=["event"])
     yield _rows(events, (([event], count) for event, count in figures.events.items()))
 
 
@@ -282,7 +278,7 @@ def _gauge(name: str, meaning: str, value: float) -> Metric:
 
 
 def _rows(family: Family, rows: Iterable[tuple[Sequence[str], float]]) -> Metric:
-    """Add a sample to the family for each row of label values, and return the family."""
+    """Add a sample for each row of label values, and return the family."""
     for labels, count in rows:
         family.add_metric(labels, count)
     return family

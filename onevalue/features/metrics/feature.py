@@ -1,4 +1,4 @@
-"""What every node tells Prometheus."""
+"""The metrics feature, which is always enabled."""
 
 from onevalue.features.metrics.routes import MetricsRoutes
 from onevalue.node.assembly import Parts
@@ -11,11 +11,11 @@ from onevalue.web.openapi.schemas import Description
 
 
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
-    """Return the route of the metrics."""
+    """Add the /metrics route."""
     return Feature(routes=lambda context, http: [MetricsRoutes(context, http)], description=description)
 
 
 def description() -> Description:
-    """Return what the OpenAPI description says of the route."""
-    read = operation("GET /metrics", "readMetrics", "Read the metrics, for Prometheus", text_answer("the metrics"))
+    """Return the OpenAPI description of the route."""
+    read = operation("GET /metrics", "readMetrics", "Read the Prometheus metrics", text_answer("the metrics"))
     return Description(operations=[read])

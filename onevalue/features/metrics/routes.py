@@ -1,4 +1,4 @@
-"""The route of the metrics. Readers of the value do not wait for a scrape: a thread does most of its work."""
+"""The /metrics route. Rendering runs in a thread, so that a scrape does not delay reads."""
 
 import sys
 from collections.abc import Callable
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 EXPOSITION = "onevalue.features.metrics.exposition"
-"""Loaded at the first scrape: prometheus_client takes memory, and many nodes are never scraped."""
+"""Imported on the first scrape: prometheus_client costs memory, and many nodes are never scraped."""
 
 
 class MetricsRoutes:
@@ -37,20 +37,20 @@ class MetricsRoutes:
         app.route("/metrics", methods=["GET"])(self.metrics)
 
     async def metrics(self, request: IRequest) -> bytes:
-        """Answer with all metrics, in the text format that the client prefers."""
+        """Respond with all metrics, in the text format that the client prefers."""
         if EXPOSITION not in sys.modules:
             await self._in_thread(partial(import_module, EXPOSITION))
         accept = request.requestHeaders.getRawHeaders(b"Accept", [b""])[-1].decode("latin-1")
-        self._exposition.look()
+        self._exposition.snapshot()
         body, content_type = await self._in_thread(partial(self._exposition.text, accept))
         request.setHeader(b"Content-Type", content_type.encode())
         request.setHeader(b"Content-Length", b"%d" % len(body))
         return body
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
-        """Do some work in a thread, and return its result."""
+        """Run `work` in a thread, and return its result."""
         clock = self._context.clock
-        if not IReactorThreads.providedBy(clock):  # the clock of a test
+        if not IReactorThreads.providedBy(clock):  # a fake clock in tests
             return work()
         found: T = await deferToThreadPool(clock, clock.getThreadPool(), work)
         return found

@@ -1,6 +1,6 @@
-"""What clients of Redis may say to a node, and what they hear: the value is one key.
+"""The Redis commands that a node supports. The value is exposed as a single key.
 
-`RedisSession` is one client, without its connection: it takes the words of a request and returns the reply.
+`RedisSession` holds one client's state, without I/O: it takes the arguments of a request and returns the reply.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -23,106 +23,104 @@ from onevalue.features.redis.text import parse_text
 from onevalue.store.state import State, author_named
 
 REDIS_VERSION: Final = "7.4.0"
-"""The version that clients are told. From this one on, redis-py keeps values in memory."""
+"""The version reported to clients. redis-py requires it for client-side caching."""
 
 LARGE_VALUE_SIZE: Final = 16 * 1024
-"""Bytes from which on a SET waits for its turn, as a large body of HTTP does: to parse it may take 50 ms."""
+"""A SET of this size goes through the scheduler, like a large HTTP body, because parsing can take 50 ms."""
 
 
 class RedisSession(Listener):
-    """One client.
+    """One client's session.
 
     Args:
-        database: the value, and who may do what with it.
-        forgot_token: is called when the client counts as one without a token again.
+        database: the value and its access rules.
+        on_reset: called when RESET drops the client's authentication.
 
     Attributes:
-        ended: the client wants to end the connection.
-        token: what the node keeps of the token that the client has shown; b"" without one.
+        ended: the connection should be closed.
+        token: the digest of the client's token, or b"".
     """
 
-    def __init__(self, database: Database, forgot_token: Callable[[], None]) -> None:
+    def __init__(self, database: Database, on_reset: Callable[[], None]) -> None:
         super().__init__(database)
         self.ended = False
         self.token = b""
-        self._forgot_token = forgot_token
+        self._on_reset = on_reset
         self._right: Right | None = None
         self._author = self._name = ""
-        self._in_transaction = self._has_refused = False  # between MULTI and EXEC; a command there
+        self._in_transaction = self._has_refused = False  # inside MULTI; a command was rejected there
         database.sessions += 1
         self._id = database.sessions
 
     def may(self, needed: Right) -> bool:
-        """Return whether the client has shown the token that this needs, or needs none."""
+        """Return whether the client has this permission."""
         tokens = self._database.tokens()
         return tokens is None or tokens.permits(self._right, needed)
 
-    def answer(self, words: Sequence[bytes]) -> "Reply | Deferred[Reply]":
-        """Do what a request says, and return the reply.
+    def execute(self, args: Sequence[bytes]) -> "Reply | Deferred[Reply]":
+        """Execute a request and return the reply.
 
         Raises:
-            OneValueError: the request is refused. `error_text` says why.
+            OneValueError: the request was rejected. `error_text` formats it for the client.
         """
-        name = words[0].upper()
-        if self._in_transaction and name not in _OUT_OF_TRANSACTIONS:
+        name = args[0].upper()
+        if self._in_transaction and name not in _ALLOWED_IN_MULTI:
             self._has_refused = True
-            raise RefusalError("ERR there are no transactions here. With redis-py: pipeline(transaction=False)")
+            raise RefusalError("ERR transactions are not supported. With redis-py, use pipeline(transaction=False)")
         command = COMMANDS.get(name)
         if command is None:
-            self._demand(Right.READ)
-            raise RefusalError(f"ERR unknown command '{_printable(words[0])}'")
+            self._require(Right.READ)
+            raise RefusalError(f"ERR unknown command '{_printable(args[0])}'")
         self._database.requests[command.label] += 1
         if command.needs is not None:
-            self._demand(command.needs)
-        if not command.least < len(words) <= command.most + 1:
+            self._require(command.needs)
+        if not command.least < len(args) <= command.most + 1:
             raise RefusalError(f"ERR wrong number of arguments for '{command.label}' command")
-        if self._channels and not self.resp3 and name not in _WITH_CHANNELS:
-            raise RefusalError(
-                f"ERR Can't execute '{command.label}': with channels, RESP 2 has room for their messages only"
-            )
-        return command.run(self, words[1:])
+        if self._channels and not self.resp3 and name not in _ALLOWED_WHILE_SUBSCRIBED:
+            raise RefusalError(f"ERR Can't execute '{command.label}': not allowed while subscribed in RESP 2")
+        return command.run(self, args[1:])
 
-    def _demand(self, needed: Right) -> None:
+    def _require(self, needed: Right) -> None:
         if self.may(needed):
             return
         if self._right is None:
             raise RefusalError(f"NOAUTH Authentication required: AUTH with a token that may {needed.value}")
-        raise RefusalError("NOPERM this token may only read")
+        raise RefusalError("NOPERM this token is read-only")
 
     # Reading
 
-    def get(self, words: Sequence[bytes]) -> Reply:
+    def get(self, args: Sequence[bytes]) -> Reply:
         """GET KEY."""
-        return self._database.text if words[0] in KEYS else None
+        return self._database.text if args[0] in KEYS else None
 
-    def mget(self, words: Sequence[bytes]) -> Reply:
+    def mget(self, args: Sequence[bytes]) -> Reply:
         """MGET KEY..."""
-        return [self.get([each]) for each in words]
+        return [self.get([each]) for each in args]
 
-    def strlen(self, words: Sequence[bytes]) -> Reply:
+    def strlen(self, args: Sequence[bytes]) -> Reply:
         """STRLEN KEY."""
-        return len(self._database.text) if words[0] in KEYS else 0
+        return len(self._database.text) if args[0] in KEYS else 0
 
-    def exists(self, words: Sequence[bytes]) -> Reply:
+    def exists(self, args: Sequence[bytes]) -> Reply:
         """EXISTS KEY..."""
-        return sum(each in KEYS for each in words)
+        return sum(each in KEYS for each in args)
 
-    def type_of(self, words: Sequence[bytes]) -> Reply:
+    def type_of(self, args: Sequence[bytes]) -> Reply:
         """TYPE KEY."""
-        return "string" if words[0] in KEYS else "none"
+        return "string" if args[0] in KEYS else "none"
 
-    def ttl(self, words: Sequence[bytes]) -> Reply:
-        """TTL KEY: -1 for a key that stays, -2 for none."""
-        return -1 if words[0] in KEYS else -2
+    def ttl(self, args: Sequence[bytes]) -> Reply:
+        """TTL KEY: -1 for the value, which never expires, and -2 for any other key."""
+        return -1 if args[0] in KEYS else -2
 
-    def keys(self, words: Sequence[bytes]) -> Reply:
+    def keys(self, args: Sequence[bytes]) -> Reply:
         """KEYS PATTERN."""
-        key = key_of(words[0])
+        key = key_of(args[0])
         return [key] if key else []
 
-    def scan(self, words: Sequence[bytes]) -> Reply:
-        """SCAN CURSOR [MATCH PATTERN] [COUNT NUMBER] [TYPE TYPE]: all keys at once, so the cursor is back at 0."""
-        cursor, *options = words
+    def scan(self, args: Sequence[bytes]) -> Reply:
+        """SCAN CURSOR [MATCH PATTERN] [COUNT NUMBER] [TYPE TYPE]: returns all keys at once, with cursor 0."""
+        cursor, *options = args
         if not cursor.isdigit():
             raise RefusalError("ERR invalid cursor")
         key, kind = key_of(b"*"), b"string"
@@ -138,29 +136,29 @@ class RedisSession(Listener):
                     raise RefusalError("ERR syntax error: SCAN CURSOR [MATCH PATTERN] [COUNT NUMBER] [TYPE TYPE]")
         return [b"0", [key] if key and kind.lower() == b"string" else []]
 
-    def dbsize(self, _words: Sequence[bytes]) -> Reply:
+    def dbsize(self, _args: Sequence[bytes]) -> Reply:
         """DBSIZE."""
         return 1
 
-    def hget(self, words: Sequence[bytes]) -> Reply:
+    def hget(self, args: Sequence[bytes]) -> Reply:
         """HGET KEY FIELD."""
-        return self._database.members.get(words[1]) if words[0] in KEYS else None
+        return self._database.fields.get(args[1]) if args[0] in KEYS else None
 
-    def hgetall(self, words: Sequence[bytes]) -> Reply:
+    def hgetall(self, args: Sequence[bytes]) -> Reply:
         """HGETALL KEY."""
-        return self._database.members if words[0] in KEYS else {}
+        return self._database.fields if args[0] in KEYS else {}
 
     # Writing
 
-    def set(self, words: Sequence[bytes]) -> "Reply | Deferred[Reply]":
-        """SET KEY VALUE [IFEQ VALUE]: OK when the value is durable; nothing if the value is not that of IFEQ.
+    def set(self, args: Sequence[bytes]) -> "Reply | Deferred[Reply]":
+        """SET KEY VALUE [IFEQ VALUE]: replies OK once the write is durable, or null if IFEQ does not match.
 
-        XX and KEEPTTL change nothing for a key that always exists and never expires.
+        XX and KEEPTTL have no effect, because the key always exists and never expires.
         """
-        key, text, *options = words
+        key, text, *options = args
         expected: bytes | None = None
         if key not in KEYS:
-            raise RefusalError(f"ERR this node holds one key, '{KEYS[0].decode()}'")
+            raise RefusalError(f"ERR the only key is '{KEYS[0].decode()}'")
         while options:
             match options[0].upper(), *options[1:]:
                 case ((b"XX" | b"KEEPTTL"), *options):
@@ -168,9 +166,7 @@ class RedisSession(Listener):
                 case b"IFEQ", expected, *options:
                     pass
                 case _:
-                    raise RefusalError(
-                        "ERR syntax error: of all options of SET, this node takes IFEQ VALUE, XX, KEEPTTL"
-                    )
+                    raise RefusalError("ERR syntax error: SET supports only IFEQ VALUE, XX and KEEPTTL")
         if len(text) + len(expected or b"") < LARGE_VALUE_SIZE:
             return self._write(text, expected)
         return next_turn(self._database.turns).addCallback(lambda _: self._write(text, expected))
@@ -181,7 +177,7 @@ class RedisSession(Listener):
         if expected is None:
             return database.writer.write(draft, author=self._author or self._name).addCallback(self._written)
         replacing = Deferred.fromCoroutine(self._replace(expected, draft.whole))
-        return replacing.addCallbacks(self._written, _nothing_after_conflict)
+        return replacing.addCallbacks(self._written, _null_on_conflict)
 
     def _written(self, state: State) -> Reply:
         self.wrote(state)
@@ -189,50 +185,50 @@ class RedisSession(Listener):
 
     async def _replace(self, expected: bytes, value: Value) -> State:
         def replaced(found: Value) -> Value:
-            if not self._is(found, expected):
-                raise ConflictError("the value is another one")
+            if not self._equals(found, expected):
+                raise ConflictError("the value does not match IFEQ")
             return value
 
         named = () if isinstance(value, dict) else [()]  # as `Writer.write` does
         return await self._database.writer.change(replaced, author=self._author or self._name, named=named)
 
-    def _is(self, value: Value, text: bytes) -> bool:
-        """Return whether a client means `value` by this text, whatever the form of its JSON."""
+    def _equals(self, value: Value, text: bytes) -> bool:
+        """Return whether `text` denotes `value`, regardless of JSON formatting."""
         found = bare_text(value)
         if found == text:
             return True
         try:
             return found == bare_text(parse_text(text, self._database.writer.drafts).whole)
-        except OneValueError:  # no value reads like this, or it would be written otherwise
+        except OneValueError:  # unparsable, so it cannot be equal
             return False
 
-    def delete(self, _words: Sequence[bytes]) -> Reply:
+    def delete(self, _args: Sequence[bytes]) -> Reply:
         """DEL KEY..."""
-        raise RefusalError(f"ERR there is always a value. SET {KEYS[0].decode()} null")
+        raise RefusalError(f"ERR the value cannot be deleted. Use SET {KEYS[0].decode()} null")
 
-    def publish(self, _words: Sequence[bytes]) -> Reply:
+    def publish(self, _args: Sequence[bytes]) -> Reply:
         """PUBLISH CHANNEL TEXT."""
-        raise RefusalError("ERR the channel tells changes of the value: SET it")
+        raise RefusalError("ERR the channel only reports changes of the value. Use SET")
 
     # Transactions
 
-    def watch(self, _words: Sequence[bytes]) -> Reply:
+    def watch(self, _args: Sequence[bytes]) -> Reply:
         """WATCH KEY..."""
-        raise RefusalError("ERR there are no transactions here. To write only on an old value: SET value NEW IFEQ OLD")
+        raise RefusalError("ERR transactions are not supported. For compare-and-set, use SET value NEW IFEQ OLD")
 
-    def multi(self, _words: Sequence[bytes]) -> Reply:
-        """MULTI: all until EXEC is refused. But clients wait for each answer, and must find the way out."""
+    def multi(self, _args: Sequence[bytes]) -> Reply:
+        """MULTI: succeeds, because clients expect it to, but every command up to EXEC is rejected."""
         self._in_transaction, self._has_refused = True, False
         return "OK"
 
-    def exec(self, _words: Sequence[bytes]) -> Reply:
+    def exec(self, _args: Sequence[bytes]) -> Reply:
         """EXEC."""
         self._end_transaction("EXEC")
         if self._has_refused:
             raise RefusalError("EXECABORT Transaction discarded because of previous errors.")
         return []
 
-    def discard(self, _words: Sequence[bytes]) -> Reply:
+    def discard(self, _args: Sequence[bytes]) -> Reply:
         """DISCARD."""
         self._end_transaction("DISCARD")
         return "OK"
@@ -244,9 +240,9 @@ class RedisSession(Listener):
 
     # The connection
 
-    def hello(self, words: Sequence[bytes]) -> Reply:
+    def hello(self, args: Sequence[bytes]) -> Reply:
         """HELLO [VERSION [AUTH USER TOKEN] [SETNAME NAME]]."""
-        version, *options = [*words] or [b"3" if self.resp3 else b"2"]
+        version, *options = [*args] or [b"3" if self.resp3 else b"2"]
         if version not in {b"2", b"3"}:
             raise RefusalError("NOPROTO unsupported protocol version")
         while options:
@@ -257,25 +253,25 @@ class RedisSession(Listener):
                     self._name = _author(name)
                 case _:
                     raise RefusalError("ERR syntax error in HELLO")
-        self._demand(Right.READ)
+        self._require(Right.READ)
         self.resp3 = version == b"3"
-        facts: dict[bytes, Reply] = {b"server": b"redis", b"version": REDIS_VERSION.encode(), b"proto": int(version)}
-        return facts | {b"id": self._id, b"mode": b"standalone", b"role": b"master", b"modules": []}
+        server: dict[bytes, Reply] = {b"server": b"redis", b"version": REDIS_VERSION.encode(), b"proto": int(version)}
+        return server | {b"id": self._id, b"mode": b"standalone", b"role": b"master", b"modules": []}
 
-    def auth(self, words: Sequence[bytes]) -> Reply:
-        """AUTH [USER] TOKEN. Without a token file every token is right, as over HTTP."""
+    def auth(self, args: Sequence[bytes]) -> Reply:
+        """AUTH [USER] TOKEN. Without a token file any token is accepted, as over HTTP."""
         tokens = self._database.tokens()
         if tokens is not None:
-            right = tokens.right_of(words[-1])
+            right = tokens.right_of(args[-1])
             if right is None:
                 raise RefusalError("WRONGPASS invalid username-password pair or user is disabled.")
-            self._right, self._author = right, author_named(tokens.comment_of(words[-1]))
-            self.token = digest_of(words[-1])
+            self._right, self._author = right, author_named(tokens.comment_of(args[-1]))
+            self.token = digest_of(args[-1])
         return "OK"
 
-    def client(self, words: Sequence[bytes]) -> Reply:
+    def client(self, args: Sequence[bytes]) -> Reply:
         """CLIENT SETINFO, SETNAME, GETNAME, ID, TRACKING, CACHING."""
-        match words[0].upper(), *words[1:]:
+        match args[0].upper(), *args[1:]:
             case b"SETNAME", name:
                 self._name = _author(name)
             case (b"GETNAME",):
@@ -283,33 +279,33 @@ class RedisSession(Listener):
             case (b"ID",):
                 return self._id
             case b"TRACKING", _, *_:
-                self.track(words[1:])
+                self.track(args[1:])
             case b"CACHING", word:
                 self.cache(word)
             case b"SETINFO", _, _:
                 pass
             case _:
-                raise RefusalError(f"ERR unknown subcommand '{_printable(words[0])}'. Try SETNAME, ID or TRACKING.")
+                raise RefusalError(f"ERR unknown subcommand '{_printable(args[0])}'. Try SETNAME, ID or TRACKING.")
         return "OK"
 
-    def ping(self, words: Sequence[bytes]) -> Reply:
+    def ping(self, args: Sequence[bytes]) -> Reply:
         """PING [TEXT]."""
         if self._channels and not self.resp3:
-            return [b"pong", words[0] if words else b""]
-        return words[0] if words else "PONG"
+            return [b"pong", args[0] if args else b""]
+        return args[0] if args else "PONG"
 
-    def echo(self, words: Sequence[bytes]) -> Reply:
+    def echo(self, args: Sequence[bytes]) -> Reply:
         """ECHO TEXT."""
-        return words[0]
+        return args[0]
 
-    def select(self, words: Sequence[bytes]) -> Reply:
+    def select(self, args: Sequence[bytes]) -> Reply:
         """SELECT 0."""
-        if words[0] != b"0":
+        if args[0] != b"0":
             raise RefusalError("ERR DB index is out of range")
         return "OK"
 
-    def info(self, _words: Sequence[bytes]) -> Reply:
-        """INFO: what clients look at before they begin."""
+    def info(self, _args: Sequence[bytes]) -> Reply:
+        """INFO: only the fields that clients check when they connect."""
         lines = [
             f"redis_version:{REDIS_VERSION}",
             f"onevalue_version:{self._database.version}",
@@ -317,20 +313,20 @@ class RedisSession(Listener):
         ]
         return "\r\n".join(["# Server", *lines, "loading:0", "role:master", ""]).encode()
 
-    def command(self, _words: Sequence[bytes]) -> Reply:
-        """COMMAND [DOCS]: nothing, which redis-cli takes for an old server."""
+    def command(self, _args: Sequence[bytes]) -> Reply:
+        """COMMAND [DOCS]: an empty list, which redis-cli treats as an old server."""
         return []
 
-    def reset(self, _words: Sequence[bytes]) -> Reply:
-        """RESET: the connection is as new."""
+    def reset(self, _args: Sequence[bytes]) -> Reply:
+        """RESET: restore the connection's initial state."""
         self.forget()
         self._in_transaction = False
         self._right, self.token = None, b""
         self._author = self._name = ""
-        self._forgot_token()
+        self._on_reset()
         return "RESET"
 
-    def quit(self, _words: Sequence[bytes]) -> Reply:
+    def quit(self, _args: Sequence[bytes]) -> Reply:
         """QUIT."""
         self.ended = True
         return "OK"
@@ -338,13 +334,13 @@ class RedisSession(Listener):
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """A command of clients.
+    """A supported command.
 
     Attributes:
         label: its name in errors and metrics.
-        run: takes the arguments, and returns the reply.
-        least, most: number of arguments.
-        needs: the right that a client needs; None: any client may send it.
+        run: takes the arguments and returns the reply.
+        least, most: bounds on the number of arguments.
+        needs: the required permission, or None if any client may send it.
     """
 
     label: str
@@ -392,13 +388,15 @@ COMMANDS: Final[Mapping[bytes, Command]] = {
         Command("quit", RedisSession.quit, needs=None),
     )
 }
-"""All commands by their names in capitals."""
+"""All commands, by uppercase name."""
 
-_WITH_CHANNELS = frozenset([b"SUBSCRIBE", b"PSUBSCRIBE", b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"PING", b"QUIT", b"RESET"])
-_OUT_OF_TRANSACTIONS = frozenset([b"EXEC", b"DISCARD", b"RESET", b"QUIT"])
+_ALLOWED_WHILE_SUBSCRIBED = frozenset(
+    [b"SUBSCRIBE", b"PSUBSCRIBE", b"UNSUBSCRIBE", b"PUNSUBSCRIBE", b"PING", b"QUIT", b"RESET"]
+)
+_ALLOWED_IN_MULTI = frozenset([b"EXEC", b"DISCARD", b"RESET", b"QUIT"])
 
 
-def _nothing_after_conflict(failure: Failure) -> Reply:
+def _null_on_conflict(failure: Failure) -> Reply:
     failure.trap(ConflictError)
     return None
 

@@ -1,4 +1,4 @@
-"""The value as clients of Redis see it: a database of one key."""
+"""The value as a Redis database with a single key."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -16,27 +16,27 @@ from onevalue.store.writer import Writer
 from onevalue.web.last_change import LastChange
 
 KEYS: Final = (b"value", b"onevalue")
-"""The names of the value, as a key and as a channel. The first one is listed."""
+"""Names for the value, both as a key and as a channel. Only the first is listed."""
 
 
 class RefusalError(OneValueError):
-    """The answer is an error. The message begins with the word that tells programs its kind."""
+    """An error reply. The message starts with a Redis error prefix, such as ERR."""
 
 
 @dataclass(kw_only=True)
 class Database:
-    """The node as clients of Redis see it: a database of one key.
+    """The state that all Redis sessions share.
 
     Attributes:
-        store: the value.
+        store: holds the value.
         writer: makes writes durable, then visible.
-        turns: leaves half of the time for all but large values.
-        tokens: returns the valid tokens; None if everybody may read and write.
-        version: of this package.
-        listeners: the clients that hear of changes.
-        requests: their number since the start, by command.
-        sessions: number of clients since the start.
-        last_change: of the value.
+        turns: limits the parsing of large values to half of the reactor's time.
+        tokens: returns the valid tokens, or None if access is unrestricted.
+        version: the version of OneValue.
+        listeners: the sessions that are notified of changes.
+        requests: requests since startup, by command.
+        sessions: number of sessions since startup.
+        last_change: the last change of the value.
     """
 
     store: Store
@@ -52,22 +52,22 @@ class Database:
     def __post_init__(self) -> None:
         self.last_change = LastChange(self.store)
         self._text: tuple[State, bytes] | None = None
-        self._members: tuple[State, dict[bytes, Reply]] | None = None
+        self._fields: tuple[State, dict[bytes, Reply]] | None = None
 
     @property
     def text(self) -> bytes:
-        """The value: a text without quotes, all else as JSON."""
+        """The value: a string without quotes, anything else as JSON."""
         state = self.store.here
         if self._text is None or self._text[0] is not state:
             self._text = state, bare_text(state.value)
         return self._text[1]
 
     @property
-    def members(self) -> dict[bytes, Reply]:
-        """The members of the value, in the form of `text`. Raise RefusalError if the value is no object."""
+    def fields(self) -> dict[bytes, Reply]:
+        """The top-level fields, encoded like `text`. Raise RefusalError if the value is not an object."""
         state = self.store.here
-        if self._members is None or self._members[0] is not state:
+        if self._fields is None or self._fields[0] is not state:
             if not isinstance(state.value, dict):
-                raise RefusalError("WRONGTYPE the value is no JSON object, so it has no fields")
-            self._members = state, {name.encode(): bare_text(each) for name, each in state.value.items()}
-        return self._members[1]
+                raise RefusalError("WRONGTYPE the value is not a JSON object, so it has no fields")
+            self._fields = state, {name.encode(): bare_text(each) for name, each in state.value.items()}
+        return self._fields[1]

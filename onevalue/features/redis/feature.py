@@ -1,4 +1,4 @@
-"""What `--redis` brings to a node."""
+"""The `--redis` feature."""
 
 from functools import partial
 
@@ -16,7 +16,7 @@ from onevalue.web.security import Access
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Return the server for clients of Redis."""
+    """Build the Redis protocol server."""
     assert config.redis is not None, "the option is set"
     database = Database(
         store=parts.store,
@@ -36,10 +36,10 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 
 
 def exposure(address: Address, access: Access) -> list[str]:
-    """Return a sentence for what is open to other hosts, if the service listens at `address`."""
+    """Return a security warning if `address` is reachable from other hosts."""
     if is_loopback(address[0]) or address[0] == "localhost":
         return []
     where = f"the Redis protocol on {host_port(*address)}"
     if access.tokens is None:
-        return [f"{where} is open: whoever reaches it can read and write the value"]
-    return [f"{where} is not encrypted: whoever listens on the way learns the tokens and the value"]
+        return [f"{where} is open: anyone who can reach it can read and write the value"]
+    return [f"{where} is not encrypted: an eavesdropper can read the tokens and the value"]

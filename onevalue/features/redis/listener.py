@@ -1,4 +1,4 @@
-"""What one client of Redis hears of changes: messages of channels, and that the value in its memory is old."""
+"""Change notifications for one Redis client: Pub/Sub messages, and invalidations for client-side caching."""
 
 from collections.abc import Sequence
 from typing import Final
@@ -9,52 +9,52 @@ from onevalue.features.redis.resp import Push, Reply, Several
 from onevalue.store.state import State
 
 NAMES_MAX: Final = 4
-"""Keys of MGET, and channels and patterns of one client; more are refused. Each gets the whole value."""
+"""Maximum keys in MGET, and maximum subscriptions per client. Each one receives the whole value."""
 
 _SYNTAX = "ERR syntax error: CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN|OPTOUT|BCAST [PREFIX START]...]"
 
 
 class Listener:
-    """The part of a client's session that hears of changes.
+    """The part of a session that handles change notifications.
 
     Attributes:
-        resp3: the client asked for version 3 of the format.
+        resp3: the client has negotiated RESP 3.
     """
 
     def __init__(self, database: Database) -> None:
         self.resp3 = False
         self._database = database
-        self._channels: dict[tuple[bytes, bytes], list[Reply]] = {}  # how messages begin, by kind and name or pattern
-        self._known = ""  # tag of the last change that the client has heard of, if it listens
-        self._tracked: list[Reply] = []  # names of the value that the client may have in memory
+        self._channels: dict[tuple[bytes, bytes], list[Reply]] = {}  # message prefixes, by kind and name or pattern
+        self._known = ""  # tag of the last change that the client was notified of
+        self._tracked: list[Reply] = []  # keys that the client may have cached
         self._tracking: frozenset[bytes] = frozenset()  # ON, and the options
-        self._own = ""  # tag of the last change by the client itself, if it asked not to hear of those
+        self._own = ""  # tag of the client's own last write, with NOLOOP
 
     # Channels
 
-    def subscribe(self, words: Sequence[bytes]) -> Reply:
+    def subscribe(self, args: Sequence[bytes]) -> Reply:
         """SUBSCRIBE CHANNEL..."""
-        if not all(each in KEYS for each in words):
-            raise RefusalError(f"ERR this node has one channel, '{KEYS[0].decode()}'")
-        return self._enter(b"subscribe", b"message", words)
+        if not all(each in KEYS for each in args):
+            raise RefusalError(f"ERR the only channel is '{KEYS[0].decode()}'")
+        return self._enter(b"subscribe", b"message", args)
 
-    def psubscribe(self, words: Sequence[bytes]) -> Reply:
+    def psubscribe(self, args: Sequence[bytes]) -> Reply:
         """PSUBSCRIBE PATTERN..."""
-        if not all(key_of(each) for each in words):
-            raise RefusalError(f"ERR this node has one channel, '{KEYS[0].decode()}', which does not fit the pattern")
-        return self._enter(b"psubscribe", b"pmessage", words)
+        if not all(key_of(each) for each in args):
+            raise RefusalError(f"ERR the pattern does not match the only channel, '{KEYS[0].decode()}'")
+        return self._enter(b"psubscribe", b"pmessage", args)
 
-    def unsubscribe(self, words: Sequence[bytes]) -> Reply:
+    def unsubscribe(self, args: Sequence[bytes]) -> Reply:
         """UNSUBSCRIBE [CHANNEL...]."""
-        return self._leave(b"unsubscribe", b"message", words)
+        return self._leave(b"unsubscribe", b"message", args)
 
-    def punsubscribe(self, words: Sequence[bytes]) -> Reply:
+    def punsubscribe(self, args: Sequence[bytes]) -> Reply:
         """PUNSUBSCRIBE [PATTERN...]."""
-        return self._leave(b"punsubscribe", b"pmessage", words)
+        return self._leave(b"punsubscribe", b"pmessage", args)
 
     def _enter(self, command: bytes, kind: bytes, names: Sequence[bytes]) -> Reply:
         if len(self._channels) + len(names) > NAMES_MAX:
-            raise RefusalError(f"ERR a client has at most {NAMES_MAX} channels")
+            raise RefusalError(f"ERR too many subscriptions (limit {NAMES_MAX})")
         replies = Several()
         for name in names:
             self._channels[kind, name] = [kind, name] if kind == b"message" else [kind, name, key_of(name)]
@@ -67,20 +67,20 @@ class Listener:
         for name in names or [name for each, name in self._channels if each == kind]:
             self._channels.pop((kind, name), None)
             replies.append(Push([command, name, len(self._channels)]))
-        if not replies:  # each command gets an answer
+        if not replies:  # every command needs a reply
             replies.append(Push([command, None, len(self._channels)]))
         self._listen()
         return replies
 
-    # Values in the client's memory
+    # Client-side caching
 
-    def track(self, words: Sequence[bytes]) -> None:
-        """Do CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN] [OPTOUT] [BCAST [PREFIX START]...].
+    def track(self, args: Sequence[bytes]) -> None:
+        """CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN] [OPTOUT] [BCAST [PREFIX START]...].
 
-        The node does not note what the client reads. It tells of each change, and the client drops what it has.
+        Reads are not tracked individually: every change sends an invalidation.
         """
-        chosen, prefixes = {words[0].upper()}, []
-        options = words[1:]
+        chosen, prefixes = {args[0].upper()}, []
+        options = args[1:]
         while options:
             match options[0].upper(), *options[1:]:
                 case b"PREFIX", prefix, *options:
@@ -105,7 +105,7 @@ class Listener:
         self._listen()
 
     def cache(self, word: bytes) -> None:
-        """Do CLIENT CACHING YES|NO: the client keeps what the next command reads, or does not."""
+        """CLIENT CACHING YES|NO: whether the client caches the result of the next command."""
         mode = {b"YES": b"OPTIN", b"NO": b"OPTOUT"}.get(word.upper())
         if mode is None:
             raise RefusalError("ERR syntax error: CLIENT CACHING takes YES or NO")
@@ -119,37 +119,37 @@ class Listener:
             self._listen()
 
     def wrote(self, state: State) -> None:
-        """Remember a state that the client itself has written. With NOLOOP it does not hear of its own writes."""
+        """Record the client's own write, so that NOLOOP can suppress its invalidation."""
         if b"NOLOOP" in self._tracking:
             self._own = state.tag
 
-    # Telling
+    # Notifications
 
     def _listen(self) -> None:
-        """Begin or end to listen to the database, as the client asks for it."""
+        """Register or unregister with the database, according to subscriptions and tracking."""
         if not (self._channels or self._tracked):
             self.close()
         elif self not in self._database.listeners:
             self._known = self._database.last_change.tag
             self._database.listeners[self] = None
 
-    def news(self) -> Reply:
-        """Return what the client must hear now, an empty list if there is nothing."""
+    def take_notifications(self) -> Reply:
+        """Return the pending notifications, possibly none, and mark them as sent."""
         replies, last = Several(), self._database.last_change.tag
         if last != self._known:
             self._known = last
             if self._tracked and self.resp3 and last != self._own:
                 replies.append(Push([b"invalidate", self._tracked]))
-            replies += [Push([*beginning, self._database.text]) for beginning in self._channels.values()]
+            replies += [Push([*prefix, self._database.text]) for prefix in self._channels.values()]
         return replies
 
     def forget(self) -> None:
-        """Go back to version 2 of the format, without channels and without a memory of the client."""
+        """Revert to RESP 2, with no subscriptions or tracking."""
         self.resp3 = False
         self._channels.clear()
         self._tracked, self._tracking = [], frozenset()
         self.close()
 
     def close(self) -> None:
-        """Tell the client nothing more."""
+        """Stop notifying the client."""
         self._database.listeners.pop(self, None)

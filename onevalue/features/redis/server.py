@@ -1,8 +1,8 @@
-"""The Redis protocol (`--redis`): programs read and write the value with the Redis client that they have already.
+"""The Redis protocol server (`--redis`), which lets programs use the value through any Redis client.
 
-- `RedisService` listens, bounds the number of clients, and tells those that listen of changes.
-- `Connection` is one client: it shares the time with the others, and bounds what is kept for it.
-- `commands` says what the commands do, `resp` what they look like.
+- `RedisService` listens, limits the number of clients, and notifies subscribers of changes.
+- `Connection` serves one client, with fair scheduling and bounded buffers.
+- `commands` implements the commands, and `resp` the wire format.
 """
 
 from typing import Any, Final
@@ -26,42 +26,41 @@ from onevalue.features.redis.database import Database, RefusalError
 from onevalue.features.redis.resp import Reply, Requests, encode, encode_error
 
 CONNECTIONS_PERCENT_MAX: Final = 20
-"""Percent of the connections of a node that clients of Redis may have; HTTP has the others."""
+"""The share of the node's connection limit that goes to Redis clients. HTTP gets the rest."""
 
 INCOMPLETE_SIZE_MAX: Final = 64 * 1024 * 1024
-"""Bytes of all requests that are not complete or wait; a client that sends more is cut off."""
+"""Maximum bytes of buffered requests across all clients. A client that exceeds it is disconnected."""
 
-GREETING_TIME_MAX_S: Final = 10.0
-"""Seconds in which a client must show a token, if all need one."""
+AUTH_TIME_MAX_S: Final = 10.0
+"""Time allowed for authentication, if reads require a token."""
 
 REQUEST_TIME_MAX_S: Final = 10.0
-"""Seconds from the first byte of a request to its last."""
+"""Time allowed from the first byte of a request to its last."""
 
 BEHIND_TIME_MAX_S: Final = 30.0
-"""Seconds after which a client that does not read its answers is cut off."""
+"""Time after which a client that is not reading its replies is disconnected."""
 
 EVENTS: Final = (
-    "refused",  # requests that were answered with an error
-    "malformed",  # clients that were cut off because they sent no request of Redis, or one that is too large
+    "refused",  # requests that got an error reply
+    "malformed",  # clients disconnected for a malformed or oversized request
     "clients_refused",  # connections above the limit
-    "clients_too_slow",  # clients that were cut off because they did not read, or did not end a request
+    "clients_too_slow",  # clients disconnected for not reading, or not completing a request
 )
 
 
 class RedisService(ClientsService):
-    """The server for clients of Redis.
+    """The Redis protocol server.
 
     Args:
-        reactor: time, delayed calls.
+        reactor: clock and delayed calls.
         address: where to listen.
-        database: the value, and who may do what with it.
-        connections_max: connections that the node may have; clients of Redis get CONNECTIONS_PERCENT_MAX of them.
+        database: the value and its access rules.
+        connections_max: the node's connection limit, of which Redis clients get CONNECTIONS_PERCENT_MAX.
 
     Attributes:
-        database: the same.
-        turn: shares the reactor's time among the clients.
-        hosts: how many each other host has.
-        incomplete_size: bytes of all requests that are not complete or wait.
+        turn: shares the reactor's time among clients.
+        hosts: connections per remote host.
+        incomplete_size: bytes of buffered requests across all clients.
     """
 
     name = "redis"
@@ -77,11 +76,11 @@ class RedisService(ClientsService):
         self.hosts = HostCounts()
         self.incomplete_size = 0
         self._tokens = database.tokens()
-        self._telling: FanOut[RedisSession] = FanOut(reactor, lambda: database.listeners, self._tell)
-        database.store.observe(lambda _: self._telling.notify() if database.listeners else None)
+        self._fan_out: FanOut[RedisSession] = FanOut(reactor, lambda: database.listeners, self._notify)
+        database.store.observe(lambda _: self._fan_out.notify() if database.listeners else None)
 
     def tokens_changed(self) -> None:
-        """Cut off the clients of whom the file of the tokens says something else than before."""
+        """Disconnect the clients whose entry in the token file has changed."""
         before, self._tokens = self._tokens, self.database.tokens()
         for session, connection in list(self.connections.items()):
             if not agree(before, self._tokens, session.token):
@@ -89,64 +88,64 @@ class RedisService(ClientsService):
 
     async def _stop(self) -> None:
         await super()._stop()
-        self._telling.stop()
+        self._fan_out.stop()
         self.turn.stop()
 
     # Clients
 
     def buildProtocol(self, addr: IAddress | None) -> "Connection | None":
-        """Return the protocol of a new client, or None to close its connection because there are too many."""
+        """Return the protocol for a new client, or None to reject it if there are too many."""
         limit = self.connections_max
         if len(self.connections) >= limit or not self.hosts.admit(addr, limit) or not self.running:
             self.events["clients_refused"] += 1
             return None
         return Connection(self)
 
-    def _tell(self, session: RedisSession) -> None:
+    def _notify(self, session: RedisSession) -> None:
         connection = self.connections.get(session)
         if connection is not None:
-            connection.tell()
+            connection.notify()
 
 
 @implementer(IPushProducer, IHalfCloseableProtocol)
 class Connection(Protocol):
-    """The server's side of one connection.
+    """The server side of one connection.
 
-    One request is handled after the other. While one waits for the disk, for its turn, or for the client to read, no
-    other begins, and nothing more is read.
+    Requests are handled one at a time. Reading pauses while a request waits for the disk, for the scheduler, or for the
+    client to read.
     """
 
-    transport: Any  # ITransport lacks what all transports have
+    transport: Any  # ITransport lacks methods that every transport has
     _log = Logger(namespace="onevalue.features.redis")
 
     def __init__(self, service: RedisService) -> None:
         self._service = service
         self._session = RedisSession(service.database, self._expect_token)
         self._requests = Requests()
-        self._size = 0  # bytes of it that count in `service.incomplete_size`
-        self._busy = False  # an answer will come later
-        self._is_serving = False  # `_serve` runs
-        self._waits = False  # for a later turn
-        self._behind = False  # the client does not read
+        self._size = 0  # this client's share of `service.incomplete_size`
+        self._busy = False  # a reply is pending
+        self._is_serving = False  # `_serve` is on the stack
+        self._waits = False  # waiting for the scheduler
+        self._behind = False  # the client is not reading
         self._ended = False
         self._reads = True
-        self._has_sent_all = False  # the client has closed its side
-        self._greeting: IDelayedCall | None = None
-        self._deadline: IDelayedCall | None = None  # of an incomplete request, or for the client to read
+        self._has_sent_all = False  # the client has half-closed the connection
+        self._auth_deadline: IDelayedCall | None = None
+        self._deadline: IDelayedCall | None = None  # for completing a request, or for reading
 
-    # What Twisted calls
+    # Called by Twisted
 
     def connectionMade(self) -> None:
-        """Serve the client."""
-        self.transport.setTcpNoDelay(True)  # a message and an answer may follow each other closely
-        self.transport.setTcpKeepAlive(True)  # else a client whose host is gone would keep its place
+        """Register the client."""
+        self.transport.setTcpNoDelay(True)  # a push and a reply may be sent back to back
+        self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
         self.transport.registerProducer(self, True)
         self._service.connections[self._session] = self
         self._host = self._service.hosts.add(self.transport.getPeer())
         self._expect_token()
 
     def dataReceived(self, data: bytes) -> None:
-        """Handle the requests that have come, or keep them while another one is under way."""
+        """Handle incoming requests, or buffer them while another is in progress."""
         if self._ended:
             return
         self._requests.feed(data)
@@ -158,61 +157,61 @@ class Connection(Protocol):
         self._count_size()
 
     def readConnectionLost(self) -> None:
-        """Answer what the client has asked for, then close the connection: the client sends no more."""
+        """Finish the client's outstanding requests, then close the connection."""
         self._has_sent_all = True
-        self._go_on()
+        self._resume()
 
     def writeConnectionLost(self) -> None:
-        """Do nothing: this side never closes one direction only."""
+        """Do nothing: the server never half-closes."""
 
-    def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # as Protocol has it
-        """Drop all that belongs to the client."""
+    def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
+        """Release the client's resources."""
         self._end()
         cancel(self._deadline)
         self._service.hosts.remove(self._host)
         self._service.forget(self._session)
 
     def pauseProducing(self) -> None:
-        """Begin no other request, and give the client BEHIND_TIME_MAX_S to read what was written."""
+        """Stop handling requests, and give the client BEHIND_TIME_MAX_S to catch up."""
         if not self._behind:
             self._behind = True
-            self._expect(BEHIND_TIME_MAX_S)
+            self._set_deadline(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Go on: the client has read all."""
+        """Resume, now that the client has caught up."""
         if self._behind:
             self._behind = False
-            self._expect(None)
-            self.tell()
-            self._go_on()
+            self._set_deadline(None)
+            self.notify()
+            self._resume()
 
     def stopProducing(self) -> None:
         """Do nothing: `connectionLost` follows."""
 
-    # What the service calls
+    # Called by the service
 
-    def tell(self) -> None:
-        """Tell the client of the newest change, unless it does not read. Then it hears when it does."""
+    def notify(self) -> None:
+        """Notify the client of the latest change. If it is not reading, this is deferred until it catches up."""
         if not (self._behind or self._ended):
-            news = self._session.news()
-            if news:
-                self._write(news)
+            pushes = self._session.take_notifications()
+            if pushes:
+                self._write(pushes)
 
     def finish_up(self) -> None:
-        """Close the connection after the answer to the present request, if there is one."""
+        """Close the connection after the current request, if any."""
         self._session.ended = True
         if not self._busy:
             self._close()
 
     def cut_off(self) -> None:
-        """Close the connection at once."""
+        """Abort the connection."""
         self._end()
         self.transport.abortConnection()
 
     # Requests
 
     def _serve(self) -> None:
-        """Handle the requests that are complete, as long as each is answered at once and this turn has time."""
+        """Handle buffered requests until one has to wait or the time slice ends."""
         turn, requests = self._service.turn, self._requests
         turn.begin_work()
         self._is_serving = True
@@ -222,19 +221,19 @@ class Connection(Protocol):
                     self._waits = True
                     turn.wait(self._take_turn)
                     return
-                words = requests.next()
-                if words is None:
+                args = requests.next()
+                if args is None:
                     if self._deadline is None:
-                        self._expect(REQUEST_TIME_MAX_S)
+                        self._set_deadline(REQUEST_TIME_MAX_S)
                     return
                 if self._deadline is not None:  # this request was incomplete until now
-                    self._expect(None)
-                if words:
-                    self._handle(words)
+                    self._set_deadline(None)
+                if args:
+                    self._handle(args)
                 turn.count_work()
         except RemoteProtocolError as error:
             self._service.events["malformed"] += 1
-            self._service.lines.info("a Redis client was cut off: {error}", error=str(error))
+            self._service.lines.info("disconnected a Redis client: {error}", error=str(error))
             self.transport.write(encode_error(f"ERR Protocol error: {error}"))
             self._close()
         finally:
@@ -242,10 +241,10 @@ class Connection(Protocol):
 
     def _take_turn(self) -> None:
         self._waits = False
-        self._go_on()
+        self._resume()
 
-    def _go_on(self) -> None:
-        """Handle the requests that were kept, then read further ones."""
+    def _resume(self) -> None:
+        """Handle buffered requests, then resume reading."""
         if self._ended or self._busy or self._waits or self._behind:
             return
         self._serve()
@@ -258,28 +257,28 @@ class Connection(Protocol):
             self._reads = True
             self.transport.resumeProducing()
 
-    def _handle(self, words: list[bytes]) -> None:
+    def _handle(self, args: list[bytes]) -> None:
         try:
-            reply = self._session.answer(words)
-        except Exception as error:  # noqa: BLE001  # whatever it is, the client gets an answer
+            reply = self._session.execute(args)
+        except Exception as error:  # noqa: BLE001  # the client must always get a reply
             self._refuse(error)
             return
         if isinstance(reply, Deferred):
             self._busy = True
-            reply.addCallbacks(self._answer_late, self._fail_late)
+            reply.addCallbacks(self._reply_async, self._fail_async)
         else:
             self._write(reply)
             if self._session.ended:
                 self._close()
 
-    def _answer_late(self, reply: Reply) -> None:
+    def _reply_async(self, reply: Reply) -> None:
         self._busy = False
         if not self._ended:
-            self.tell()  # first: after its own write a client must not take the old value from its memory
+            self.notify()  # invalidate first, so that the client reads its own write
             self._write(reply)
             self._continue()
 
-    def _fail_late(self, failure: Failure) -> None:
+    def _fail_async(self, failure: Failure) -> None:
         self._busy = False
         self._refuse(failure.value)
         if not self._ended:
@@ -288,8 +287,8 @@ class Connection(Protocol):
     def _continue(self) -> None:
         if self._session.ended:
             self._close()
-        elif not self._is_serving:  # else the answer came at once, and `_serve` goes on itself
-            self._go_on()
+        elif not self._is_serving:  # otherwise the reply was synchronous, and `_serve` continues
+            self._resume()
 
     def _write(self, reply: Reply) -> None:
         self.transport.write(encode(reply, resp3=self._session.resp3))
@@ -297,12 +296,12 @@ class Connection(Protocol):
     def _refuse(self, error: BaseException | None) -> None:
         self._service.events["refused"] += 1
         if not isinstance(error, OneValueError):
-            self._log.failure("a request of a Redis client failed", Failure(error))
-            error = RefusalError("ERR the node failed to do this; its log has the error")
+            self._log.failure("a Redis request failed", Failure(error))
+            error = RefusalError("ERR internal error; see the node's log")
         if not self._ended:
             self.transport.write(encode_error(error_text(error)))
 
-    # Bounds
+    # Limits
 
     def _count_size(self) -> None:
         size = 0 if self._ended else self._requests.size
@@ -313,44 +312,44 @@ class Connection(Protocol):
                 self._service.events["malformed"] += 1
                 self.cut_off()
 
-    def _expect(self, time_s: float | None) -> None:
-        """Cut the client off after so many seconds, unless this is called again."""
+    def _set_deadline(self, time_s: float | None) -> None:
+        """Replace the deadline after which the client is disconnected. None clears it."""
         cancel(self._deadline)
         self._deadline = None if time_s is None else self._service.reactor.callLater(time_s, self._give_up)
 
     def _expect_token(self) -> None:
-        """Cut the client off after GREETING_TIME_MAX_S, unless it may read by then."""
-        cancel(self._greeting)
+        """Disconnect the client after AUTH_TIME_MAX_S, unless it has read access by then."""
+        cancel(self._auth_deadline)
         if not self._session.may(Right.READ):
-            self._greeting = self._service.reactor.callLater(GREETING_TIME_MAX_S, self._greet)
+            self._auth_deadline = self._service.reactor.callLater(AUTH_TIME_MAX_S, self._check_authenticated)
 
-    def _greet(self) -> None:
+    def _check_authenticated(self) -> None:
         if not self._session.may(Right.READ):
             self._give_up()
 
     def _give_up(self) -> None:
         self._service.events["clients_too_slow"] += 1
-        self._service.lines.info("a Redis client that was too slow was cut off")
+        self._service.lines.info("disconnected a slow Redis client")
         self.cut_off()
 
     def _close(self) -> None:
-        """Close the connection when the client has read all."""
+        """Close the connection once pending output is flushed."""
         if not self._ended:
             self._end()
             self.transport.unregisterProducer()
-            self._expect(BEHIND_TIME_MAX_S)
+            self._set_deadline(BEHIND_TIME_MAX_S)
             self.transport.loseConnection()
 
     def _end(self) -> None:
-        """Take nothing more from the client, and tell it nothing more."""
+        """Stop handling requests and sending notifications."""
         self._ended = True
         self._session.close()
         self._count_size()
-        cancel(self._greeting)
+        cancel(self._auth_deadline)
 
 
 def error_text(error: OneValueError) -> str:
-    """Return an error as clients of Redis know it. Those that know LOADING try again."""
+    """Format an error for Redis clients. Those that recognize LOADING will retry."""
     if isinstance(error, RefusalError):
         return str(error)
     return f"{'LOADING' if isinstance(error, NotReadyError) else 'ERR'} {error}"

@@ -1,4 +1,4 @@
-"""What the text of a SET means: JSON, or a text without quotes."""
+"""Interpret the argument of SET as either JSON or an unquoted string."""
 
 import re
 from codecs import BOM_UTF8
@@ -9,23 +9,24 @@ from onevalue.features.redis.database import RefusalError
 from onevalue.store.drafts import Drafts
 from onevalue.store.state import State
 
-_BEFORE_JSON = rb"(?:\s|\xc2\xa0|(?://|#)[^\n]*\n|/\*.*?\*/)*+"  # blanks, also those that do not break, and comments
+_BEFORE_JSON = rb"(?:\s|\xc2\xa0|(?://|#)[^\n]*\n|/\*.*?\*/)*+"  # whitespace, no-break spaces and comments
 _MEANT_AS_JSON = re.compile(_BEFORE_JSON + rb"""(?:'?[\[{]|"(?:[^"\\]|\\.)*+"\s*\Z)""", re.DOTALL)
 
 _SPELLINGS: Final = {b"true": "true", b"false": "false", b"null": "null", b"none": "null", b"nil": "null"}
-"""What programs write for the three words of JSON, in small letters."""
+"""How various languages spell the JSON literals, in lowercase."""
 
 
 def parse_text(text: bytes, drafts: Drafts) -> State:
-    """Read a value from a program that writes texts, JSON or a text without quotes. Return its draft.
+    """Parse JSON or an unquoted string, and return a draft state.
 
-    `42` is always a number. The versions `v1.2` and `1.10` are texts: as a number, `1.10` would come back as `1.1`.
+    `42` is always a number. Versions such as `v1.2` and `1.10` are strings: as a number, `1.10` would read back as
+    `1.1`.
 
     Raises:
         TooLargeError: as in `Drafts.of`.
-        RefusalError: the text is broken JSON, or no UTF-8.
+        RefusalError: the input is malformed JSON, or is not UTF-8.
     """
-    text = text.removeprefix(BOM_UTF8)  # some editors write this mark before JSON
+    text = text.removeprefix(BOM_UTF8)  # some editors add a byte order mark
     try:
         draft = drafts.read(text)
         if not isinstance(draft.whole, int | float) or draft.text == text.strip():
@@ -34,13 +35,13 @@ def parse_text(text: bytes, drafts: Drafts) -> State:
         raise
     except RemoteProtocolError as error:
         if _MEANT_AS_JSON.match(text):
-            hint = "If you mean a text, put it into quotes of its own, as '\"[text]\"'"
+            hint = "To write a string, add JSON quotes, as in '\"[text]\"'"
             raise RefusalError(f"ERR {error}. Nothing was written. {hint}") from None
     word = text.strip()
     if (meant := _SPELLINGS.get(word.lower())) is not None:
         shown = word.decode()
-        raise RefusalError(f"ERR {shown} is no JSON: write {meant}, or '\"{shown}\"' for the text. Nothing was written")
+        raise RefusalError(f"ERR {shown} is not JSON: use {meant}, or '\"{shown}\"' for a string. Nothing was written")
     try:
         return drafts.of(text.decode())
     except UnicodeDecodeError as error:
-        raise RefusalError(f"ERR a value is UTF-8, and this is none at byte {error.start}") from None
+        raise RefusalError(f"ERR invalid UTF-8 at byte {error.start}") from None

@@ -1,5 +1,5 @@
-"""The agent RPC of Serf (`--rpc`): `serf members` and other tools of Serf work with this node.
+"""Serf's agent RPC (`--rpc`), which lets `serf members` and other Serf tools work with this node.
 
-Begin with `server`; `commands` is what clients can ask, `sessions` and `log_monitor` what they can follow. The messages
-are in `gossip/agent/rpc.py`.
+`server` handles connections, `commands` implements the requests, and `sessions` and `log_monitor` the streams. The wire
+format is in `gossip/agent/rpc.py`.
 """

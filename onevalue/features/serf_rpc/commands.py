@@ -1,6 +1,6 @@
-"""The commands of the agent RPC (gossip-wire.md 6), as `serf members`, `serf event` and other tools send them.
+"""The agent RPC commands (gossip-wire.md 6) that `serf members`, `serf event` and other tools send.
 
-A command that is refused changes nothing. Error texts are Serf's own where clients may look for them.
+A rejected command changes nothing. Error strings match Serf's wherever clients may depend on them.
 """
 
 import os
@@ -32,13 +32,13 @@ from onevalue.gossip.serf_tools import JoinResult, QueryNews, SerfSide
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 MEMBERS_PER_STEP: Final = 5
-"""Members that are matched and encoded in one step: hostile expressions take their time."""
+"""Members matched and encoded per scheduler step. It is small because a hostile regular expression can be slow."""
 
 DONE_PAUSE_S: Final = 0.5
-"""Seconds from the last answer to a query until the client gets the record "done".
+"""Delay between the last response to a query and the "done" record.
 
-The command `serf` takes answers and the end from two queues, in no order. If the end came at once, `serf` might leave
-out the last answer. An agent has no such trouble, because it lets each query last for its whole time.
+The `serf` CLI reads responses and completion from two unordered queues, so an immediate "done" could make it drop the
+last response. A Serf agent avoids this by always running a query until its timeout.
 """
 
 _NS: Final = 1e9
@@ -52,7 +52,7 @@ _KEY_ACTIONS: Final = {
 
 
 class HangUpError(Exception):
-    """Close the connection without an answer, as Serf does."""
+    """Close the connection without a response, as Serf does."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,9 +60,9 @@ class Reply:
     """The response to a command.
 
     Attributes:
-        error: a text; "" for success.
-        body: encoded.
-        then: called when the response has been written.
+        error: the error message, or "" on success.
+        body: the encoded body.
+        then: called after the response has been written.
     """
 
     error: str = ""
@@ -70,25 +70,25 @@ class Reply:
     then: Callable[[], object] | None = None
 
 
-Answer = Reply | Awaitable[Reply]
+MaybeReply = Reply | Awaitable[Reply]
 
 
 def refusal(command: str, error: str) -> Reply:
-    """Return the reply to a command that failed. Its body, if the command has one, holds zeros."""
+    """Return an error reply, with a zero-valued body if the command has one."""
     return Reply(error, rpc.encode(rpc.REPLIES[command]()) if command in rpc.REPLIES else b"")
 
 
 class Commands:
-    """The commands of all clients.
+    """Executes commands for all clients.
 
     Args:
-        reactor: delayed calls.
-        side: the engine.
-        monitor: the log.
-        turns: spread long work over several turns of the reactor.
-        leave: makes the node leave and its process end; fires when it has left.
+        reactor: for delayed calls.
+        side: the gossip engine's Serf interface.
+        monitor: the source of log lines.
+        turns: spreads long work over several reactor iterations.
+        leave: leaves the cluster and stops the process; fires once the node has left.
         stats: returns the sections of `stats`.
-        lines: log lines at a bounded rate.
+        lines: a rate-limited log.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class Commands:
         self._stats = stats
         self._lines = lines
         self._subscriptions = Subscriptions(side)
-        self._of_node: Mapping[str, Callable[[Any], Answer]] = {
+        self._node_handlers: Mapping[str, Callable[[Any], MaybeReply]] = {
             "members": self._members,
             "members-filtered": self._members_filtered,
             "get-coordinate": self._coordinate,
@@ -122,7 +122,7 @@ class Commands:
             **{command: partial(self._change_keys, command) for command in _KEY_ACTIONS},
             "stats": self._send_stats,
         }
-        self._of_session: Mapping[str, Callable[[RpcSession, int, Any], Answer]] = {
+        self._session_handlers: Mapping[str, Callable[[RpcSession, int, Any], MaybeReply]] = {
             "stream": self._stream,
             "monitor": self._begin_monitor,
             "stop": self._stop,
@@ -131,31 +131,31 @@ class Commands:
         }
 
     async def run(self, command: str, session: RpcSession, seq: int, body: Any) -> Reply:
-        """Carry a command out, in bounded time.
+        """Execute a command, in bounded time.
 
         Raises:
-            OneValueError: the command was refused, and nothing changed.
-            HangUpError: the client must be cut off.
+            OneValueError: the command was rejected, and nothing changed.
+            HangUpError: the client must be disconnected.
         """
-        of_node = self._of_node.get(command)
-        answer = self._of_session[command](session, seq, body) if of_node is None else of_node(body)
-        return answer if isinstance(answer, Reply) else await answer
+        handler = self._node_handlers.get(command)
+        reply = self._session_handlers[command](session, seq, body) if handler is None else handler(body)
+        return reply if isinstance(reply, Reply) else await reply
 
     # Members
 
-    def _members(self, _: None) -> Answer:
+    def _members(self, _: None) -> MaybeReply:
         return self._encode_members(lambda _: True)
 
-    def _members_filtered(self, body: rpc.MembersFiltered) -> Answer:
+    def _members_filtered(self, body: rpc.MembersFiltered) -> MaybeReply:
         try:
             wanted = MemberPatterns(body)
         except ValueError as error:
-            self._lines.info("an RPC client sent a wrong filter for members: {why}", why=str(error))
+            self._lines.info("an RPC client sent an invalid member filter: {why}", why=str(error))
             raise HangUpError from None
         return self._encode_members(wanted.matches)
 
     async def _encode_members(self, wanted: Callable[[SerfMember], bool]) -> Reply:
-        """Encode the members of this moment that are wanted, some in each turn."""
+        """Encode a snapshot of the matching members, a few per scheduler step."""
         members, encoded = self._side.members(), list[bytes]()
         for start in range(0, len(members), MEMBERS_PER_STEP):
             await next_turn(self._turns)
@@ -163,110 +163,110 @@ class Commands:
                 encoded.append(rpc.encode(rpc_member(member, self._side.versions(member.name))))
         return Reply("", rpc.encode_members(encoded))
 
-    def _coordinate(self, body: rpc.GetCoordinate) -> Answer:
+    def _coordinate(self, body: rpc.GetCoordinate) -> MaybeReply:
         found = self._side.coordinate(body.node)
         if found is None:
-            return refusal("get-coordinate", "")  # no error: `Ok` is false in the body
-        place = rpc.RpcCoordinate(found.adjustment, found.error, found.height, found.vec)
-        return Reply("", rpc.encode(rpc.CoordinateReply(place, ok=True)))
+            return refusal("get-coordinate", "")  # not an error: the body has `Ok` set to false
+        coordinate = rpc.RpcCoordinate(found.adjustment, found.error, found.height, found.vec)
+        return Reply("", rpc.encode(rpc.CoordinateReply(coordinate, ok=True)))
 
-    def _join(self, body: rpc.Join) -> Answer:
+    def _join(self, body: rpc.Join) -> MaybeReply:
         if len(body.existing) > TARGETS_MAX:
             raise LocalProtocolError(f"at most {TARGETS_MAX} addresses can be joined at once, not {len(body.existing)}")
         return self._side.join(body.existing, replay=body.replay).addCallback(_join_reply)
 
-    def _force_leave(self, body: rpc.ForceLeave) -> Answer:
+    def _force_leave(self, body: rpc.ForceLeave) -> MaybeReply:
         self._side.force_leave(body.node, prune=body.prune)
         return Reply()
 
-    def _leave_cluster(self, _: None) -> Answer:
-        self._lines.info("an RPC client makes this node leave")
+    def _leave_cluster(self, _: None) -> MaybeReply:
+        self._lines.info("an RPC client asked this node to leave")
         return self._leave().addCallback(lambda _: Reply())
 
-    def _tags(self, body: rpc.Tags) -> Answer:
+    def _tags(self, body: rpc.Tags) -> MaybeReply:
         self._side.change_tags(body.tags, body.delete_tags)
-        self._lines.info("an RPC client has changed the tags of this node")
+        self._lines.info("an RPC client changed this node's tags")
         return Reply()
 
     # Events and queries
 
-    def _event(self, body: rpc.Event) -> Answer:
+    def _event(self, body: rpc.Event) -> MaybeReply:
         if body.name == EVENT_NAME:
             raise LocalProtocolError(f"events named {EVENT_NAME!r} carry the value: write it over HTTP")
         self._side.send_event(body.name, body.payload, coalesce=body.coalesce)
         return Reply()
 
-    def _query(self, session: RpcSession, seq: int, body: rpc.Query) -> Answer:
+    def _query(self, session: RpcSession, seq: int, body: rpc.Query) -> MaybeReply:
         session.check_queries()
         filters: list[NodeFilter | TagFilter] = [NodeFilter(body.filter_nodes)] if body.filter_nodes else []
         filters += [TagFilter(tag, expression) for tag, expression in body.filter_tags.items()]
-        timeout_s = max(1, body.timeout_ns) / _NS if body.timeout_ns else None  # a negative one is over at once
-        question = OutgoingQuery(body.name, body.payload, filters, body.request_ack, body.relay_factor, timeout_s)
-        return Reply(then=_OwnQuery(self._reactor, self._side, question, session, seq).begin)
+        timeout_s = max(1, body.timeout_ns) / _NS if body.timeout_ns else None  # a negative timeout expires at once
+        query = OutgoingQuery(body.name, body.payload, filters, body.request_ack, body.relay_factor, timeout_s)
+        return Reply(then=_ClientQuery(self._reactor, self._side, query, session, seq).begin)
 
-    def _respond(self, session: RpcSession, _: int, body: rpc.Respond) -> Answer:
+    def _respond(self, session: RpcSession, _: int, body: rpc.Respond) -> MaybeReply:
         self._side.respond(session.received(body.query_id), body.payload)
         session.answered(body.query_id)
         return Reply()
 
-    def _stream(self, session: RpcSession, seq: int, body: rpc.Stream) -> Answer:
+    def _stream(self, session: RpcSession, seq: int, body: rpc.Stream) -> MaybeReply:
         session.check_stream(seq)
         wanted = EventFilter(body.kinds)
         return Reply(then=lambda: session.add_stream(seq, self._subscriptions.begin(wanted, session, seq)))
 
-    def _begin_monitor(self, session: RpcSession, seq: int, body: rpc.Monitor) -> Answer:
+    def _begin_monitor(self, session: RpcSession, seq: int, body: rpc.Monitor) -> MaybeReply:
         session.check_monitor()
-        level_of(body.log_level)  # raises, if there is no such level
+        level_of(body.log_level)  # validates the level
 
         def send(line: str) -> None:
             session.send_record(seq, rpc.encode(rpc.LogRecord(line)))
 
         return Reply(then=lambda: session.set_monitor(seq, self._monitor.begin(body.log_level, send)))
 
-    def _stop(self, session: RpcSession, _: int, body: rpc.Stop) -> Answer:
+    def _stop(self, session: RpcSession, _: int, body: rpc.Stop) -> MaybeReply:
         session.stop(body.seq)
         return Reply()
 
-    # Keys and figures
+    # Keys and statistics
 
-    def _change_keys(self, command: str, body: rpc.Key | None) -> Answer:
+    def _change_keys(self, command: str, body: rpc.Key | None) -> MaybeReply:
         try:
             key = b"" if body is None else decode_key(body.key)
         except ValueError as error:
             raise LocalProtocolError(str(error)) from None
         return self._side.ask_about_keys(_KEY_ACTIONS[command], key).addCallback(partial(_key_reply, command))
 
-    def _send_stats(self, _: None) -> Answer:
+    def _send_stats(self, _: None) -> MaybeReply:
         return Reply("", rpc.encode(rpc.Stats(self._stats())))
 
 
-class _OwnQuery:
-    """A query that a client asks. Its records follow the response, though acks and answers may come before that."""
+class _ClientQuery:
+    """A query started by a client. Acks and responses are buffered until the RPC reply has been written."""
 
     def __init__(
-        self, reactor: IReactorTime, side: SerfSide, question: OutgoingQuery, session: RpcSession, seq: int
+        self, reactor: IReactorTime, side: SerfSide, query: OutgoingQuery, session: RpcSession, seq: int
     ) -> None:
         self._reactor = reactor
         self._session = session
         self._seq = seq
         self._early: list[QueryNews] | None = []  # None once the response has been written
         self._ending: IDelayedCall | None = None
-        self._end_early = side.ask(question, self._hear)
+        self._end_early = side.ask(query, self._on_update)
         self._forget = session.add_query(self._stop)
 
     def begin(self) -> None:
-        """Send what has come so far, and what comes from now on: the response has been written."""
+        """Flush the buffered records and start streaming, now that the reply has been written."""
         early, self._early = self._early or [], None
-        for news in early:
-            self._hear(news)
+        for update in early:
+            self._on_update(update)
 
-    def _hear(self, news: QueryNews) -> None:
+    def _on_update(self, update: QueryNews) -> None:
         if self._early is not None:
-            self._early.append(news)
-        elif isinstance(news, events.QueryDone):
+            self._early.append(update)
+        elif isinstance(update, events.QueryDone):
             self._ending = self._reactor.callLater(DONE_PAUSE_S, self._end)
         else:
-            self._session.send_record(self._seq, _query_record(news))
+            self._session.send_record(self._seq, _query_record(update))
 
     def _stop(self) -> None:
         cancel(self._ending)
@@ -277,14 +277,14 @@ class _OwnQuery:
         self._session.send_record(self._seq, rpc.encode(rpc.QueryRecord("", b"", rpc.DONE)))
 
 
-def _query_record(news: events.QueryAcked | events.QueryAnswered) -> bytes:
-    if isinstance(news, events.QueryAcked):
-        return rpc.encode(rpc.QueryRecord(news.sender, b"", rpc.ACK))
-    return rpc.encode(rpc.QueryRecord(news.sender, news.payload, rpc.RESPONSE))
+def _query_record(update: events.QueryAcked | events.QueryAnswered) -> bytes:
+    if isinstance(update, events.QueryAcked):
+        return rpc.encode(rpc.QueryRecord(update.sender, b"", rpc.ACK))
+    return rpc.encode(rpc.QueryRecord(update.sender, update.payload, rpc.RESPONSE))
 
 
 def _join_reply(joined: JoinResult) -> Reply:
-    """Report an error only if no address answered, in the words of Serf's library for several errors."""
+    """Report an error only if every address failed, in the format of Serf's go-multierror."""
     body = rpc.encode(rpc.Joined(joined.count))
     if joined.count or not joined.errors:
         return Reply("", body)
@@ -305,18 +305,18 @@ def _key_reply(command: str, outcome: events.KeyOutcome) -> Reply:
 
 
 _ARCHITECTURES: Mapping[str, str] = {"x86_64": "amd64", "aarch64": "arm64"}
-"""Python's names of machines where Go has another."""
+"""Go's names for the architectures that Python names differently."""
 
 
 def sections(side: SerfSide, *, encrypted: bool, version: str) -> dict[str, dict[str, str]]:
-    """Return the sections of `serf info`, with the names that an agent has.
+    """Return the sections of `serf info`, with the same keys as a Serf agent.
 
     `goroutines` counts threads, and there are no event handlers.
 
     Args:
-        side: the engine.
-        encrypted: whether gossip is.
-        version: of the program.
+        side: the gossip engine's Serf interface.
+        encrypted: whether gossip is encrypted.
+        version: the version of OneValue.
     """
     machine = platform.machine()
     return {

@@ -1,4 +1,4 @@
-"""What `--rpc` brings to a node."""
+"""The `--rpc` feature."""
 
 from functools import partial
 from typing import TYPE_CHECKING, cast
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Return the server for Serf's tools. `serf leave` ends the whole process."""
+    """Build the agent RPC server. `serf leave` stops the whole process."""
     assert config.rpc is not None, "the option is set"
-    side = cast("GossipService", parts.membership).serf_side  # the option does not stand beside a Serf agent
+    side = cast("GossipService", parts.membership).serf_side  # --rpc excludes an external Serf agent
     file = config.rpc_auth_file
     service = RpcService(
         reactor=world.reactor,
@@ -36,16 +36,16 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         clients=service.figures,
         exposure=partial(exposure, config.rpc, has_key=file is not None),
         reload=lambda: None if file is None else service.change_key(file.read()),
-        kept="the key of the agent RPC stays as it was",
+        kept="keeping the previous agent RPC key",
     )
 
 
 def exposure(address: Address, *, has_key: bool) -> list[str]:
-    """Return a sentence for what is open to other hosts, if the service listens at `address`."""
+    """Return a security warning if `address` is reachable from other hosts."""
     if is_loopback(address[0]) or address[0] == "localhost":
         return []
     where = f"the agent RPC on {host_port(*address)}"
     if has_key:
-        return [f"{where} is not encrypted: whoever listens on the way learns its key, and those of the cluster"]
-    powers = "list and change the keys of the cluster, change tags, and have this node leave"
-    return [f"{where} is open, until it has a key (--rpc-auth-file): whoever reaches it can {powers}"]
+        return [f"{where} is not encrypted: an eavesdropper can read its key and the cluster's keys"]
+    powers = "list and change the cluster's keys, change tags, and make this node leave"
+    return [f"{where} is open (no --rpc-auth-file): anyone who can reach it can {powers}"]

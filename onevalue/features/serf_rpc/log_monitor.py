@@ -1,4 +1,4 @@
-"""The log of this node for `serf monitor`: the newest lines first, then each further line as it comes."""
+"""Stream this node's log to `serf monitor`: first the recent backlog, then each new line."""
 
 import threading
 import time
@@ -14,13 +14,13 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.types import Reactor
 
 LINES_MAX: Final = 512
-"""Lines that are remembered."""
+"""Size of the backlog."""
 
 LINE_LENGTH_MAX: Final = 1024
-"""Characters of one line."""
+"""Longer messages are truncated to this many characters."""
 
 LEVELS: Final = ("TRACE", "DEBUG", "INFO", "WARN", "ERR")
-"""The levels of Serf, the least first. Who watches a level gets those after it too."""
+"""Serf's log levels, in increasing severity. A watcher receives its level and above."""
 
 _LEVELS: Final = {
     LogLevel.debug: LEVELS.index("DEBUG"),
@@ -35,10 +35,10 @@ Watcher = Callable[[str], None]
 
 @implementer(ILogObserver)
 class LogMonitor:
-    """An observer of Twisted's log. Watchers are called in the thread in which this object is made.
+    """A Twisted log observer. Watchers are always called in the thread that created it.
 
     Args:
-        reactor: runs in that thread.
+        reactor: must run in that thread.
     """
 
     def __init__(self, reactor: Reactor) -> None:
@@ -50,7 +50,7 @@ class LogMonitor:
         self._sending = False
 
     def __call__(self, event: LogEvent) -> None:
-        """Remember the line of a log event, and send it to the watchers."""
+        """Add a log event to the backlog, and send it to the watchers."""
         line = (_level_of_event(event), line_of(event))
         if threading.get_ident() == self._thread:
             self._add(line)
@@ -58,13 +58,13 @@ class LogMonitor:
             self._reactor.callFromThread(self._add, line)
 
     def begin(self, level: str, watcher: Watcher) -> Callable[[], None]:
-        """Call `watcher` with the remembered lines and all further ones, from this level on.
+        """Call `watcher` with the backlog and every new line at this level or above.
 
         Returns:
-            What ends that.
+            A function that unsubscribes.
 
         Raises:
-            LocalProtocolError: see `level_of`.
+            LocalProtocolError: the level is unknown.
         """
         least = level_of(level)
         for number, line in list(self._lines):
@@ -79,11 +79,11 @@ class LogMonitor:
         if not self._watchers:
             return
         self._unsent.append(line)
-        if self._sending:  # a watcher has logged this line: the loop below sends it
+        if self._sending:  # logged by a watcher: the loop below will send it
             return
         self._sending = True
         try:
-            for _ in range(LINES_MAX):  # a watcher that logs each time would go on without end
+            for _ in range(LINES_MAX):  # bounded, in case a watcher logs on every line
                 if not self._unsent:
                     break
                 self._send(*self._unsent.popleft())
@@ -97,7 +97,7 @@ class LogMonitor:
 
 
 def level_of(text: str) -> int:
-    """Return the place of a level in LEVELS, whatever its case. Raise LocalProtocolError if there is none."""
+    """Return the index of a case-insensitive level in LEVELS. Raise LocalProtocolError if it is unknown."""
     level = text.upper()
     if level not in LEVELS:
         raise LocalProtocolError(f"Unknown log level: {level}")
@@ -105,7 +105,7 @@ def level_of(text: str) -> int:
 
 
 def line_of(event: LogEvent) -> str:
-    """Return a log event in the form of Serf's log: local time, level, source and text, on one line."""
+    """Format a log event as Serf does: local time, level, source and message, on one line."""
     at = time.strftime("%Y/%m/%d %H:%M:%S", time.localtime(event.get("log_time", 0.0)))
     text = formatEvent(event)
     failure = event.get("log_failure")

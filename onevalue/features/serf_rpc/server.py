@@ -1,8 +1,8 @@
-"""The agent RPC server (`--rpc`): Serf's command line, and other clients of a Serf agent, work with this node.
+"""The agent RPC server (`--rpc`), for the `serf` CLI and other clients of a Serf agent.
 
-- `RpcService` listens, admits a bounded number of clients, and tells those that made the node leave when it has left.
-- `RpcConnection` is one client. It decides what the client may do when: handshake, then the key, then commands
-  (gossip-wire.md 6). Requests are handled one after the other, in later turns of the reactor.
+- `RpcService` listens, limits the number of clients, and replies to `leave` once the node has left.
+- `RpcConnection` serves one client, and enforces the order of handshake, authentication and commands (gossip-wire.md
+  6). Requests are handled one at a time, through the scheduler.
 """
 
 import hmac
@@ -37,49 +37,49 @@ from onevalue.gossip.agent.flow import ClientOutput, Incoming
 from onevalue.gossip.serf_tools import SerfSide
 
 CONNECTIONS_MAX: Final = 32
-"""Clients at the same time. Further connections are closed at once.
+"""Maximum number of concurrent clients. Further connections are closed immediately.
 
-DEPARTURE (rpc-clients): Serf has no bound here, nor for a handshake; for a client that does not read it drops records.
+DEPARTURE (rpc-clients): Serf limits neither clients nor handshake time, and drops records for a slow client.
 """
 
-GREETING_TIME_MAX_S: Final = 10.0
-"""A client has so many seconds for its handshake, and for its key where one is needed; then it is cut off."""
+HANDSHAKE_TIME_MAX_S: Final = 10.0
+"""Time allowed for the handshake and, if required, authentication."""
 
 LEFT_PAUSE_S: Final = 0.5
-"""Seconds from the answer to `leave` until the node closes the connection.
+"""Delay between the response to `leave` and closing the connection.
 
-The command `serf` sometimes says that leaving failed if the connection ends right after the answer.
+The `serf` CLI sometimes reports a failure if the connection closes right after the response.
 """
 
 LEAVE_TIME_MAX_S: Final = 30.0
-"""A client waits at most so many seconds for the answer to `leave`."""
+"""Timeout for `leave`."""
 
-FAULT: Final = "the node failed to do this; its log has the error"
+INTERNAL_ERROR: Final = "internal error; see the node's log"
 
 EVENTS: Final = (
-    "refused",  # requests that were answered with an error
-    "wrong_keys",  # `auth` with another key than the node's
+    "refused",  # requests that got an error response
+    "wrong_keys",  # failed `auth` requests
     "clients_refused",  # connections beyond CONNECTIONS_MAX
-    "clients_too_slow",  # clients that were cut off because they did not read
+    "clients_too_slow",  # clients disconnected for not reading
 )
 
 
 class RpcService(ClientsService):
-    """The server, from its start to its stop.
+    """The agent RPC server.
 
     Args:
-        reactor: time, threads.
+        reactor: clock and threads.
         address: where to listen.
-        side: the engine.
+        side: the gossip engine's Serf interface.
         stats: returns the sections of `stats`.
-        leave: makes the node leave and this process end.
-        key: which clients must show; "" if none is needed.
+        leave: leaves the cluster and stops the process.
+        key: the auth key that clients must present, or "" for none.
 
     Attributes:
-        turns: handles requests, some in each turn of the reactor.
-        commands: carries them out.
-        lines: log lines at a bounded rate.
-        key: in bytes.
+        turns: schedules requests across reactor iterations.
+        commands: executes them.
+        lines: a rate-limited log.
+        key: the auth key, encoded.
     """
 
     name = "rpc"
@@ -116,27 +116,27 @@ class RpcService(ClientsService):
         )
 
     async def _stop(self) -> None:
-        """Answer the clients that made the node leave, before their connections close."""
+        """Respond to pending `leave` requests before closing the connections."""
         globalLogPublisher.removeObserver(self._monitor)
         leaving = len(self._leaving)
         self._leaving.fire(None)
         self.turns.stop()
         for connection in self.connections:
-            connection.hush()
+            connection.quiesce()
         await self._close_port()
         if leaving:
             await deferLater(self.reactor, LEFT_PAUSE_S)
         await self._finish_up()
 
     def change_key(self, key: str) -> None:
-        """Demand another key from now on, and cut off the clients that showed the old one."""
+        """Switch to a new auth key, and disconnect all clients if it differs."""
         if _encoded(key) == self.key:
             return
         self.key = _encoded(key)
         self.cut_all_off()
 
-    def buildProtocol(self, addr: IAddress | None) -> "RpcConnection | None":  # noqa: ARG002  # as the factory has it
-        """Return the protocol of a new client, or None to close its connection because there are too many."""
+    def buildProtocol(self, addr: IAddress | None) -> "RpcConnection | None":  # noqa: ARG002  # Factory's signature
+        """Return the protocol for a new client, or None to reject it if there are too many."""
         if len(self.connections) >= CONNECTIONS_MAX or not self.running:
             self.events["clients_refused"] += 1
             return None
@@ -145,7 +145,7 @@ class RpcService(ClientsService):
     # Listening
 
     def _about_to_listen(self) -> None:
-        globalLogPublisher.addObserver(self._monitor)  # not earlier: Twisted repeats old lines when its log begins
+        globalLogPublisher.addObserver(self._monitor)  # not earlier: Twisted replays old events when logging starts
 
     def _not_listening(self) -> None:
         globalLogPublisher.removeObserver(self._monitor)
@@ -153,7 +153,7 @@ class RpcService(ClientsService):
     # Clients
 
     def _leave_for_client(self) -> Deferred[None]:
-        """Make the node leave; fire when this service is stopped, which is after that."""
+        """Start leaving. Fire when this service stops, which happens after the node has left."""
         left = self._leaving.wait().addTimeout(LEAVE_TIME_MAX_S, self.reactor, onTimeoutCancel=_not_left)
         self._leave()
         return left
@@ -161,69 +161,69 @@ class RpcService(ClientsService):
 
 @implementer(IHalfCloseableProtocol)
 class RpcConnection(Protocol):
-    """The server's side of one connection."""
+    """The server side of one connection."""
 
-    transport: Any  # ITransport lacks what all transports have
+    transport: Any  # ITransport lacks methods that every transport has
     _log = Logger()
 
     def __init__(self, service: RpcService) -> None:
         self._service = service
-        self._greeted = self._authenticated = self._ended = False
+        self._handshake_done = self._authenticated = self._ended = False
         self._deadline: IDelayedCall | None = None
         self._session = RpcSession(self._send_record, service.reactor.seconds)
 
-    # What Twisted calls
+    # Called by Twisted
 
     def connectionMade(self) -> None:
-        """Give the client GREETING_TIME_MAX_S to greet, and serve it."""
+        """Start serving the client, which must complete its handshake within HANDSHAKE_TIME_MAX_S."""
         if ITCPTransport.providedBy(self.transport):
-            self.transport.setTcpKeepAlive(True)  # else a client whose host is gone would keep its place
+            self.transport.setTcpKeepAlive(True)  # frees the slot of a client whose host has vanished
         self._incoming = Incoming(self.transport, rpc.REQUEST_SIZE_MAX)
         self._outgoing = ClientOutput(self._service.reactor, self.transport, self._too_slow)
-        self._deadline = self._service.reactor.callLater(GREETING_TIME_MAX_S, self._outgoing.cut_off)
+        self._deadline = self._service.reactor.callLater(HANDSHAKE_TIME_MAX_S, self._outgoing.cut_off)
         self._service.connections[self] = self
         Deferred.fromCoroutine(self._serve()).addErrback(self._failed)
 
     def dataReceived(self, data: bytes) -> None:
-        """Queue the requests in `data` behind those that wait."""
+        """Queue incoming requests."""
         self._incoming.feed(data)
 
     def readConnectionLost(self) -> None:
-        """Answer what the client has asked for, then close: it sends no more."""
+        """Finish the client's outstanding requests, then close the connection."""
         self._incoming.finish()
 
     def writeConnectionLost(self) -> None:
-        """Do nothing: this side never closes one direction only."""
+        """Do nothing: the server never half-closes."""
 
-    def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # as Protocol has it
-        """Drop all that belongs to the client."""
-        self.hush()
+    def connectionLost(self, reason: Failure = connectionDone) -> None:  # noqa: ARG002  # Protocol's signature
+        """Release the client's resources."""
+        self.quiesce()
         self._outgoing.gone()
         self._service.forget(self)
 
-    # What the service calls
+    # Called by the service
 
-    def hush(self) -> None:
-        """Take nothing more from the client, end its streams and queries, and write nothing more."""
+    def quiesce(self) -> None:
+        """Stop reading and writing, and end the client's streams and queries."""
         self._ended = True
         self._incoming.close()
         self._session.close()
         cancel(self._deadline)
 
     def finish_up(self) -> None:
-        """Close the connection when all that was written has gone."""
-        self.hush()
+        """Close the connection once pending output is flushed."""
+        self.quiesce()
         self._outgoing.finish()
 
     def cut_off(self) -> None:
-        """Close the connection at once."""
-        self.hush()
+        """Abort the connection."""
+        self.quiesce()
         self._outgoing.cut_off()
 
     # Requests
 
     async def _serve(self) -> None:
-        """Handle one request after the other, until the client sends no more, or what is no request."""
+        """Handle requests in order, until end of input or a malformed request."""
         try:
             while True:
                 await self._handle(rpc.decode(rpc.RequestHeader, await self._incoming.next()))
@@ -232,7 +232,7 @@ class RpcConnection(Protocol):
                 self.finish_up()
 
     async def _handle(self, header: rpc.RequestHeader) -> None:
-        """Answer a request in a later turn: thousands of refusals take time as well."""
+        """Handle one request. Even rejections go through the scheduler, because thousands of them add up."""
         kind, error = rpc.REQUESTS.get(header.command), self._why_refused(header.command)
         if not error:
             body = None if kind is None else rpc.decode(kind, await self._incoming.next())
@@ -241,24 +241,24 @@ class RpcConnection(Protocol):
         await next_turn(self._service.turns)
         if self._ended:
             return
-        self._respond(header, Reply(error) if error else await self._carry_out(header, body))
+        self._respond(header, Reply(error) if error else await self._execute(header, body))
         if error == rpc.ErrorText.AUTHENTICATION_REQUIRED:
-            # DEPARTURE (rpc-skip): Serf takes the body for the next header, and refuses once more.
+            # DEPARTURE (rpc-skip): Serf parses the body as the next header, and sends a second error.
             if kind is not None:
                 await self._incoming.next()
         elif error:
             self.finish_up()
 
     def _why_refused(self, command: str) -> str:
-        """Return why this client may not send this command now; "" if it may."""
-        if not self._greeted and command != "handshake":
+        """Return why the client may not send this command now, or ""."""
+        if not self._handshake_done and command != "handshake":
             return rpc.ErrorText.HANDSHAKE_REQUIRED
         if self._service.key and not self._authenticated and command not in {"handshake", "auth"}:
             return rpc.ErrorText.AUTHENTICATION_REQUIRED
         return "" if command in rpc.REQUESTS else rpc.ErrorText.UNSUPPORTED_COMMAND
 
-    async def _carry_out(self, header: rpc.RequestHeader, body: Any) -> Reply:
-        """Return the reply to a command, also if it fails. Raise HangUpError as the command does."""
+    async def _execute(self, header: rpc.RequestHeader, body: Any) -> Reply:
+        """Execute a command and return its reply, turning errors other than HangUpError into replies."""
         try:
             if isinstance(body, rpc.Handshake):
                 return self._handshake(body)
@@ -269,9 +269,9 @@ class RpcConnection(Protocol):
             return refusal(header.command, str(error))
         except HangUpError:
             raise
-        except Exception:  # noqa: BLE001  # whatever it is, the client gets an answer
+        except Exception:  # noqa: BLE001  # the client must always get a response
             self._log.failure("the RPC command {command} failed", command=header.command)
-            return refusal(header.command, FAULT)
+            return refusal(header.command, INTERNAL_ERROR)
 
     def _respond(self, header: rpc.RequestHeader, reply: Reply) -> None:
         if self._ended:
@@ -281,20 +281,20 @@ class RpcConnection(Protocol):
         if reply.then is not None:
             reply.then()
 
-    # Handshake and key
+    # Handshake and authentication
 
     def _handshake(self, body: rpc.Handshake) -> Reply:
         if body.version != rpc.VERSION:
             return Reply(rpc.ErrorText.UNSUPPORTED_VERSION)
-        if self._greeted:
+        if self._handshake_done:
             return Reply(rpc.ErrorText.DUPLICATE_HANDSHAKE)
-        self._greeted = True
+        self._handshake_done = True
         if not self._service.key:
             cancel(self._deadline)
         return Reply()
 
     def _authenticate(self, body: rpc.Auth) -> Reply:
-        """Compare the key. Where the node has none, the empty key is right, as for Serf."""
+        """Check the auth key. As in Serf, a node without a key accepts the empty one."""
         if not hmac.compare_digest(body.key.encode("utf-8", "surrogatepass"), self._service.key):
             self._service.events["wrong_keys"] += 1
             self._service.lines.info("an RPC client sent a wrong key")
@@ -303,17 +303,17 @@ class RpcConnection(Protocol):
         cancel(self._deadline)
         return Reply()
 
-    # The rest
+    # Output and errors
 
     def _send_record(self, seq: int, record: bytes) -> None:
         self._outgoing.send_record(rpc.encode(rpc.ResponseHeader("", seq)) + record)
 
     def _too_slow(self) -> None:
         self._service.events["clients_too_slow"] += 1
-        self._service.lines.info("an RPC client that did not read was cut off")
+        self._service.lines.info("disconnected an RPC client that was not reading")
 
     def _failed(self, failure: Failure) -> None:
-        self._log.failure("a response of the RPC failed", failure)
+        self._log.failure("sending an RPC response failed", failure)
         self.cut_off()
 
 
@@ -322,4 +322,4 @@ def _encoded(key: str) -> bytes:
 
 
 def _not_left(_: object, seconds: float) -> Failure:
-    return Failure(LocalProtocolError(f"this node has not left within {seconds:g} s; its log may have the reason"))
+    return Failure(LocalProtocolError(f"this node did not leave within {seconds:g} s; see its log"))

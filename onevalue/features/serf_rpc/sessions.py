@@ -1,10 +1,10 @@
-"""What a client of the agent RPC has under way: streams of events, a monitor of the log, and queries.
+"""The state of agent RPC clients: event streams, log monitors and queries.
 
-`RpcSession` keeps that for one client, within bounds. `Subscriptions` has the streams of all clients: the engine is
-observed while there is a stream, and each event is encoded once for all clients whose filters let it through.
+`RpcSession` holds one client's state, within limits. `Subscriptions` holds the streams of all clients. It observes the
+gossip engine only while a stream exists, and encodes each event once for all matching clients.
 
-DEPARTURE (uncoalesced): Serf collects events for a second or more, and tells several members in one record, and of user
-events of one name that may coalesce the newest only.
+DEPARTURE (uncoalesced): Serf coalesces events for a second or more. It reports several members in one record, and only
+the latest coalescable user event of each name.
 """
 
 from collections.abc import Callable
@@ -21,27 +21,24 @@ from onevalue.gossip.serf_tools import Heard, SerfSide
 from onevalue.gossip.wire.serf_messages import UserEventMessage
 
 STREAMS_MAX = 64
-"""Streams of one client."""
+"""Maximum streams per client."""
 
 QUERIES_MAX = 16
-"""Queries that one client may have under way. The node allows some more for all clients together."""
+"""Maximum concurrent queries per client. The node-wide limit is somewhat higher."""
 
 RECEIVED_MAX = 512
-"""Queries of others that one client may still answer. For each further query the oldest is forgotten."""
+"""Maximum incoming queries that a client can still respond to. The oldest is evicted first."""
 
 Stop = Callable[[], None]
-"""Ends a stream, a monitor or a query; no further record of it is sent."""
+"""Ends a stream, monitor or query, so that it sends no more records."""
 
 
 class RpcSession:
-    """One client.
+    """One client's streams, monitor and queries.
 
     Args:
-        send_record: sends the encoded body of a record, for the request with this seq.
-        seconds: of the reactor.
-
-    Attributes:
-        send_record: the argument.
+        send_record: sends an encoded record for the request with the given seq.
+        seconds: the reactor's clock.
     """
 
     def __init__(self, send_record: Callable[[int, bytes], None], seconds: Callable[[], float]) -> None:
@@ -50,11 +47,11 @@ class RpcSession:
         self._streams: dict[int, Stop] = {}
         self._monitor: tuple[int, Stop] | None = None
         self._queries: dict[object, Stop] = {}
-        self._received: dict[int, ReceivedQuery | None] = {}  # None: answered already
+        self._received: dict[int, ReceivedQuery | None] = {}  # None: already responded
         self._received_ids = count(1)
 
     def close(self) -> None:
-        """End all that is under way."""
+        """End all streams, the monitor and all queries."""
         stops = [*self._streams.values(), *self._queries.values()]
         if self._monitor is not None:
             stops.append(self._monitor[1])
@@ -62,26 +59,26 @@ class RpcSession:
         for stop in stops:
             stop()
 
-    # Streams and the monitor, each known by the seq of the request that began it
+    # Streams and the monitor, identified by the seq of the request that started them
 
     def check_stream(self, seq: int) -> None:
-        """Raise LocalProtocolError if there is a stream with this seq, or no room for another."""
+        """Raise LocalProtocolError if this seq already has a stream, or BusyError at the limit."""
         if seq in self._streams:
             raise LocalProtocolError(rpc.ErrorText.STREAM_EXISTS)
         if len(self._streams) >= STREAMS_MAX:
-            raise BusyError(f"a connection has at most {STREAMS_MAX} streams: stop one, or open another connection")
+            raise BusyError(f"too many streams (limit {STREAMS_MAX}): stop one, or open another connection")
 
     def add_stream(self, seq: int, stop: Stop) -> None:
-        """Keep a stream until `stop` or `close`."""
+        """Register a stream until `stop` or `close`."""
         self._streams[seq] = stop
 
     def check_monitor(self) -> None:
-        """Raise LocalProtocolError if there is a monitor."""
+        """Raise LocalProtocolError if there is already a monitor."""
         if self._monitor is not None:
             raise LocalProtocolError(rpc.ErrorText.MONITOR_EXISTS)
 
     def set_monitor(self, seq: int, stop: Stop) -> None:
-        """Keep the monitor until `stop` or `close`."""
+        """Register the monitor until `stop` or `close`."""
         self._monitor = (seq, stop)
 
     def stop(self, seq: int) -> None:
@@ -92,23 +89,23 @@ class RpcSession:
             (_, stop), self._monitor = self._monitor, None
             stop()
 
-    # Queries that the client asks
+    # Outgoing queries
 
     def check_queries(self) -> None:
-        """Raise BusyError if there is no room for another query."""
+        """Raise BusyError if the client has reached its query limit."""
         if len(self._queries) >= QUERIES_MAX:
-            raise BusyError(f"this connection has {QUERIES_MAX} queries under way: wait for the end of one")
+            raise BusyError(f"too many queries in progress (limit {QUERIES_MAX}): wait for one to finish")
 
     def add_query(self, stop: Stop) -> Stop:
-        """Keep a query until `close`; return a function that forgets a query which has ended by itself."""
+        """Register a query until `close`. Return a function that unregisters it when it completes."""
         key = object()
         self._queries[key] = stop
         return lambda: self._queries.pop(key, None) and None
 
-    # Queries that the client may answer
+    # Incoming queries
 
     def receive(self, received: ReceivedQuery) -> int:
-        """Return the id under which the client may answer a query until its deadline."""
+        """Register an incoming query, and return the id for responding to it before its deadline."""
         now = self._seconds()
         for number in [each for each, old in self._received.items() if old is not None and old.deadline < now]:
             del self._received[number]
@@ -119,24 +116,24 @@ class RpcSession:
         return number
 
     def received(self, number: int) -> ReceivedQuery:
-        """Return the query with this id. Raise LocalProtocolError if it cannot be answered any more."""
+        """Return the query with this id. Raise LocalProtocolError if it no longer accepts a response."""
         if number in self._received and self._received[number] is None:
-            raise LocalProtocolError("this query was answered before")
+            raise LocalProtocolError("this query has already been answered")
         received = self._received.get(number)
         if received is None or received.deadline < self._seconds():
             raise LocalProtocolError(rpc.ErrorText.NO_SUCH_QUERY)
         return received
 
     def answered(self, number: int) -> None:
-        """Take no second answer to this query."""
+        """Mark a query as responded to, so that a second response is rejected."""
         self._received[number] = None
 
 
 class Subscriptions:
-    """The streams of all clients; each session bounds its own.
+    """The event streams of all clients. Each session enforces its own limit.
 
     Args:
-        side: the engine.
+        side: the gossip engine's Serf interface.
     """
 
     def __init__(self, side: SerfSide) -> None:
@@ -145,11 +142,11 @@ class Subscriptions:
         self._stop_observing: Stop | None = None
 
     def begin(self, wanted: "EventFilter", session: RpcSession, seq: int) -> Stop:
-        """Send the client a record of each event that the filter lets through; return what ends the stream."""
+        """Stream matching events to the client. Return a function that ends the stream."""
         key = object()
         self._streams[key] = (wanted, session, seq)
         if self._stop_observing is None:
-            self._stop_observing = self._side.observe(self._heard)
+            self._stop_observing = self._side.observe(self._on_event)
         return partial(self._end, key)
 
     def _end(self, key: object) -> None:
@@ -158,8 +155,8 @@ class Subscriptions:
             self._stop_observing()
             self._stop_observing = None
 
-    def _heard(self, heard: Heard) -> None:
-        match heard:
+    def _on_event(self, event: Heard) -> None:
+        match event:
             case UserEventMessage(ltime, name, payload, coalesce):
                 record = rpc.StreamRecord(rpc.USER, ltime=ltime, name=name, payload=payload, coalesce=coalesce)
                 self._send(record)
@@ -178,8 +175,8 @@ class Subscriptions:
                 | events.MemberUpdate(member)
                 | events.MemberReap(member)
             ):
-                told = rpc_member(member, self._side.versions(member.name))
-                self._send(rpc.StreamRecord(_MEMBER_EVENTS[type(heard)], members=(told,)))
+                converted = rpc_member(member, self._side.versions(member.name))
+                self._send(rpc.StreamRecord(_MEMBER_EVENTS[type(event)], members=(converted,)))
             case _:
                 pass  # Serf's streams have no such event
 
@@ -194,10 +191,10 @@ class Subscriptions:
 
 
 class EventFilter:
-    """The events that a stream wants, as in `member-join,user:deploy,query`; "" and `*` stand for all events.
+    """A stream's event filter, such as `member-join,user:deploy,query`. "" and `*` match all events.
 
     Raises:
-        LocalProtocolError: there is no such kind of event, or events of this kind have no names.
+        LocalProtocolError: an event type is unknown, or does not take a name.
     """
 
     def __init__(self, text: str) -> None:
@@ -209,20 +206,20 @@ class EventFilter:
             self._wanted[kind, name] = None
 
     def matches(self, kind: str, name: str = "") -> bool:
-        """Return whether the stream wants an event of this kind and name."""
+        """Return whether an event of this type and name matches."""
         return any(each in self._wanted for each in (("*", ""), (kind, ""), (kind, name)))
 
 
 class MemberPatterns:
-    """Regular expressions for name, status and tags, each of which must match as a whole. A missing tag counts as "".
+    """Anchored regular expressions for a member's name, status and tags. A missing tag is treated as "".
 
     Raises:
-        ValueError: one is no expression of RE2, or there are more than FILTERS_MAX.
+        ValueError: an expression is not valid RE2, or there are more than FILTERS_MAX tags.
     """
 
     def __init__(self, wanted: rpc.MembersFiltered) -> None:
         if len(wanted.tags) > FILTERS_MAX:
-            raise ValueError(f"at most {FILTERS_MAX} tags are matched, not {len(wanted.tags)}")
+            raise ValueError(f"at most {FILTERS_MAX} tags can be filtered on, not {len(wanted.tags)}")
         self._tags = {tag: Expression(text, whole=True) for tag, text in wanted.tags.items()}
         self._status = Expression(wanted.status, whole=True) if wanted.status else None
         self._name = Expression(wanted.name, whole=True) if wanted.name else None
@@ -246,10 +243,10 @@ _MEMBER_EVENTS: dict[type, str] = {
 
 
 def rpc_member(member: SerfMember, versions: bytes) -> rpc.RpcMember:
-    """Return a member as the RPC has it.
+    """Convert a member to its RPC form.
 
     Args:
-        member: of the engine.
-        versions: six bytes: least, greatest and spoken version of memberlist's protocol, and the same of Serf's.
+        member: the gossip engine's record.
+        versions: six bytes: the minimum, maximum and current protocol version of memberlist, then those of Serf.
     """
     return rpc.RpcMember(member.name, member.addr, member.port, member.tags, member.status.name.lower(), *versions)

@@ -1,4 +1,4 @@
-"""What `--task-voters` brings to a node. The voters of a strict cluster serve, too, from the first task on."""
+"""The `--task-voters` feature. In a strict cluster, the write voters take this role from the first task on."""
 
 from functools import partial
 
@@ -13,20 +13,20 @@ from onevalue.replication.feature_calls import MemberCalls
 from onevalue.store.journal.opening import memory_journal, open_journal
 
 PATH = "/strict/tasks"
-"""Where nodes take the calls of each other."""
+"""The route for calls between nodes."""
 
-FOLDER = "tasks"
-"""Folder in the data folder. Only voters have it."""
+DIRECTORY = "tasks"
+"""Subdirectory of the data directory, which exists only on voters."""
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
-    """Return what has the voters decide who runs a task.
+    """Build the service and routes that assign each task to one host.
 
     Raises:
         JournalError: the journal is damaged, locked or unreadable. Nothing was changed.
     """
     if config.data_dir is not None and config.name in config.task_voters:
-        journal = open_journal(config.data_dir / FOLDER, world.reactor, history_max=0)
+        journal = open_journal(config.data_dir / DIRECTORY, world.reactor, history_max=0)
     else:
         journal = memory_journal(world.reactor, history_max=0)
     # Earlier releases recorded the identity only in the journal of the value.

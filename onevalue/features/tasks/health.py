@@ -31,7 +31,7 @@ def capacity_problems(decider: Decider, now: float) -> Iterator[Problem]:
     state = vote.era.base if vote.proposal is None else vote.proposal.state
     if state is None or not isinstance(state.value, dict):
         return
-    if max(len(state.value) / TASKS_MAX, len(state.text) / VALUE_SIZE_MAX) >= NEARLY_FULL:  # cheap, unlike the next
+    if max(len(state.value) / TASKS_MAX, len(state.text) / VALUE_SIZE_MAX) >= NEARLY_FULL:  # a cheap check first
         share = usage(unexpired(state.value, now))
         if share >= NEARLY_FULL:
             yield Problem(f"the task list on {decider.voting.me.name} is {share:.0%} full", MAKE_ROOM, here=True)

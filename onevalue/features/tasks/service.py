@@ -1,8 +1,8 @@
-"""The service that has the voters decide who runs a task (docs/once.md).
+"""The service that assigns each task to one host by consensus (docs/once.md).
 
-The voters of tasks are a second instance of `strict`, beside the value: with a journal, an era and a document of their
-own. Gossip never carries that document. So a node that is no voter asks one, and while somebody runs a task, hosts that
-wait get their answers from the memory of a voter.
+Tasks use a second CASPaxos register, independent of the value, with its own journal, epoch and document. That document
+is never gossiped, so non-voters query a voter. Hosts that are waiting for a running task are served from a voter's
+memory, without a round.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -34,16 +34,16 @@ from onevalue.store.store import Store
 WORDS = Messages(
     "tasks",
     "--task-voters",
-    "stop all nodes, and remove the folder `tasks` in their data folders",
+    "stop all nodes, and remove `tasks` from their data directories",
     "task list",
     "`tasks`",
 )
 
-AGAIN_S = 1.0
-"""What clients are told to wait if many hosts write at the same moment."""
+RETRY_AFTER_S = 1.0
+"""The retry delay that is suggested to clients, for example under contention."""
 
-MARK = b"tasks "
-"""The beginning of each call. Without it, somebody could record a call, and repeat it to the voters of the value."""
+PREFIX = b"tasks "
+"""Prefix of every call. Without it, a recorded call could be replayed to the voters of the value."""
 
 PEERS_QUERIED_MAX = 3
 """Hosts that a sole voter queries for a conflicting --task-voters, before it begins a task."""
@@ -52,14 +52,14 @@ _SHOW = b'{"show":'
 
 
 @dataclass(frozen=True, slots=True)
-class _Marked:
-    """Calls with the mark."""
+class _Prefixed:
+    """Adds PREFIX to every call."""
 
     calls: Calls
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
         """See Calls."""
-        return self.calls.call(name, MARK + body, once=once)
+        return self.calls.call(name, PREFIX + body, once=once)
 
     def is_present(self, name: str) -> bool:
         """See Calls."""
@@ -67,24 +67,24 @@ class _Marked:
 
 
 class Tasks(Service):
-    """Has the voters decide who runs a task, and answers the calls of other nodes.
+    """Runs task requests through consensus, and serves calls from other nodes.
 
     Args:
         reactor: clock and delayed calls.
-        wall_clock: seconds since 1970.
-        name: name of this node.
-        voters: those of `--task-voters`.
-        journal: keeps the vote.
-        calls: how to reach the others.
-        rng: for pauses.
+        wall_clock: returns Unix time.
+        name: this node's name.
+        voters: the names in `--task-voters`.
+        journal: persists the vote.
+        calls: transport to other nodes.
+        rng: for backoff jitter.
         new_id: returns 16 random hex digits.
-        sleeps: look at the other voters only once somebody has asked for a task, here or elsewhere.
+        sleeps: do not poll the other voters until the first task request in the cluster.
         copied: the data directory was last used elsewhere.
         admitted: called when the stored vote has been verified or discarded.
         peers: returns the other hosts that are up.
 
     Attributes:
-        decider: has the voters decide.
+        decider: the consensus service.
     """
 
     name = "tasks"
@@ -111,7 +111,7 @@ class Tasks(Service):
         self._wall_clock = wall_clock
         self._host = name
         self._journal = journal
-        self._calls = calls = _Marked(calls)
+        self._calls = calls = _Prefixed(calls)
         self._on_admission = admitted
         self._peers = peers
         self._new_decider = partial(
@@ -158,7 +158,7 @@ class Tasks(Service):
             self._wake()
 
     def stopService(self) -> Deferred[None]:
-        """Decide nothing more. The result fires when the journal is closed."""
+        """Stop voting, and fire when the journal is closed."""
         super().stopService()
         self._admission.stopService()
         if self.decider.running:
@@ -166,27 +166,27 @@ class Tasks(Service):
         return self._journal.close()
 
     async def ask(self, request: TaskRequest) -> Run | None:
-        """Have the voters decide a request. Return the last run of its task then; None if there is no such task.
+        """Run a request through consensus. Return the task's last run afterwards, or None if there is no such task.
 
-        The same request may be made again, whatever came of it.
+        Requests are idempotent, so a retry is always safe.
 
         Raises:
             RefusedTaskError: the task list is full, or several hosts are their own only voter.
-            NotReadyError: no majority has answered. Whether the request was carried out may be open.
+            NotReadyError: no majority responded. The request may or may not have been applied.
         """
         self._wake()
         if request.do == "begin" and self.decider.voting.names == (self._host,):
             await self._require_no_other_voter()
         if request.do == "look" and request.run:
-            shown = await self._shown(request.name)
-            if shown is not None and shown.run == request.run and shown.status is None:
-                return shown  # as the client knows already. News it gets from a majority
-        return Run.of(await self._decided(request), request.name)
+            cached = await self._cached_run(request.name)
+            if cached is not None and cached.run == request.run and cached.status is None:
+                return cached  # nothing new for the client; a change is confirmed by a majority
+        return Run.of(await self._commit(request), request.name)
 
     async def all(self) -> Mapping[str, Run]:
         """Return the last run of each task, by its name. Raise NotReadyError without a majority of the voters."""
         self._wake()
-        self._demand_voters()
+        self._require_voters()
         document = unexpired(_document((await self.decider.read()).value), self._wall_clock())
         return {name: run for name in document if (run := Run.of(document, name)) is not None}
 
@@ -209,18 +209,18 @@ class Tasks(Service):
     def _wake(self) -> None:
         """Start deciding. Raise NotReadyError while the stored vote may be another cluster's."""
         if self._admission.pending is not None:
-            raise NotReadyError(self._admission.pending, AGAIN_S)
+            raise NotReadyError(self._admission.pending, RETRY_AFTER_S)
         if self.running and not self.decider.running:
             self.decider.startService()
 
-    def _demand_voters(self) -> None:
-        """Raise NotReadyError if this voter knows why nothing can be decided. Others learn it from a voter."""
+    def _require_voters(self) -> None:
+        """Raise NotReadyError if this voter knows that consensus is unavailable. Non-voters find out from a voter."""
         if self.decider.votes and (why := self.decider.not_ready) is not None:
-            raise NotReadyError(why, AGAIN_S)
+            raise NotReadyError(why, RETRY_AFTER_S)
 
-    async def _decided(self, request: TaskRequest) -> Document:
-        """Return the document after a request."""
-        self._demand_voters()
+    async def _commit(self, request: TaskRequest) -> Document:
+        """Commit a request, and return the resulting task list."""
+        self._require_voters()
 
         def change(base: State) -> State:
             before, now = _document(base.value), self._wall_clock()
@@ -234,43 +234,43 @@ class Tasks(Service):
         except _UnchangedError as nothing:
             return nothing.document
         except ConflictError:
-            raise NotReadyError("many hosts begin or end tasks at this moment", AGAIN_S) from None
+            raise NotReadyError("too many hosts are starting or ending tasks concurrently", RETRY_AFTER_S) from None
         except InDoubtError:
             raise NotReadyError(
-                "the voters have not decided in time. The same request may be made again", AGAIN_S
+                "timed out waiting for the voters. It is safe to retry the request", RETRY_AFTER_S
             ) from None
 
-    async def _shown(self, name: str) -> Run | None:
-        """Return the last run of a task as a voter has it in memory, which may be old; None if that is not known."""
+    async def _cached_run(self, name: str) -> Run | None:
+        """Return a task's last run from a voter's memory, which may be stale, or None if it is unknown."""
         if self.decider.votes:
             return Run.of(_document(self._store.current.value), name)
         for voter in filter(self._calls.is_present, self.decider.voting.names):
-            with suppress(Exception):  # whatever is wrong with this voter, another one may answer
-                asked = self._calls.call(voter, canonical({"show": name}))
-                answer = load_json(await asked.addTimeout(CALL_TIME_MAX_S, self._reactor), "an answer")
-                return Run.of({name: answer}, name)
+            with suppress(Exception):  # whatever the error, try the next voter
+                query = self._calls.call(voter, canonical({"show": name}))
+                entry = load_json(await query.addTimeout(CALL_TIME_MAX_S, self._reactor), "a response")
+                return Run.of({name: entry}, name)
         return None
 
-    # Calls of others --------------------------------------------------------------------------------------------------
+    # Incoming calls ---------------------------------------------------------------------------------------------------
 
     async def receive(self, body: bytes) -> bytes:
-        """Return the answer to a call of another node. Raise as `Decider.receive`."""
-        if not body.startswith(MARK):
+        """Return the response to another node's call. Raises like `Decider.receive`."""
+        if not body.startswith(PREFIX):
             raise RemoteProtocolError("this call is not about tasks")
-        body = body.removeprefix(MARK)
+        body = body.removeprefix(PREFIX)
         if body.startswith(LINEAGE_CALL) and self.decider.votes:
             return self._admission.answer(self.decider.voting.me.disk, self.decider.voting.vote)
         self._wake()
         if not body.startswith(_SHOW):
             return await self.decider.receive(body)
-        asked = load_json(body, "a call")
-        if not isinstance(asked, dict) or not isinstance(name := asked.get("show"), str):
-            raise RemoteProtocolError("show is the name of a task")
+        query = load_json(body, "a call")
+        if not isinstance(query, dict) or not isinstance(name := query.get("show"), str):
+            raise RemoteProtocolError("show must be a task name")
         return canonical(_document(self._store.current.value).get(name))
 
 
 class _UnchangedError(Exception):
-    """A request changes nothing."""
+    """Aborts a read-modify-write that would change nothing."""
 
     def __init__(self, document: Document) -> None:
         super().__init__()

@@ -14,12 +14,12 @@ GRACE_S = 10.0
 
 
 class Schedule:
-    """One node's turns.
+    """Tracks when it is this node's turn to expire each timer.
 
-    Its methods take the deadlines (`Countdown.due`) and the hosts that are up, sorted by name.
+    The methods take the deadlines (`Countdown.due`) and the hosts that are up, sorted by name.
 
     Args:
-        name: name of the node.
+        name: this node's name.
     """
 
     def __init__(self, name: str) -> None:

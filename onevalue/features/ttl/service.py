@@ -23,14 +23,14 @@ SAVE_INTERVAL_S = 60.0
 
 
 class Expirer(Service):
-    """Expires the timers that `Schedule` assigns to this node. Without timers it is idle.
+    """Expires the timers that `Schedule` assigns to this node. Idle while there are no timers.
 
     Args:
-        reactor: delayed calls.
-        countdown: has the deadlines.
-        store: the value.
-        writer: makes the writes.
-        membership: knows the hosts.
+        reactor: for delayed calls.
+        countdown: tracks the deadlines.
+        store: holds the value.
+        writer: performs the writes.
+        membership: lists the hosts.
     """
 
     _log = Logger()
@@ -50,7 +50,7 @@ class Expirer(Service):
         countdown.on_change = self._tick_soon
 
     def startService(self) -> None:
-        """Resume the timers that the journal has."""
+        """Resume the timers that were saved in the journal."""
         super().startService()
         self._tick_soon()
 
@@ -76,10 +76,10 @@ class Expirer(Service):
         for timer in expired:
             author = context_of(state).timers[timer].author
             expiring = self._writer.expire(timer, author=author, message="override expired")
-            Deferred.fromCoroutine(expiring).addErrback(self._log_fault)
+            Deferred.fromCoroutine(expiring).addErrback(self._log_unexpected)
 
-    def _log_fault(self, failure: Failure) -> None:
-        # Another host was faster, the disk fails, or the node is stopping. A timer that remains is retried.
+    def _log_unexpected(self, failure: Failure) -> None:
+        # Expected if another host was faster, the disk is failing or the node is stopping. The timer is retried.
         if failure.check(WriteRefusedError) is None:
             self._log.failure("expiring an override failed", failure=failure)
 

@@ -42,14 +42,14 @@ class MeasuredTests(SynchronousTestCase):
         self.take(1, 99.5, Source.EVENT)
         self.take(2, 101.0, Source.ANTI_ENTROPY)
         assert self.measured.merges[Source.EVENT] == self.measured.merges[Source.ANTI_ENTROPY] == 1
-        assert (self.measured.replicator.cumulative[-1], self.measured.replicator.sum) == (2, 0.5)
+        assert (self.measured.delays.cumulative[-1], self.measured.delays.sum) == (2, 0.5)
 
     def test_local_and_undated_states_have_no_age(self) -> None:
         """Measure no age of own writes, of states learnt at a join, and of those without a time."""
         self.take(1, 99.0, Source.SET)
         self.take(2, 1.0, Source.JOIN)
         self.take(3, 0.0, Source.NOTIFY)
-        assert self.measured.replicator.cumulative[-1] == 0
+        assert self.measured.delays.cumulative[-1] == 0
         assert sum(self.measured.merges.values()) == 3
 
     def test_a_known_state_is_not_counted(self) -> None:

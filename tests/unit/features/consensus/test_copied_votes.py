@@ -5,7 +5,7 @@ from dataclasses import replace
 from onevalue.common.errors import NotReadyError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
-from onevalue.features.consensus.messages import vote_text
+from onevalue.features.consensus.messages import encode_vote
 from onevalue.features.consensus.register import Epoch, Vote
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.records import EMPTY, Contents
@@ -68,7 +68,7 @@ class CopiedVoteTests(StrictCluster):
         """`--forget-voters` leaves a vote whose epoch is later than production's."""
         assert self.staging[0].state is not None
         state = self.staging[0].state.in_next_open_era()
-        self.restart({0: replace(EMPTY, state=state, vote=vote_text("disk", Vote(Epoch(base=state))))})
+        self.restart({0: replace(EMPTY, state=state, vote=encode_vote("disk", Vote(Epoch(base=state))))})
         self.assert_production_survives(0)
 
     def test_a_cluster_that_becomes_strict_keeps_its_value(self) -> None:

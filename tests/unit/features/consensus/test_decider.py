@@ -12,11 +12,11 @@ from onevalue.features.consensus.forgetting import forget_voters
 from onevalue.features.consensus.messages import (
     Forwarded,
     IncomingCall,
-    decode_asked,
+    decode_call,
+    decode_vote,
     encode_call,
-    encode_handed,
-    vote_in,
-    vote_text,
+    encode_forwarded,
+    encode_vote,
 )
 from onevalue.features.consensus.operations import OPERATION_TIME_MAX_S
 from onevalue.features.consensus.register import Accept, EnterEpoch, Epoch, Prepare, Proposal, Read, Vote, Voter
@@ -24,6 +24,7 @@ from onevalue.features.consensus.rounds import Operation, QuorumCall
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.store.state import ERA_SIZE, State
 from onevalue.store.store import Condition
+from tests.support.golden import check_wording
 from tests.support.strict_cluster import VOTERS, StrictCluster
 
 
@@ -37,7 +38,7 @@ class DeciderTests(StrictCluster):
         assert counts == [1, 2, 3, 4]
         assert len({self.current(index).order for index in range(4)}) == 1
 
-    def test_clients_that_write_again_at_once_share_each_round(self) -> None:
+    def test_back_to_back_writes_are_batched(self) -> None:
         """Also if they began at different times. Else they would stay two groups, with twice as many rounds."""
         node = self.cluster.hosts[0].node
 
@@ -54,7 +55,7 @@ class DeciderTests(StrictCluster):
         assert self.current(3).count == 160
         assert self.decider(0).voting.vote.ballot - before <= 22
 
-    def test_of_many_hosts_one_wins(self) -> None:
+    def test_one_of_many_concurrent_writers_wins(self) -> None:
         base = self.current(3)
         writes = [self.write(index, index, base) for index in range(4)]
         self.run_for(1)
@@ -64,7 +65,7 @@ class DeciderTests(StrictCluster):
             if each not in won:
                 self.failureResultOf(each, ConflictError)
 
-    def test_a_change_of_a_part_loses_no_other_change(self) -> None:
+    def test_concurrent_changes_of_different_keys_all_survive(self) -> None:
         """Each node computes its change anew until it follows the newest state."""
         self.write(0, {})
         self.run_for(1)
@@ -84,7 +85,7 @@ class DeciderTests(StrictCluster):
             self.successResultOf(each)
         assert self.current(3).value == {"0": 0, "1": 1, "2": 2, "3": 3}
 
-    def test_a_minority_refuses_writes_and_goes_on_reading(self) -> None:
+    def test_a_minority_rejects_writes_but_serves_reads(self) -> None:
         """Say in time that nothing was written."""
         for host in self.cluster.hosts[:2]:
             self.cluster.crash(host, power=True)
@@ -104,7 +105,7 @@ class DeciderTests(StrictCluster):
         self.run_for(OPERATION_TIME_MAX_S + CALL_TIME_MAX_S + 0.5)
         self.failureResultOf(written, NotReadyError)
 
-    def test_what_was_refused_for_want_of_a_majority_is_never_written(self) -> None:
+    def test_a_write_rejected_without_a_majority_is_never_applied(self) -> None:
         """The voters go on while a round still asks them for promises."""
         for number in range(8):
             self.run_for(3)  # the next round asks for promises first
@@ -117,7 +118,7 @@ class DeciderTests(StrictCluster):
             self.run_for(3)
             assert self.current(0).value == 42
 
-    def test_a_lost_disk_is_replaced_by_itself(self) -> None:
+    def test_a_voter_with_a_new_disk_is_readmitted_automatically(self) -> None:
         """After that, another voter may fail."""
         self.cluster.crash(self.cluster.hosts[0])
         self.cluster.hosts[0].disk.wipe()
@@ -129,7 +130,7 @@ class DeciderTests(StrictCluster):
         self.run_for(5)
         assert self.successResultOf(written).value == 7
 
-    def test_all_voters_hear_of_a_new_era_at_once(self) -> None:
+    def test_all_voters_learn_of_a_new_epoch_immediately(self) -> None:
         """If only the one that began it knew, and failed, the others could not go on."""
 
         def eras() -> list[int]:
@@ -144,7 +145,7 @@ class DeciderTests(StrictCluster):
         self.run_for(0.05)
         assert eras() == [3, 3, 3]
 
-    def test_when_most_voters_have_lost_their_disks_all_are_told(self) -> None:
+    def test_losing_most_disks_is_reported_on_all_voters(self) -> None:
         """Waiting does not help, so the reason says what does."""
         for host in self.cluster.hosts[:2]:
             self.cluster.crash(host)
@@ -153,17 +154,18 @@ class DeciderTests(StrictCluster):
             self.start(host)
         self.run_for(30)
         for node in self.cluster.nodes[:3]:
-            assert "n00000, n00001 came back without data. Begin anew" in str(node.parts.writer.not_ready)
+            assert "n00000, n00001" in str(node.parts.writer.not_ready)
+            check_wording(node.parts.writer.not_ready)
 
-    def test_who_must_come_back_is_named(self) -> None:
+    def test_the_missing_voters_are_named(self) -> None:
         """One of two is enough."""
         for host in self.cluster.hosts[:2]:
             self.cluster.crash(host, power=True)
         self.run_for(25)
         for node in self.cluster.nodes:
-            assert "is there: 1 of n00000, n00001 must come back" in str(node.parts.writer.not_ready)
+            assert "1 of n00000, n00001 must come back" in str(node.parts.writer.not_ready)
 
-    def test_a_voter_with_other_voters_is_told(self) -> None:
+    def test_a_mismatched_voter_list_is_reported(self) -> None:
         """In a cluster that works, only this node takes no writes."""
         node = self.cluster.nodes[1]
         assert node.parts.writer.voters is not None
@@ -171,25 +173,25 @@ class DeciderTests(StrictCluster):
         assert "the voters are n00000,n00001,n00002: restart this node" in str(node.parts.writer.not_ready)
         assert self.cluster.nodes[0].parts.writer.not_ready is None
 
-    def test_no_voter_accepts_what_was_proposed_in_an_earlier_era(self) -> None:
+    def test_a_proposal_from_an_earlier_epoch_is_rejected(self) -> None:
         """A voter may hear of a new era in the middle of a round."""
         decider = self.cluster.nodes[0].parts.writer.voters
         assert decider is not None
         before = decider.voting.vote.era
-        self.test_a_lost_disk_is_replaced_by_itself()
+        self.test_a_voter_with_a_new_disk_is_readmitted_automatically()
         decider = self.cluster.nodes[0].parts.writer.voters
         assert decider is not None
         late = Accept(10**6, Proposal(State(Generation(ERA_SIZE + 1), "late")), VOTERS)
-        answered = decider.voting.ask_all(QuorumCall(late, 2, before))
+        answered = decider.voting.call_all(QuorumCall(late, 2, before))
         self.run_for(2)
         assert [answer.yes for answer in self.successResultOf(answered).values()] == [False, False]
 
-    def test_a_call_that_somebody_repeats_writes_nothing(self) -> None:
+    def test_a_replayed_call_writes_nothing(self) -> None:
         """A recorded call hands over a write that was made long ago."""
         node = self.cluster.hosts[0].node
         assert node is not None
         assert node.parts.writer.voters is not None
-        call = encode_handed(Forwarded("n00003", "", [Operation(7)]))
+        call = encode_forwarded(Forwarded("n00003", "", [Operation(7)]))
         answered = Deferred.fromCoroutine(node.parts.writer.voters.receive(call))
         self.run_for(1)
         assert b'"outcomes":null' in self.successResultOf(answered)
@@ -206,9 +208,9 @@ class DeciderTests(StrictCluster):
         state = journal.contents.state
         assert state is not None
         assert (state.value, state.is_strict, state.generation % ERA_SIZE) == (7, False, 1)
-        assert not vote_in(journal.contents.vote)[1].era.voters
+        assert not decode_vote(journal.contents.vote)[1].era.voters
 
-    def test_an_unknown_outcome_is_called_open(self) -> None:
+    def test_an_unknown_outcome_is_reported_as_in_doubt(self) -> None:
         """The voters had the write, and then were gone."""
         written = self.write(3, 7)
         self.run_for(0.002)
@@ -221,26 +223,26 @@ class DeciderTests(StrictCluster):
 class MessageTests(SynchronousTestCase):
     """What travels, and what is kept."""
 
-    def test_calls_come_back_as_they_were(self) -> None:
+    def test_calls_round_trip(self) -> None:
         state = State(Generation(ERA_SIZE + 1), {"a": [1]}, "n1", 12.5, "ann", "INC-412")
         voters = (Voter("n1", "ab"), Voter("n2", "cd"))
         proposal, names = Proposal(state, {"n1": "ef"}, voters), ("n1", "n2")
         for call in (Read(), Prepare(7, names), Accept(7, proposal, names), EnterEpoch(Epoch(voters, state))):
             asked = IncomingCall("n1", 1, call)
-            assert decode_asked(encode_call(asked)) == asked
+            assert decode_call(encode_call(asked)) == asked
         vote = Vote(Epoch(voters, state), 7, 6, proposal)
-        assert vote_in(vote_text("ab", vote)) == ("ab", vote)
+        assert decode_vote(encode_vote("ab", vote)) == ("ab", vote)
 
-    def test_handed_operations_keep_their_conditions(self) -> None:
+    def test_forwarded_operations_keep_their_conditions(self) -> None:
         condition = Condition(("5-0",), ("6-0",))
-        found = decode_asked(
-            encode_handed(Forwarded("n1", "turn", [Operation(7, condition=condition), Operation(reads=True)]))
+        found = decode_call(
+            encode_forwarded(Forwarded("n1", "turn", [Operation(7, condition=condition), Operation(reads=True)]))
         )
         assert isinstance(found, Forwarded)
         write, read = found.operations
         assert (write.value, write.condition, read.reads, found.turn) == (7, condition, True, "turn")
 
-    def test_nonsense_is_refused(self) -> None:
+    def test_malformed_calls_are_rejected(self) -> None:
         for body in (
             b"[]",
             b'{"name":"n1","do":"vote","era":1}',
@@ -252,4 +254,4 @@ class MessageTests(SynchronousTestCase):
             b'{"name":"","do":"look","era":1}',
         ):
             with pytest.raises(RemoteProtocolError):
-                decode_asked(body)
+                decode_call(body)

@@ -5,6 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.members import Status
 from onevalue.features.consensus.feature import OLD_SHOWN_MAX, exposure
 from tests.support.fakes import make_member
+from tests.support.golden import check_wording
 
 
 class ExposureTests(SynchronousTestCase):
@@ -22,4 +23,5 @@ class ExposureTests(SynchronousTestCase):
         assert exposure(members, ["voter"]) == []
         old = [make_member(f"n{number}", **node) for number in range(OLD_SHOWN_MAX + 2)]
         [sentence] = exposure([*members, *old], ["voter"])
-        assert sentence.startswith("writes at n0, n1, n2 and 2 more may pass the voters by: ")
+        assert "n0, n1, n2 and 2 more" in sentence
+        check_wording(sentence)

@@ -7,7 +7,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
-from onevalue.features.consensus.register import NEW_DISK, Call, Epoch, Prepare, Vote, Voter, VoterReply, answer
+from onevalue.features.consensus.register import NEW_DISK, Call, Epoch, Prepare, Vote, Voter, VoterReply, handle_call
 from onevalue.features.consensus.rounds import Chosen, Operation, Proposer, QuorumCall, Round
 from onevalue.store.state import ERA_SIZE, State
 from tests.support.strict_bugs import BUGS, play
@@ -28,7 +28,7 @@ class GameTests(SynchronousTestCase):
             ended += game.settle()
         assert ended > 10 * GAMES
 
-    def test_the_game_finds_planted_bugs(self) -> None:
+    def test_the_game_finds_injected_bugs(self) -> None:
         for bug, seed in BUGS.items():
             with pytest.raises(Violation):
                 play(bug, seed)
@@ -55,7 +55,7 @@ class Table:
         for name in heard:
             me, held = Voter(name, self.disks[name]), State(Generation(0), 42)
             number = self.votes[name].era.number
-            self.votes[name], answers[name] = answer(self.votes[name], me, self.names, held, number, call)
+            self.votes[name], answers[name] = handle_call(self.votes[name], me, self.names, held, number, call)
         return answers
 
     def play(self, running: Round, promise: str, accept: str) -> Chosen | None:
@@ -113,7 +113,7 @@ class ScheduleTests(SynchronousTestCase):
         assert state_in(table.play(other.decide(write(3)), "BC", "BC")) == (6, 3)
         assert state_in(self.again(table)) == (6, 3)
 
-    def test_a_strict_era_begins_only_if_all_voters_are_there(self) -> None:
+    def test_starting_a_strict_epoch_needs_all_voters(self) -> None:
         """One that has lost its disk, and one that heard of nothing, would begin a second cluster."""
         table = Table()
         table.votes["B"] = table.votes["C"] = Vote()
@@ -126,7 +126,7 @@ class ScheduleTests(SynchronousTestCase):
             running.send(table.ask("BC", question.call))
         assert end.value.value is None
 
-    def test_an_era_that_is_closing_is_closed_before_anything_is_written(self) -> None:
+    def test_a_closing_epoch_accepts_no_writes(self) -> None:
         """Else there would be two lists of voters for the next one."""
         table = Table("ABCDE")
         table.disks["E"] = "new"
@@ -139,15 +139,15 @@ class ScheduleTests(SynchronousTestCase):
         assert chosen.era is not None
         assert (chosen.era.voters, chosen.era.number) == (voters, 3)
 
-    def test_a_voter_with_a_new_disk_is_a_stranger(self) -> None:
+    def test_a_voter_with_a_new_disk_cannot_vote(self) -> None:
         """It has forgotten its promises."""
         table = Table()
         table.disks["A"] = "new"
         question = next(table.proposer("B").decide([]))
         assert table.ask("A", question.call)["A"].why == NEW_DISK
 
-    def test_a_voter_of_other_names_says_so_as_in_earlier_releases(self) -> None:
+    def test_the_voter_list_rejection_matches_earlier_releases(self) -> None:
         """Their nodes show the reason by the words that it begins with."""
         call = Prepare(1, ("A", "B", "X"))
-        _, told = answer(Vote(Epoch()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
+        _, told = handle_call(Vote(Epoch()), Voter("A", "old"), ("A", "B", "C"), State(Generation(0), 42), 0, call)
         assert (told.yes, told.why) == (False, "it was started with --voters A,B,C")

@@ -33,7 +33,7 @@ class StrictWriteTests(StrictCluster):
         assert node is not None
         return Deferred.fromCoroutine(node.parts.writer.change(with_member(name), condition))
 
-    def test_changes_at_one_node_do_not_hinder_each_other(self) -> None:
+    def test_changes_on_one_node_do_not_conflict(self) -> None:
         """However many there are."""
         self.write(3, {})
         self.run_for(1)
@@ -65,7 +65,7 @@ class StrictWriteTests(StrictCluster):
         self.run_for(2)
         assert self.successResultOf(later).is_strict
 
-    def test_a_client_that_is_gone_is_no_error(self) -> None:
+    def test_a_client_disconnect_is_not_an_error(self) -> None:
         """Its write is withdrawn, unless the voters have it."""
         node = self.cluster.nodes[3]
         written = node.parts.writer.write(7)

@@ -15,10 +15,11 @@ from twisted.python import usage
 from onevalue.common.types import Generation
 from onevalue.document.values import Value
 from onevalue.features.files.value_dir import ValueDir, files_of, replace_files
-from onevalue.features.files.value_file import LOOK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
+from onevalue.features.files.value_file import CHECK_INTERVAL_S, RETRY_MIN_S, UnfitStateError
 from onevalue.node.value_paths import check_directory
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
+from tests.support.golden import check_wording
 from tests.unit.features.files.test_value_file import Folder, Followed, state
 from tests.unit.node.test_options import parse
 from tests.unit.store.test_journal import Steps
@@ -32,7 +33,7 @@ def contents(folder: Path) -> dict[str, str]:
 class ContentTests(Folder):
     """`files_of`."""
 
-    def test_texts_are_without_quotes_and_all_else_is_json(self) -> None:
+    def test_strings_are_unquoted_and_other_values_are_json(self) -> None:
         """As in a ConfigMap, nothing is added at the end of a text."""
         value: Value = {"mode": "off", "percent": 25, "on": True, "limits": {"b": [1], "a": "\u00e4"}, "none": None}
         assert files_of(state(1, value)) == {
@@ -49,11 +50,12 @@ class ContentTests(Folder):
         good = ["a", ".a", "a.b", "app.conf", "A-b_c.9", "x" * 253]
         assert list(files_of(state(1, dict.fromkeys([*bad, *good])))) == good
 
-    def test_a_value_that_is_no_object_is_unfit_once_somebody_has_written_it(self) -> None:
+    def test_a_written_value_must_be_an_object(self) -> None:
         """The first value of a cluster makes an empty folder."""
         assert files_of(state(0, 42)) == {}
-        with pytest.raises(UnfitStateError, match="no object"):
+        with pytest.raises(UnfitStateError) as raised:
             files_of(state(1, 42))
+        check_wording(raised.value)
 
 
 class ReplaceTests(Folder):
@@ -69,7 +71,7 @@ class ReplaceTests(Folder):
         modes = [oct(each.stat().st_mode)[-3:] for each in (self.path, self.path / dated, self.path / "mode")]
         assert modes == ["755", "755", "644"]
 
-    def test_members_come_and_go(self) -> None:
+    def test_keys_are_added_and_removed(self) -> None:
         """One folder is left, and no link to nothing."""
         replace_files(self.path, {"a": b"1", "b": b"2"})
         replace_files(self.path, {"b": b"3", "c": b"4"})
@@ -78,7 +80,7 @@ class ReplaceTests(Folder):
         replace_files(self.path, {})
         assert contents(self.path) == {}
 
-    def test_a_new_member_has_its_name_when_it_has_its_content(self) -> None:
+    def test_the_link_of_a_new_key_never_dangles(self) -> None:
         """Or a program that hears of the name, and opens it, finds nothing."""
         found: list[bytes] = []
         link = Path.symlink_to
@@ -93,40 +95,41 @@ class ReplaceTests(Folder):
             replace_files(self.path, {"a": b"2", "b": b"3"})
         assert found == [b"1", b"3"]
 
-    def test_a_name_that_a_crash_has_left_out_is_made_up_for(self) -> None:
+    def test_a_link_missing_after_a_crash_is_created(self) -> None:
         """Though the files are the same, and nothing moves."""
         replace_files(self.path, {"a": b"1"})
         (self.path / "a").unlink()
         replace_files(self.path, {"a": b"1"})
         assert contents(self.path) == {"a": "1"}
 
-    def test_a_file_that_somebody_has_closed_stays_closed(self) -> None:
+    def test_restricted_permissions_are_preserved(self) -> None:
         """Other members stay open."""
         replace_files(self.path, {"a": b"1", "b": b"1"})
         (self.path / "a").chmod(0o600)
         replace_files(self.path, {"a": b"2", "b": b"2"})
         assert [oct((self.path / name).stat().st_mode)[-3:] for name in "ab"] == ["600", "644"]
 
-    def test_the_same_files_move_nothing(self) -> None:
+    def test_identical_files_cause_no_update(self) -> None:
         """Or each start of the node would reload all programs."""
         replace_files(self.path, {"a": b"1"})
         before = (self.path / "..data").readlink()
         replace_files(self.path, {"a": b"1"})
         assert (self.path / "..data").readlink() == before
 
-    def test_a_member_that_stays_is_not_written_again(self) -> None:
+    def test_an_unchanged_key_is_not_rewritten(self) -> None:
         """Each file that is written costs a sync, so one flag of a hundred would take as long as all of them."""
         replace_files(self.path, {"a": b"1", "b": b"1"})
         before = (self.path / "b").stat().st_ino
         replace_files(self.path, {"a": b"2", "b": b"1"})
         assert ((self.path / "b").stat().st_ino, contents(self.path)) == (before, {"a": "2", "b": "1"})
 
-    def test_files_of_others_stay(self) -> None:
+    def test_unrelated_files_are_kept(self) -> None:
         """One whose name a member has is an error, and then nothing changes."""
         replace_files(self.path, {"a": b"1"})
         (self.path / "mine").write_text("precious")
-        with pytest.raises(OSError, match="mine is there"):
+        with pytest.raises(OSError, match="mine") as raised:
             replace_files(self.path, {"a": b"2", "b": b"2", "mine": b"x"})
+        check_wording(raised.value)
         assert contents(self.path) == {"a": "1", "mine": "precious"}
         replace_files(self.path, {"b": b"2"})
         assert contents(self.path) == {"b": "2", "mine": "precious"}
@@ -182,7 +185,7 @@ class FollowTests(Followed):
         assert (contents(self.path), self.service.status()["left_out"]) == ({"a": "1"}, ["b/c"])
 
     @inlineCallbacks
-    def test_a_value_that_is_no_object_changes_no_file(self) -> Steps:
+    def test_a_non_object_value_changes_no_file(self) -> Steps:
         """It is trouble until the next object."""
         self.service.startService()
         self.store.merge(state(1, {"a": 1}), Source.EVENT)
@@ -191,15 +194,15 @@ class FollowTests(Followed):
         self.store.merge(state(2, 7), Source.EVENT)
         yield self.quiet()
         assert (contents(self.path), self.healthy()) == ({"a": "1"}, False)
-        assert "no object" in str(self.service.status()["trouble"])
-        yield self.after(LOOK_INTERVAL_S)
+        check_wording(str(self.service.status()["trouble"]))
+        yield self.after(CHECK_INTERVAL_S)
         assert (contents(self.path), self.healthy()) == ({"a": "1"}, False)
         self.store.merge(state(3, {"a": 3}), Source.EVENT)
         yield self.quiet()
         assert (contents(self.path), self.healthy()) == ({"a": "3"}, True)
 
     @inlineCallbacks
-    def test_the_trouble_is_over_when_a_wrong_value_is_undone(self) -> Steps:
+    def test_the_problem_clears_when_an_unfit_value_is_reverted(self) -> Steps:
         """Also if the files show the old value already."""
         self.service.startService()
         yield self.quiet()
@@ -228,7 +231,7 @@ class FollowTests(Followed):
         assert (contents(self.path), self.healthy()) == ({"a": "1"}, True)
 
     @inlineCallbacks
-    def test_what_somebody_removes_or_changes_is_there_again_after_the_next_look(self) -> Steps:
+    def test_modified_or_removed_files_are_restored(self) -> Steps:
         """The link to all files, that of a member, a file, and the whole folder."""
         self.store.merge(state(1, {"a": 1, "b": 2}), Source.EVENT)
         self.service.startService()
@@ -240,16 +243,16 @@ class FollowTests(Followed):
             lambda: shutil.rmtree(self.path),
         ]
         for change in changes:
-            yield self.after(LOOK_INTERVAL_S)
+            yield self.after(CHECK_INTERVAL_S)
             assert self.healthy()
             change()
-            yield self.after(LOOK_INTERVAL_S)
+            yield self.after(CHECK_INTERVAL_S)
             assert (contents(self.path), self.healthy()) == ({"a": "1", "b": "2"}, False)
-            yield self.after(LOOK_INTERVAL_S)
+            yield self.after(CHECK_INTERVAL_S)
             assert self.healthy()
 
     @inlineCallbacks
-    def test_a_write_that_removes_a_member_in_the_way_is_followed_at_once(self) -> Steps:
+    def test_removing_a_colliding_key_recovers_immediately(self) -> Steps:
         """It may throw a kill switch, too."""
         self.path.mkdir()
         (self.path / "mine").write_text("precious")
@@ -258,7 +261,7 @@ class FollowTests(Followed):
         yield self.quiet()
         yield self.quiet()
         yield self.after(RETRY_MIN_S)
-        assert "mine is there" in str(self.service.status()["trouble"])
+        check_wording(str(self.service.status()["trouble"]))
         self.store.merge(state(2, {"on": False}), Source.EVENT)
         yield self.quiet()
         assert (contents(self.path), self.healthy()) == ({"on": "false", "mine": "precious"}, True)
@@ -272,7 +275,7 @@ class FollowTests(Followed):
         assert contents(self.path) == {"a": "1"}
 
     @inlineCallbacks
-    def test_a_disk_that_fails_is_tried_again(self) -> Steps:
+    def test_a_failed_write_is_retried(self) -> Steps:
         """The trouble is in the status until then."""
         self.store = Store(State(Generation(1), {"a": 1}))
         self.service = ValueDir(reactor=self.clock, store=self.store, path=self.path)
@@ -289,7 +292,7 @@ class FollowTests(Followed):
 class OptionTests(Folder):
     """--value-dir."""
 
-    def test_the_value_file_is_not_the_folder_nor_a_file_of_a_member(self) -> None:
+    def test_the_value_file_must_not_collide_with_the_directory(self) -> None:
         """By any name. Beside the members it may be."""
         replace_files(self.path, {"mode": b"on"})
         (self.folder / "link").symlink_to("value")
@@ -302,7 +305,7 @@ class OptionTests(Folder):
                 parse(f"--value-dir={missing}", f"--value-file={file}")
         assert parse(folder, f"--value-file={self.path}/all").value_file == self.path / "all"
 
-    def test_a_folder_that_is_there_or_can_be_made(self) -> None:
+    def test_the_directory_must_exist_or_be_creatable(self) -> None:
         """A file, a missing parent and the data folder are usage errors."""
         assert parse(f"--value-dir={self.path}").value_dir == check_directory(str(self.path)) == self.path
         assert parse(f"--value-dir={self.folder}").value_dir == self.folder

@@ -26,8 +26,8 @@ from zope.interface.verify import verifyObject
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, canonical
 from onevalue.features.files.value_file import (
-    HEARD_WITHIN_S,
-    LOOK_INTERVAL_S,
+    CHECK_INTERVAL_S,
+    NOTIFY_DELAY_MAX_S,
     RETRY_MAX_S,
     RETRY_MIN_S,
     SLOW_S,
@@ -40,6 +40,7 @@ from onevalue.node.value_paths import check_path
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from tests.support.certificates import Authority
+from tests.support.golden import check_wording
 from tests.unit.node.test_node import node_of
 from tests.unit.node.test_options import parse
 from tests.unit.store.test_journal import ANSWER_TIMEOUT_S, HalfClock, Steps
@@ -81,7 +82,7 @@ class ReplaceTests(Folder):
             assert self.path.read_text(encoding="utf-8") == text
             assert (self.names(), oct(self.path.stat().st_mode)[-3:]) == (["value"], "644")
 
-    def test_it_is_on_the_disk_before_it_has_its_name(self) -> None:
+    def test_the_file_is_synced_before_the_rename(self) -> None:
         """Sync the whole file before the rename, or a power cut could leave an empty one."""
         replace_text(self.path, canonical(1))
         synced: list[bytes] = []
@@ -105,7 +106,7 @@ class ReplaceTests(Folder):
                 replace_text(self.path, canonical(2))
             assert (self.names(), self.path.read_text()) == (["value"], "1\n")
 
-    def test_the_new_file_is_open_to_those_to_whom_the_old_one_was(self) -> None:
+    def test_permissions_are_preserved(self) -> None:
         """Keep mode, owner and group, also while the value is written."""
         replace_text(self.path, canonical(1))
         self.path.chmod(0o640)
@@ -119,17 +120,17 @@ class ReplaceTests(Folder):
             assert (after.st_mode, after.st_uid, after.st_gid) == (before.st_mode, before.st_uid, before.st_gid)
         assert self.path.read_text() == "2\n"
 
-    def test_an_owner_that_cannot_be_kept_counts_only_if_the_file_is_closed(self) -> None:
+    def test_the_owner_matters_only_if_the_file_is_not_world_readable(self) -> None:
         """Refuse to replace a closed file: its readers would lose it."""
         self.folder.chmod(0o777)
         of_root = {mode: os.stat_result((mode, 1, 1, 1, 0, 0, 0, 0, 0, 0)) for mode in (0o100604, 0o100640)}
         with as_nobody():
             write_synced(self.path, b"open", of_root[0o100604])
-            with pytest.raises(InTheWayError, match="closed to others"):
+            with pytest.raises(InTheWayError, match="root"):
                 write_synced(self.folder / "closed", b"closed", of_root[0o100640])
         assert oct(self.path.stat().st_mode)[-3:] == "604"
 
-    def test_a_link_stays_and_the_file_at_its_end_is_replaced(self) -> None:
+    def test_a_symlink_is_kept_and_its_target_replaced(self) -> None:
         """Also if there is no file yet; readers may open either."""
         (self.folder / "there").mkdir()
         (self.folder / "link").symlink_to("there/value")
@@ -144,12 +145,13 @@ class ReplaceTests(Folder):
         """Only the system knows that, and it says no more than that the file is busy."""
         with (
             mock.patch("pathlib.Path.replace", side_effect=OSError(errno.EBUSY, "Device or resource busy")),
-            pytest.raises(InTheWayError, match="Mount the folder"),
+            pytest.raises(InTheWayError) as raised,
         ):
             replace_text(self.path, canonical(1))
+        check_wording(raised.value)
         assert self.names() == []
 
-    def test_what_a_crash_left_is_no_obstacle(self) -> None:
+    def test_a_leftover_temporary_file_is_replaced(self) -> None:
         """Replace the file of a crashed writing, also if it is a link."""
         other = self.folder / "other"
         other.write_text("precious")
@@ -161,7 +163,7 @@ class ReplaceTests(Folder):
 class PathTests(Folder):
     """`check_path`."""
 
-    def test_a_path_that_cannot_be_is_a_usage_error(self) -> None:
+    def test_an_invalid_path_is_a_usage_error(self) -> None:
         """Name option, path and remedy in one line, and touch nothing."""
         os.mkfifo(self.folder / "fifo")
         (self.folder / "nowhere").symlink_to("no/value")
@@ -182,7 +184,7 @@ class PathTests(Folder):
                 assert line.startswith("--value-file")
                 assert (words in line, repr(str(path)) in line, "\n" in line) == (True, True, False), line
 
-    def test_the_data_folder_is_no_place_for_it(self) -> None:
+    def test_a_path_in_the_data_directory_is_rejected(self) -> None:
         """Refuse the data folder: it is closed to others, and the file could replace the journal."""
         data = self.folder / "data"
         data.mkdir()
@@ -191,7 +193,7 @@ class PathTests(Folder):
             with pytest.raises(usage.UsageError, match="data directory"):
                 parse(f"--data-dir={data}", f"--value-file={path}")
 
-    def test_a_file_that_the_node_reads_is_no_place_for_it(self) -> None:
+    def test_an_input_file_of_the_node_is_rejected(self) -> None:
         """Refuse it by any name, and name the other option: the value would replace the tokens."""
         pair = Authority.new(self.folder).pair("n1")
         https = f"--http=ssl:8443:certKey={pair.certificate}:privateKey={pair.key}"
@@ -214,7 +216,7 @@ class PathTests(Folder):
                 parse(option, f"--value-file={path}")
         assert parse(https, f"--value-file={self.folder}/other").value_file == self.folder / "other"
 
-    def test_a_path_that_can_be_is_absolute(self) -> None:
+    def test_a_valid_path_is_made_absolute(self) -> None:
         """Return an absolute path, because a daemon changes its working directory. The file may exist."""
         before = Path.cwd()
         self.addCleanup(os.chdir, before)
@@ -224,7 +226,7 @@ class PathTests(Folder):
         assert parse("--value-file=value").value_file == parse(ONEVALUE_VALUE_FILE="value").value_file == self.path
         assert parse().value_file is None
 
-    def test_a_folder_that_may_not_be_looked_into_is_named(self) -> None:
+    def test_an_inaccessible_directory_is_reported(self) -> None:
         """Report the reason of the system."""
         closed = self.folder / "closed"
         (closed / "in").mkdir(parents=True)
@@ -319,7 +321,7 @@ class FollowTests(Followed):
         assert written == ["42\n", "5\n"]
 
     @inlineCallbacks
-    def test_stopped_it_has_the_last_state(self) -> Steps:
+    def test_the_last_state_is_written_at_shutdown(self) -> Steps:
         """Write the last change before the stop ends, and leave no thread."""
         threads = threading.active_count()
         go_on = self.hang()
@@ -370,10 +372,10 @@ class WrittenTests(Logged):
         assert (yield first) in {"42\n", "1\n"}
         assert (yield second) == "1\n"
         assert self.successResultOf(self.read()) == "1\n"
-        assert self.pauses() == [LOOK_INTERVAL_S]  # no deadline of a reader is left
+        assert self.pauses() == [CHECK_INTERVAL_S]  # no deadline of a reader is left
 
     @inlineCallbacks
-    def test_changes_without_end_keep_nobody_waiting(self) -> Steps:
+    def test_continuous_changes_do_not_starve_waiters(self) -> Steps:
         """The file is always behind, but shows later states than those that were waited for."""
         write = self.service.write
 
@@ -391,26 +393,27 @@ class WrittenTests(Logged):
                 assert self.service._written >= wanted
 
     @inlineCallbacks
-    def test_nobody_waits_long_for_a_disk_that_hangs(self) -> Steps:
+    def test_waiting_for_a_hung_disk_is_bounded(self) -> Steps:
         """One line of the log says so, and the next changes are not kept back while it hangs."""
         go_on = self.hang()
         self.service.startService()
         waiting = [self.service.written() for _ in range(3)]
-        self.clock.advance(HEARD_WITHIN_S * 0.99)
+        self.clock.advance(NOTIFY_DELAY_MAX_S * 0.99)
         self.assertNoResult(waiting[0])
-        self.clock.advance(HEARD_WITHIN_S * 0.01 + 1e-6)
+        self.clock.advance(NOTIFY_DELAY_MAX_S * 0.01 + 1e-6)
         for each in waiting:
             self.successResultOf(each)
         self.store.merge(state(1, 1), Source.EVENT)
         self.successResultOf(self.service.written())
-        assert [line.partition(" after")[0] for line in self.lines] == ["The value file is not written"]
+        [line] = self.lines
+        check_wording(line)
         go_on()
         yield self.quiet()
         yield self.quiet()
         assert self.path.read_text() == "1\n"
 
     @inlineCallbacks
-    def test_nobody_waits_for_a_disk_that_refuses(self) -> Steps:
+    def test_a_failing_disk_does_not_delay_waiters(self) -> Steps:
         """The next try comes after a pause, and may fail too."""
         with mock.patch("os.fsync", side_effect=OSError(28, "No space left on device")):
             self.service.startService()
@@ -420,7 +423,7 @@ class WrittenTests(Logged):
         self.successResultOf(self.service.written())
 
 
-class TroubleTests(Logged):
+class FailureTests(Logged):
     """The disk fails or hangs."""
 
     @inlineCallbacks
@@ -483,12 +486,12 @@ class TroubleTests(Logged):
         assert self.clock.getDelayedCalls() == []
 
     @inlineCallbacks
-    def test_a_disk_that_hangs_is_trouble_until_it_answers(self) -> Steps:
+    def test_a_hung_disk_is_unhealthy_until_it_responds(self) -> Steps:
         """Stop without waiting for the disk; the file is whole if the disk answers later."""
         go_on = self.hang()
         self.service.startService()
         self.clock.advance(SLOW_S)
-        assert "not answered for 10 s" in str(self.service.status()["trouble"])
+        check_wording(str(self.service.status()["trouble"]))
         node = node_of(self.clock, [], [self.service.stopService])
         stopped = node.stopService()
         self.assertNoResult(stopped)
@@ -500,7 +503,7 @@ class TroubleTests(Logged):
         assert (self.path.read_text(), self.healthy()) == ("42\n", True)
 
     @inlineCallbacks
-    def test_a_fault_of_ours_is_logged_and_tried_again(self) -> Steps:
+    def test_an_unexpected_error_is_logged_and_retried(self) -> Steps:
         """Log a traceback."""
         with mock.patch("os.fchmod", side_effect=ZeroDivisionError("x")):
             self.service.startService()
@@ -511,7 +514,7 @@ class TroubleTests(Logged):
         assert (self.path.read_text(), self.healthy()) == ("42\n", True)
 
 
-class OthersTests(Logged):
+class ExternalChangeTests(Logged):
     """Somebody else removes or changes the file."""
 
     def setUp(self) -> None:
@@ -524,63 +527,63 @@ class OthersTests(Logged):
         return self.quiet()
 
     @inlineCallbacks
-    def test_it_is_there_again_after_the_next_look(self) -> Steps:
+    def test_the_next_check_restores_the_file(self) -> Steps:
         """It is healthy again when a look has found it as it was written."""
         yield self.written()
         changes: list[Callable[[], object]] = [self.path.unlink, lambda: self.path.write_text("2\n")]
         for change in changes:
-            yield self.after(LOOK_INTERVAL_S)
+            yield self.after(CHECK_INTERVAL_S)
             assert self.healthy()
             change()
-            yield self.after(LOOK_INTERVAL_S)
+            yield self.after(CHECK_INTERVAL_S)
             assert (self.path.read_text(), self.healthy()) == ("1\n", False)
-            assert "somebody else had removed or changed it" in self.lines[-1]
-            yield self.after(LOOK_INTERVAL_S)
+            check_wording(self.lines[-1])
+            yield self.after(CHECK_INTERVAL_S)
             assert self.healthy()
 
     @inlineCallbacks
-    def test_who_changes_it_right_after_the_writing_is_noticed(self) -> Steps:
+    def test_a_change_right_after_the_write_is_detected(self) -> Steps:
         """Though the node has never seen the file as it was written."""
         yield self.written()
         self.path.write_text("2\n")
-        yield self.after(LOOK_INTERVAL_S)
+        yield self.after(CHECK_INTERVAL_S)
         assert (self.path.read_text(), self.healthy()) == ("1\n", False)
 
     @inlineCallbacks
-    def test_a_look_at_an_idle_file_reads_nothing(self) -> Steps:
+    def test_checking_an_unchanged_file_does_not_read_it(self) -> Steps:
         """After the first one, which compares the content."""
         yield self.written()
-        yield self.after(LOOK_INTERVAL_S)
+        yield self.after(CHECK_INTERVAL_S)
         with (
             mock.patch("pathlib.Path.read_bytes", side_effect=AssertionError),
             mock.patch("os.open", side_effect=OSError),
         ):
             for _ in range(3):
-                yield self.after(LOOK_INTERVAL_S)
+                yield self.after(CHECK_INTERVAL_S)
         assert self.healthy()
 
     @inlineCallbacks
-    def test_one_who_keeps_changing_it_is_answered_ever_less_often(self) -> Steps:
+    def test_repeated_modifications_cause_a_backoff(self) -> Steps:
         """One line of the log says so, and the file is in trouble until they stop."""
         yield self.written()
-        pause_s = LOOK_INTERVAL_S
+        pause_s = CHECK_INTERVAL_S
         for number in range(6):
             self.path.write_text("other")
             yield self.after(pause_s)
             assert (self.path.read_text(), self.healthy(), len(self.lines)) == ("1\n", False, 1)
-            pause_s = min(RETRY_MAX_S, 2 * pause_s if number else LOOK_INTERVAL_S)
+            pause_s = min(RETRY_MAX_S, 2 * pause_s if number else CHECK_INTERVAL_S)
         yield self.after(RETRY_MAX_S)
         assert self.healthy()
-        assert self.pauses() == [LOOK_INTERVAL_S]
+        assert self.pauses() == [CHECK_INTERVAL_S]
 
     @inlineCallbacks
-    def test_a_closed_file_stays_closed(self) -> Steps:
+    def test_a_restored_file_keeps_its_permissions(self) -> Steps:
         """Mode and owner are for people to change, and no reason to write the file."""
         yield self.written()
-        yield self.after(LOOK_INTERVAL_S)
+        yield self.after(CHECK_INTERVAL_S)
         before = self.path.stat().st_ino
         self.path.chmod(0o600)
-        yield self.after(LOOK_INTERVAL_S)
+        yield self.after(CHECK_INTERVAL_S)
         assert (self.path.stat().st_ino, self.healthy()) == (before, True)
 
 

@@ -75,7 +75,7 @@ def changed(document: Any, chance: random.Random) -> Any:
 class FlagTests(SynchronousTestCase):
     """One flag."""
 
-    def test_further_members_do_no_harm(self) -> None:
+    def test_unknown_fields_are_ignored(self) -> None:
         """Ignore what flagd does not know, and metadata that it does not take."""
         more = {"description": "summer", "owner": ["ann"], "metadata": {"team": "shop", "since": {}}}
         answer = evaluated({**ON, **more})
@@ -84,7 +84,7 @@ class FlagTests(SynchronousTestCase):
         for metadata in strange:
             assert flags_of({"flags": {"sale": True}, "metadata": metadata})["sale"].evaluate(USERS[0])[0] == 200
 
-    def test_a_whole_weight_may_be_written_with_a_point(self) -> None:
+    def test_an_integer_weight_may_be_a_float(self) -> None:
         """10.0 is 10, as for the other clients of flagd."""
         for on, off, value in [(1.0, 0.0, True), (0.0, 1.0, False)]:
             assert evaluated({**ON, "targeting": {"fractional": [["on", on], ["off", off]]}})["value"] is value
@@ -96,7 +96,7 @@ class FlagTests(SynchronousTestCase):
         with pytest.raises(ParseError):
             flags_of({"flags": [ON]})
 
-    def test_a_flag_that_is_as_it_was_is_not_made_again(self) -> None:
+    def test_an_unchanged_flag_is_reused(self) -> None:
         """Make it anew if it has changed, or the rules or metadata that it shares. 1 is not true."""
         flag = {**ON, "targeting": {"if": [{"$ref": "pro"}, "on", "off"]}}
         first: Any = {"flags": {"a": flag, "b": True}, "$evaluators": {"pro": True}}
@@ -154,7 +154,7 @@ class WarningTests(SynchronousTestCase):
         special = {"if", "?:", "and", "or", "filter", "reduce", "map", "all", "some", "none"}
         assert OPERATORS.keys() == OPERATORS_OF_LIBRARY.keys() | special
 
-    def test_where_nothing_is_wrong_each_user_gets_an_answer(self) -> None:
+    def test_a_flag_without_warnings_evaluates_for_every_user(self) -> None:
         """Make mistakes in a document. If the writer hears of none, no program gets an error. Never raise."""
         assert flag_warnings(DOCUMENT) == []
         silent = 0
@@ -174,7 +174,7 @@ class WarningTests(SynchronousTestCase):
 class TimeTests(SynchronousTestCase):
     """The bound on the time of rules."""
 
-    def test_only_rules_are_ended(self) -> None:
+    def test_only_rules_are_interrupted(self) -> None:
         """Other code may run meanwhile, such as a finalizer, which would swallow the error."""
 
         def compute() -> str:
@@ -185,7 +185,7 @@ class TimeTests(SynchronousTestCase):
 
         assert in_limited_time(compute) == "done"
 
-    def test_a_signal_that_comes_late_ends_nothing(self) -> None:
+    def test_a_late_signal_interrupts_nothing(self) -> None:
         """It was for the request before. Send one whenever a rule reads a fact about the user."""
 
         class Facts(dict[str, Value]):
@@ -199,7 +199,7 @@ class TimeTests(SynchronousTestCase):
         user = EvaluationContext("ann", {"user": facts})
         assert json.loads(in_limited_time(lambda: flag.evaluate(user))[1])["value"] is True
 
-    def test_rules_are_ended_again_and_again(self) -> None:
+    def test_rules_are_interrupted_repeatedly(self) -> None:
         """Each time, whatever the library was doing."""
         loops: Value = 1
         for _ in range(12):
@@ -207,5 +207,5 @@ class TimeTests(SynchronousTestCase):
         for operator in ("map", "all", "some", "none", "filter"):
             rule: Value = {operator: [[1, 2, 3], {"!": loops}]}
             flag = flags_of({"flags": {"sale": {**ON, "targeting": rule}}})["sale"]
-            with pytest.raises(GeneralError, match="compute for more than"):
+            with pytest.raises(GeneralError, match=r"0\.05 s"):
                 in_limited_time(lambda flag=flag: flag.evaluate(USERS[0]))

@@ -23,6 +23,7 @@ from onevalue.features.flags.ofrep import REQUEST_SIZE_MAX
 from onevalue.store.state import State
 from onevalue.store.store import Source
 from tests.support.fakes import TurnClock
+from tests.support.golden import check_wording
 from tests.support.web_node import Response, WebNode, unchunked
 from tests.unit.node.test_options import parse
 
@@ -62,7 +63,7 @@ def value_of(node: WebNode, key: str, body: str = "") -> object:
 class ObjectTests(SynchronousTestCase):
     """A value that is an object, and no document in flagd's format."""
 
-    def test_each_member_is_a_flag(self) -> None:
+    def test_each_key_is_a_flag(self) -> None:
         """Answer with the member of that name, of any type. A number keeps its form, which typed clients look at."""
         members = {"sale": True, "limit": 1, "ratio": 1.0, "text": "x", "a/b": {"c": [1]}, "é": []}
         node = holding(members)
@@ -170,7 +171,7 @@ class BrokenTests(SynchronousTestCase):
         flags = {key: {**ON, "targeting": rule} for key, rule in rules.items()}
         node = holding({"flags": {**flags, "sale": ON}})
         for key in ("long", "large", ""):
-            assert "compute for more than" in self.refused(ask(node, key), "GENERAL")
+            check_wording(self.refused(ask(node, key), "GENERAL"))
         assert value_of(node, "sale") is True
 
     def test_a_malformed_request(self) -> None:
@@ -224,7 +225,7 @@ class BrokenTests(SynchronousTestCase):
 class WriterTests(SynchronousTestCase):
     """Whoever writes flags hears of a mistake, and the write stands."""
 
-    def test_the_answer_to_a_write_names_the_mistakes(self) -> None:
+    def test_the_response_to_a_write_has_warnings(self) -> None:
         """Add `warnings` to the answer. Without a mistake, or without --ofrep, there is none."""
         node, other = WebNode(options=["--ofrep"]), WebNode()
         broken = json.dumps({"flags": {"sale": {**ON, "state": "enabled"}, "chat": {"enabled": True}}}).encode()
@@ -287,7 +288,7 @@ class PageTests(SynchronousTestCase):
         node.put(json.dumps({"flags": {**document["flags"], "sale": {**ON, "defaultVariant": "off"}}}).encode())
         assert ask(node, "", user("ann"), If_None_Match=tag).status == 200
 
-    def test_a_page_hears_of_a_change(self) -> None:
+    def test_a_page_is_notified_of_a_change(self) -> None:
         """Send an event when the value changes, at the place that the answer names."""
         clock = TurnClock()
         node = WebNode(options=["--ofrep"], clock=clock)
@@ -304,7 +305,7 @@ class PageTests(SynchronousTestCase):
         assert data == {"type": "refetchEvaluation", "etag": f'"{node.store.current.tag}"'}
         assert "event:" not in event
 
-    def test_a_page_whose_stream_broke_hears_that_a_switch_was_undone(self) -> None:
+    def test_a_reconnecting_page_is_notified_of_a_reverted_change(self) -> None:
         """It may have asked between. Send nothing for a write that left the value as it was."""
         node = holding({"sale": True})
         first = node.start_request("GET", EVENTS).take_bytes()
@@ -375,7 +376,7 @@ class AccessTests(SynchronousTestCase):
         refused = ask(node, "sale", **there)
         assert (refused.status, refused.headers["access-control-allow-origin"]) == (401, SHOP)
 
-    def test_browsers_ask_first_whether_a_page_may_ask(self) -> None:
+    def test_cors_preflight(self) -> None:
         """Answer the preflight of a named site, also if reading needs a token, which browsers do not send there."""
         node = holding({"sale": True}, cors_origins=[SHOP])
         node.context.access.tokens = parse_tokens(f"write {WRITE}\nread {READ}")

@@ -87,7 +87,7 @@ def full_node() -> WebNode:
 class MetricsTests(SynchronousTestCase):
     """The samples of a scrape."""
 
-    def test_the_value_is_there_by_its_generation_and_as_a_number(self) -> None:
+    def test_the_generation_and_numeric_value_are_exported(self) -> None:
         """Show true as 1, and leave out a value that is not a number."""
         node = WebNode()
         node.store.merge(State(Generation(3), True, "n2", WALL_TIME_S), Source.EVENT)
@@ -99,7 +99,7 @@ class MetricsTests(SynchronousTestCase):
         node.store.merge(State(Generation(4), "blue"), Source.EVENT)
         assert of(scrape(node), "onevalue_value_number") is None
 
-    def test_when_the_value_was_written_is_left_out_where_nobody_knows(self) -> None:
+    def test_an_unknown_write_time_is_omitted(self) -> None:
         """Leave out an unknown time: 0 would mean 1970."""
         assert of(scrape(WebNode()), "onevalue_value_written_timestamp_seconds") is None
 
@@ -117,7 +117,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(scrape(node), name) == WALL_TIME_S
         assert of(scrape(WebNode()), name) is None
 
-    def test_a_rollout_and_a_failed_program_are_there(self) -> None:
+    def test_rollouts_and_failed_programs_are_exported(self) -> None:
         """Count the hosts of the stage. Forget a failure with a value that holds no more."""
         node = WebNode(state=State(Generation(1), {"a": 1}))
         names = ("onevalue_rollout_hosts", "onevalue_applied_failed")
@@ -126,7 +126,7 @@ class MetricsTests(SynchronousTestCase):
         node.store.merge(State(Generation(2), staged({"a": 1}, Stage(("n1", "n2"), {"a": 2}))), Source.EVENT)
         assert [of(scrape(node), name) for name in names] == [2, 0]
 
-    def test_writes_count_by_how_they_ended(self) -> None:
+    def test_writes_are_counted_by_result(self) -> None:
         """Count acknowledged writes apart from refused ones."""
         node = WebNode()
         assert node.put(b"1").status == 200
@@ -136,7 +136,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_writes_total", result="conflict") == 1
         assert of(samples, "onevalue_writes_total", result="not_durable") == 0
 
-    def test_states_of_others_count_by_their_way_and_take_their_time(self) -> None:
+    def test_merges_are_counted_by_source_and_timed(self) -> None:
         """Count states by source, with the time from write to arrival."""
         node = WebNode()
         node.store.merge(State(Generation(1), 1, "n2", WALL_TIME_S - 0.5), Source.EVENT)
@@ -160,7 +160,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_members_suspect") == 1
         assert of(samples, "onevalue_last_contact_seconds") == 0.25
 
-    def test_a_node_that_is_cut_off_says_so(self) -> None:
+    def test_isolation_is_exported(self) -> None:
         """Show 1 if a node that was started to join others has heard nobody."""
         assert of(scrape(WebNode()), "onevalue_isolated") == 0
         assert of(scrape(WebNode(expects_others=True)), "onevalue_isolated") == 1
@@ -189,13 +189,13 @@ class MetricsTests(SynchronousTestCase):
         events = {dict(labels)["event"] for name, labels in samples if name == "onevalue_gossip_events_total"}
         assert events == {"push_pulls"}
 
-    def test_an_engine_that_knows_little_is_no_error(self) -> None:
+    def test_missing_engine_statistics_are_omitted(self) -> None:
         """Leave out what the engine does not measure."""
         samples = scrape(WebNode())
         assert of(samples, "onevalue_health_score") is None
         assert of(samples, "onevalue_probe_rtt_seconds_count") is None
 
-    def test_an_external_agent_is_there_or_away(self) -> None:
+    def test_the_agent_connection_is_exported(self) -> None:
         """Show whether the agent is connected. Leave this out for the embedded engine."""
         node = WebNode()
         assert of(scrape(node), "onevalue_agent_connected") is None
@@ -203,7 +203,7 @@ class MetricsTests(SynchronousTestCase):
             node.membership.engine_figures = EngineFigures(agent_connected=connected)
             assert of(scrape(node), "onevalue_agent_connected") == connected
 
-    def test_the_journal_is_there_if_there_is_one(self) -> None:
+    def test_journal_metrics_need_a_journal(self) -> None:
         """Show trouble of the journal, and the duration of its transactions."""
         assert of(scrape(WebNode()), "onevalue_journal_healthy") is None
         journal = SqliteLike()
@@ -213,7 +213,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_journal_failures_total") == 2
         assert of(samples, "onevalue_journal_commit_seconds_count") is not None
 
-    def test_the_agent_rpc_is_there_if_there_is_one(self) -> None:
+    def test_rpc_metrics_need_the_rpc_server(self) -> None:
         """Show clients, requests by command, and other events."""
         assert of(scrape(WebNode()), "onevalue_rpc_clients") is None
         node = WebNode(options=["--rpc=127.0.0.1"])
@@ -225,7 +225,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_rpc_requests_total", command="members") == 2
         assert of(samples, "onevalue_rpc_events_total", event="clients_refused") == 1
 
-    def test_the_value_file_is_there_if_there_is_one(self) -> None:
+    def test_value_file_metrics_need_a_value_file(self) -> None:
         """Show whether the file could be written: if not, its readers see an old value."""
         assert of(scrape(WebNode()), "onevalue_value_file_healthy") is None
         node = WebNode(options=["--value-file=/tmp/value"])
@@ -234,7 +234,7 @@ class MetricsTests(SynchronousTestCase):
             file.problem = problem
             assert of(scrape(node), "onevalue_value_file_healthy") == (problem is None)
 
-    def test_answers_count_by_route_and_status(self) -> None:
+    def test_responses_are_counted_by_route_and_status(self) -> None:
         """Count by the rule of the route: paths and methods that clients invent must not create series."""
         node = WebNode()
         node.get("/set/7")
@@ -249,7 +249,7 @@ class MetricsTests(SynchronousTestCase):
         assert of(samples, "onevalue_http_requests_total", method="GET", route="none", code="404") == 1
         assert of(samples, "onevalue_http_requests_total", method="other", route="none", code="404") == 1
 
-    def test_both_text_formats_are_spoken(self) -> None:
+    def test_both_text_formats_are_supported(self) -> None:
         """Answer in the format that the client prefers."""
         node = WebNode()
         assert node.get("/metrics").headers["content-type"].startswith("text/plain")
@@ -257,14 +257,14 @@ class MetricsTests(SynchronousTestCase):
         assert asked.headers["content-type"].startswith("application/openmetrics-text")
         assert asked.body.endswith(b"# EOF\n")
 
-    def test_who_asks_for_nonsense_gets_the_plain_text(self) -> None:
+    def test_an_invalid_accept_header_gets_plain_text(self) -> None:
         """Answer a malformed Accept header with plain text, not with an error."""
         node = WebNode()
         for accept in ("application/openmetrics-text; version=new", "text/plain; version=1.x", "\xff", ";=,"):
             answer = node.get("/metrics", Accept=accept)
             assert (answer.status, answer.headers["content-type"].partition(";")[0]) == (200, "text/plain"), accept
 
-    def test_the_process_is_there_though_it_sees_no_other(self) -> None:
+    def test_process_metrics_work_with_a_restricted_proc(self) -> None:
         """Show the start time without /proc/stat, which deploy/onevalue.service hides."""
         folder = Path(tempfile.mkdtemp(prefix="onevalue-"))
         self.addCleanup(shutil.rmtree, folder)
@@ -276,7 +276,7 @@ class MetricsTests(SynchronousTestCase):
         ]
         assert abs(families[known.name].samples[0].value - known.samples[0].value) < 2.0
 
-    def test_a_thread_writes_the_text_from_the_figures_of_the_moment(self) -> None:
+    def test_a_thread_renders_a_snapshot(self) -> None:
         """Readers do not wait for it, and what changes meanwhile does not show."""
         reactor = GossipReactor()
         alsoProvides(reactor, IReactorThreads)
@@ -296,7 +296,7 @@ class DistTests(SynchronousTestCase):
         """Collect the names of all metrics."""
         self.names = {"up", *(name for name, _ in scrape(full_node()))}
 
-    def test_the_documentation_names_all_that_there_is(self) -> None:
+    def test_every_metric_is_documented(self) -> None:
         """Find each metric in the documentation, and no other."""
         chapter = HTTP.read_text().partition("\n## Metrics\n")[2].partition("\n## ")[0]
         shown = {re.sub("_(bucket|sum|count)$", "", name) for name in self.names if name.startswith("onevalue_")}
@@ -309,14 +309,14 @@ class DistTests(SynchronousTestCase):
         counted = {*SWIM_COUNTERS, *SERF_COUNTERS, *SPREAD_COUNTERS, "agent_connections"}
         assert sorted(listed) == sorted(counted)
 
-    def test_the_dashboard_asks_only_for_what_there_is(self) -> None:
+    def test_the_dashboard_queries_only_existing_metrics(self) -> None:
         """Find each metric in the queries of the dashboard on the node."""
         text = (DEPLOY / "grafana-dashboard.json").read_text()
         queries = list(_expressions(json.loads(text)))
         assert len(queries) > 15
         _check_names(queries, self.names)
 
-    def test_the_alerts_ask_only_for_what_there_is_and_say_what_to_do(self) -> None:
+    def test_alerts_query_existing_metrics_and_give_a_remedy(self) -> None:
         """Find a sentence for people, and a chapter of the documentation, for each alert."""
         groups = yaml.safe_load((DEPLOY / "prometheus-alerts.yml").read_text())["groups"]
         rules = [rule for group in groups for rule in group["rules"]]

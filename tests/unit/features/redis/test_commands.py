@@ -6,9 +6,10 @@ from onevalue.document.values import VALUE_SIZE_DEFAULT, Value, bare_text
 from onevalue.features.redis.commands import LARGE_VALUE_SIZE
 from onevalue.features.redis.listener import NAMES_MAX
 from onevalue.features.redis.patterns import PATTERN_SIZE_MAX
-from onevalue.features.redis.server import GREETING_TIME_MAX_S
+from onevalue.features.redis.server import AUTH_TIME_MAX_S
 from onevalue.store.schema import Schema
 from onevalue.store.state import AUTHOR_SIZE_MAX
+from tests.support.golden import check_wording
 from tests.support.journals import SlowJournal
 from tests.support.redis_node import RedisTestCase
 
@@ -26,7 +27,7 @@ class ValueTests(RedisTestCase):
         assert client.ask("MGET", "other", "value") == b"*2\r\n$-1\r\n$2\r\n42\r\n"
         assert client.ask("MGET", *["value"] * (NAMES_MAX + 1)).startswith(b"-ERR wrong number")
 
-    def test_texts_go_without_quotes_and_all_else_as_json(self) -> None:
+    def test_strings_are_unquoted_and_other_values_are_json(self) -> None:
         client = self.client()
         for sent, value, told in [
             ("v1.2", "v1.2", "v1.2"),
@@ -50,7 +51,7 @@ class ValueTests(RedisTestCase):
             assert self.node.store.current.value == version
             assert client.ask("SET", "value", "next", "IFEQ", version) == OK
 
-    def test_what_get_gave_is_written_back_as_the_same_value(self) -> None:
+    def test_get_and_set_round_trip(self) -> None:
         client = self.client()
         values: list[Value] = [{"a": [1, 1.5, None, "ü"]}, [True], 1e22, -0.0, 'a "b" c', "off", "9" * 20, " a\n", ""]
         for value in values:
@@ -61,27 +62,27 @@ class ValueTests(RedisTestCase):
 
     def test_bad_writes_change_nothing(self) -> None:
         client = self.client()
-        for words, why in [
-            (("SET", "other", "1"), b"this node holds one key"),
-            (("SET", "value"), b"wrong number of arguments for 'set'"),
-            (("SET", "value", "1", "EX", "10"), b"syntax error"),
-            (("SET", "value", "1", "NX"), b"syntax error"),
-            (("SET", "value", "1", "IFEQ"), b"syntax error"),
-            (("SET", "value", '{"sale": false, "percent": 25,}'), b"not JSON: "),
-            (("SET", "value", "x", "IFEQ", "42", "NX"), b"syntax error"),
-            (("SET", "value", "False", "IFEQ", "42"), b"write false"),
-            (("SET", "value", b"\xff"), b"a value is UTF-8"),
-            (("SET", "value", "x" * VALUE_SIZE_DEFAULT), b"bytes of canonical JSON"),
-            (("SET", "value", '{"$rollout": 7}'), b"reserved for rollouts"),
-            (("DEL", "value"), b"always a value"),
-            (("PUBLISH", "value", "1"), b"SET it"),
-            (("FLUSHALL",), b"unknown command 'FLUSHALL'"),
+        for words in [
+            ("SET", "other", "1"),
+            ("SET", "value"),
+            ("SET", "value", "1", "EX", "10"),
+            ("SET", "value", "1", "NX"),
+            ("SET", "value", "1", "IFEQ"),
+            ("SET", "value", '{"sale": false, "percent": 25,}'),
+            ("SET", "value", "x", "IFEQ", "42", "NX"),
+            ("SET", "value", "False", "IFEQ", "42"),
+            ("SET", "value", b"\xff"),
+            ("SET", "value", "x" * VALUE_SIZE_DEFAULT),
+            ("SET", "value", '{"$rollout": 7}'),
+            ("DEL", "value"),
+            ("PUBLISH", "value", "1"),
+            ("FLUSHALL",),
         ]:
             answer = client.ask(*words)
             self.reactor.turn(3)
             answer += client.drain()
             assert answer.startswith(b"-ERR "), words
-            assert why in answer
+            check_wording(answer.decode().strip())
         assert self.node.store.current.generation == 0
         assert self.service.events["refused"] == 14
 
@@ -95,12 +96,12 @@ class ValueTests(RedisTestCase):
         """Or its client would hear of an error, and its value be written all the same."""
         client = self.client()
         assert client.ask("MULTI") == OK
-        assert client.ask("SET", "value", "7").startswith(b"-ERR there are no transactions here")
+        assert client.ask("SET", "value", "7").startswith(b"-ERR transactions ")
         assert client.ask("EXEC") == b"-EXECABORT Transaction discarded because of previous errors.\r\n"
         assert self.node.store.current.value == 42
         assert client.ask("SET", "value", "7") == OK
 
-    def test_a_client_finds_the_way_out_of_a_transaction(self) -> None:
+    def test_a_client_can_leave_a_transaction(self) -> None:
         """However it tries."""
         client = self.client()
         for words, answer in [(("DISCARD",), OK), (("EXEC",), b"*0\r\n"), (("RESET",), b"+RESET\r\n")]:
@@ -115,7 +116,7 @@ class ValueTests(RedisTestCase):
         assert client.ask("QUIT") == OK
         assert client.disconnecting
 
-    def test_a_write_is_answered_when_it_is_durable(self) -> None:
+    def test_a_write_is_acknowledged_once_durable(self) -> None:
         """What the client has sent behind it waits, and sees the new value."""
         journal = SlowJournal()
         self.make(journal)
@@ -143,7 +144,7 @@ class ValueTests(RedisTestCase):
         self.reactor.turn(2)
         assert client.drain() == OK
 
-    def test_members_of_an_object_are_fields(self) -> None:
+    def test_an_object_reads_as_a_hash(self) -> None:
         client = self.client()
         assert client.ask("HGET", "value", "mode").startswith(b"-WRONGTYPE ")
         client.ask("SET", "value", '{"mode": "on", "limits": [1, 2]}')
@@ -173,11 +174,11 @@ class ValueTests(RedisTestCase):
             (("DBSIZE",), b":1\r\n"),
         ]:
             assert client.ask(*words) == answer
-        assert b"at most" in client.ask("KEYS", "*" * (PATTERN_SIZE_MAX + 1))
+        check_wording(client.ask("KEYS", "*" * (PATTERN_SIZE_MAX + 1)).decode().strip())
         for options in ("MATCH", "COUNT 0", "COUNT x", "NOW 1"):
             assert client.ask("SCAN", "0", *options.split()).startswith(b"-ERR syntax error")
 
-    def test_a_write_to_a_key_that_stays_may_say_so(self) -> None:
+    def test_xx_and_keepttl_are_accepted(self) -> None:
         """XX and KEEPTTL ask for what is always so."""
         client = self.client()
         assert client.ask("SET", "value", "1", "KEEPTTL", "xx") == OK
@@ -243,7 +244,7 @@ class GreetingTests(RedisTestCase):
         assert client.ask("HELLO", "3", "NOW").startswith(b"-ERR syntax error")
         assert client.ask("CLIENT", "GETNAME") == b"$3\r\nann\r\n"
 
-    def test_small_talk(self) -> None:
+    def test_connection_commands(self) -> None:
         client = self.client()
         for words, answer in [
             (("CLIENT", "SETINFO", "LIB-NAME", "redis-py"), OK),
@@ -275,7 +276,7 @@ class TokenTests(RedisTestCase):
 
     tokens: Tokens | None = parse_tokens(f"write {WRITE} ann from the shop\nread {READ}")
 
-    def test_without_a_token_nothing_goes(self) -> None:
+    def test_commands_require_a_token(self) -> None:
         client = self.client()
         for words in (("GET", "value"), ("SET", "value", "7"), ("HELLO", "3"), ("PING",), ("INFO",), ("NONE",)):
             assert client.ask(*words).startswith(b"-NOAUTH Authentication required")
@@ -289,20 +290,20 @@ class TokenTests(RedisTestCase):
         assert client.ask("SET", "value", "7") == OK
         assert self.node.store.current.author == "ann from the shop"
 
-    def test_a_reset_takes_the_token_back(self) -> None:
+    def test_reset_drops_authentication(self) -> None:
         """The client has to show one soon, as after it has connected."""
         client = self.client()
         client.ask("AUTH", WRITE)
         assert client.ask("RESET") == b"+RESET\r\n"
         assert client.ask("GET", "value").startswith(b"-NOAUTH ")
-        self.reactor.advance(GREETING_TIME_MAX_S)
+        self.reactor.advance(AUTH_TIME_MAX_S)
         assert client.disconnected
 
     def test_a_token_to_read_does_not_write(self) -> None:
         client = self.client()
         assert client.ask("AUTH", "default", READ) == OK
         assert client.ask("GET", "value") == b"$2\r\n42\r\n"
-        assert client.ask("SET", "value", "7") == b"-NOPERM this token may only read\r\n"
+        assert client.ask("SET", "value", "7").startswith(b"-NOPERM ")
 
     def test_everybody_reads_if_no_token_is_for_reading(self) -> None:
         self.tokens = parse_tokens(f"write {WRITE}")

@@ -1,6 +1,7 @@
 """Test what clients of Redis hear of changes."""
 
 from onevalue.features.redis.listener import NAMES_MAX
+from tests.support.golden import check_wording
 from tests.support.redis_node import Client, RedisTestCase, request
 
 OK = b"+OK\r\n"
@@ -20,7 +21,7 @@ class ChannelTests(RedisTestCase):
             assert client.drain() == b"", "a write of the same value is no change"
             self.learn("old")
 
-    def test_a_pattern_hears_the_channel(self) -> None:
+    def test_a_pattern_subscribes_to_the_channel(self) -> None:
         """By either of its names."""
         client = self.client()
         assert client.ask("PSUBSCRIBE", "one*") == b"*3\r\n$10\r\npsubscribe\r\n$4\r\none*\r\n:1\r\n"
@@ -34,14 +35,15 @@ class ChannelTests(RedisTestCase):
     def test_other_channels_are_refused(self) -> None:
         """Answer, or a client would wait without end."""
         client = self.client()
-        assert b"one channel" in client.ask("SUBSCRIBE", "news")
-        assert b"one channel" in client.ask("PSUBSCRIBE", "news*")
-        assert client.ask("PSUBSCRIBE", *["*"] * (NAMES_MAX + 1)).startswith(b"-ERR a client has at most")
+        for words in [("SUBSCRIBE", "news"), ("PSUBSCRIBE", "news*"), ("PSUBSCRIBE", *["*"] * (NAMES_MAX + 1))]:
+            reply = client.ask(*words)
+            assert reply.startswith(b"-ERR ")
+            check_wording(reply.decode().strip())
         for number in range(NAMES_MAX):
             assert client.ask("PSUBSCRIBE", "*" * (number + 1)).startswith(b"*3")
-        assert b"at most" in client.ask("SUBSCRIBE", "value")
+        assert b"limit %d" % NAMES_MAX in client.ask("SUBSCRIBE", "value")
 
-    def test_who_leaves_hears_nothing_more(self) -> None:
+    def test_unsubscribing_stops_messages(self) -> None:
         client = self.client()
         client.ask("SUBSCRIBE", "value", "onevalue")
         assert client.ask("UNSUBSCRIBE", "value") == b"*3\r\n$11\r\nunsubscribe\r\n$5\r\nvalue\r\n:1\r\n"
@@ -51,7 +53,7 @@ class ChannelTests(RedisTestCase):
         assert client.drain() == b""
         assert self.service.database.listeners == {}
 
-    def test_version_2_has_no_room_for_other_answers(self) -> None:
+    def test_resp2_rejects_other_commands_while_subscribed(self) -> None:
         client = self.client()
         client.ask("SUBSCRIBE", "value")
         assert client.ask("GET", "value").startswith(b"-ERR Can't execute 'get'")
@@ -64,7 +66,7 @@ class ChannelTests(RedisTestCase):
 class TrackingTests(RedisTestCase):
     """Keep the value in the client's memory."""
 
-    def test_a_client_with_values_in_memory_is_told_which_are_old(self) -> None:
+    def test_a_caching_client_gets_invalidations(self) -> None:
         assert self.client().ask("CLIENT", "TRACKING", "ON").startswith(b"-ERR ")
         client = self.client(resp3=True)
         assert client.ask("CLIENT", "TRACKING", "ON") == OK
@@ -74,13 +76,13 @@ class TrackingTests(RedisTestCase):
         self.learn("newer")
         assert client.drain() == b""
 
-    def test_a_client_with_values_in_memory_reads_its_own_write(self) -> None:
+    def test_a_caching_client_reads_its_own_write(self) -> None:
         """Tell it that its value is old before the write is acknowledged."""
         client = self.client(resp3=True)
         client.ask("CLIENT", "TRACKING", "ON")
         assert client.ask("SET", "value", "7") == OLD + OK
 
-    def test_who_may_have_read_a_value_between_hears_that_the_first_one_is_back(self) -> None:
+    def test_a_reverted_change_still_invalidates(self) -> None:
         """The node tells of several quick changes at once, and then the value is the one that it has told before."""
         reader, listener, writer = self.client(resp3=True), self.client(), self.client()
         reader.ask("CLIENT", "TRACKING", "ON")
@@ -98,7 +100,7 @@ class TrackingTests(RedisTestCase):
         assert client.ask("CLIENT", "TRACKING", "ON", *options) == OK
         return client
 
-    def test_a_client_may_choose_not_to_hear_of_its_own_writes(self) -> None:
+    def test_noloop_suppresses_own_writes(self) -> None:
         """It hears of later writes of others all the same, even if it reads their value late."""
         client = self.tracking("NOLOOP")
         assert client.ask("SET", "value", "7") == OK
@@ -110,7 +112,7 @@ class TrackingTests(RedisTestCase):
         self.learn("newer")
         assert client.drain() + client.drain() == OK + OLD
 
-    def test_a_client_that_opts_in_hears_only_of_what_it_keeps(self) -> None:
+    def test_optin_invalidates_only_after_caching(self) -> None:
         client = self.tracking("OPTIN")
         self.learn("new")
         assert client.drain() == b""
@@ -146,7 +148,7 @@ class TrackingTests(RedisTestCase):
         self.learn("new")
         assert client.drain() == OLD
 
-    def test_version_2_has_no_room_for_what_is_old(self) -> None:
+    def test_resp2_gets_no_invalidations(self) -> None:
         """A client that has gone back to it would take the message for an answer."""
         client = self.tracking("OPTOUT")
         assert client.ask("CLIENT", "CACHING", "NO") == OK

@@ -2,13 +2,13 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.features.redis.patterns import PATTERN_SIZE_MAX, fits, key_of
+from onevalue.features.redis.patterns import PATTERN_SIZE_MAX, key_of, matches
 
 
 class PatternTests(SynchronousTestCase):
     """Patterns as Redis knows them."""
 
-    def test_parts_of_a_pattern(self) -> None:
+    def test_glob_syntax(self) -> None:
         for pattern, answer in [
             (b"*", True),
             (b"val*", True),
@@ -34,14 +34,14 @@ class PatternTests(SynchronousTestCase):
             (b"VALUE", False),
             (b"", False),
         ]:
-            assert fits(b"value", pattern) == answer, pattern
-        assert fits(b"a*b", rb"a\*b")
-        assert fits(b"a\\", b"a\\")
-        assert fits(b"]", rb"[\]]")
+            assert matches(b"value", pattern) == answer, pattern
+        assert matches(b"a*b", rb"a\*b")
+        assert matches(b"a\\", b"a\\")
+        assert matches(b"]", rb"[\]]")
 
-    def test_the_name_that_fits_is_told(self) -> None:
+    def test_the_matching_key_is_returned(self) -> None:
         assert [key_of(each) for each in (b"*", b"v*", b"o*", b"x*")] == [b"value", b"value", b"onevalue", None]
 
     def test_a_pattern_of_many_stars_takes_no_time(self) -> None:
         """Each star may stand for any part of the name, which are too many to try one by one."""
-        assert not fits(b"v" * 1000, b"*v" * (PATTERN_SIZE_MAX // 2 - 1) + b"*x")
+        assert not matches(b"v" * 1000, b"*v" * (PATTERN_SIZE_MAX // 2 - 1) + b"*x")

@@ -6,7 +6,8 @@ from onevalue.common.scheduler import TURN_TIME_S
 from onevalue.common.secret_files import parse_tokens
 from onevalue.common.services import STOP_GRACE_S
 from onevalue.features.redis import server
-from onevalue.features.redis.server import BEHIND_TIME_MAX_S, GREETING_TIME_MAX_S, REQUEST_TIME_MAX_S
+from onevalue.features.redis.server import AUTH_TIME_MAX_S, BEHIND_TIME_MAX_S, REQUEST_TIME_MAX_S
+from tests.support.golden import check_wording
 from tests.support.journals import SlowJournal
 from tests.support.redis_node import RedisTestCase, connect, request
 from tests.support.web_node import logged_errors
@@ -15,7 +16,7 @@ GET = request("GET", "value")
 ANSWER = b"$2\r\n42\r\n"
 
 
-class BoundTests(RedisTestCase):
+class LimitTests(RedisTestCase):
     """What a client cannot do."""
 
     def test_connections_above_the_limit_are_refused(self) -> None:
@@ -34,9 +35,11 @@ class BoundTests(RedisTestCase):
         clients[0].lose()
         assert connect(self.service, "10.0.0.9") is not None
 
-    def test_what_is_no_request_ends_the_connection(self) -> None:
+    def test_a_malformed_request_closes_the_connection(self) -> None:
         client = self.client()
-        assert client.send(b"POST / HTTP/1.1\r\nSET value 7\r\n") == b"-ERR Protocol error: this is no HTTP\r\n"
+        reply = client.send(b"POST / HTTP/1.1\r\nSET value 7\r\n")
+        assert reply.startswith(b"-ERR Protocol error: ")
+        check_wording(reply.decode().strip())
         assert client.disconnecting
         assert client.send(b"SET value 7\r\n") == b""
         assert self.node.store.current.value == 42
@@ -55,7 +58,7 @@ class BoundTests(RedisTestCase):
         assert client.disconnected
         assert self.service.events["clients_too_slow"] == 1
 
-    def test_incomplete_requests_of_all_have_a_bound(self) -> None:
+    def test_buffered_requests_have_a_shared_limit(self) -> None:
         with patch.object(server, "INCOMPLETE_SIZE_MAX", 100):
             one, other = self.client(), self.client()
             one.send(b"*2\r\n$90\r\n" + b"x" * 80)
@@ -82,7 +85,7 @@ class BoundTests(RedisTestCase):
             assert data in {ANSWER * 4, ANSWER * 3}
         assert client.producerState == "producing"
 
-    def test_a_client_that_never_reads_is_cut_off(self) -> None:
+    def test_a_client_that_never_reads_is_disconnected(self) -> None:
         client = self.client()
         client.bufferSize = 1
         client.connection.dataReceived(GET)
@@ -90,7 +93,7 @@ class BoundTests(RedisTestCase):
         assert client.disconnected
         assert self.service.events["clients_too_slow"] == 1
 
-    def test_a_client_that_does_not_read_hears_only_the_last_change(self) -> None:
+    def test_a_slow_client_gets_only_the_last_change(self) -> None:
         client = self.client()
         client.ask("SUBSCRIBE", "value")
         client.bufferSize = 1
@@ -125,7 +128,7 @@ class BoundTests(RedisTestCase):
         self.tokens = parse_tokens("read " + "r" * 16)
         idle, greeted = self.client(), self.client()
         greeted.ask("AUTH", "r" * 16)
-        self.reactor.advance(GREETING_TIME_MAX_S)
+        self.reactor.advance(AUTH_TIME_MAX_S)
         assert (idle.disconnected, greeted.disconnected) == (True, False)
 
 
@@ -137,7 +140,7 @@ class EndTests(RedisTestCase):
         assert client.send(b"QUIT\r\nGET value\r\n") == b"+OK\r\n"
         assert client.disconnecting
 
-    def test_a_client_that_closes_its_side_gets_its_answers(self) -> None:
+    def test_a_half_closed_client_gets_its_replies(self) -> None:
         """As of `printf 'SET value 7' | nc`."""
         journal = SlowJournal()
         self.make(journal)
@@ -149,7 +152,7 @@ class EndTests(RedisTestCase):
         assert client.drain() == b"+OK\r\n$1\r\n7\r\n"
         assert client.disconnecting
 
-    def test_new_tokens_end_what_was_made_for_others(self) -> None:
+    def test_changed_tokens_disconnect_their_clients(self) -> None:
         """Also the connections without a token, if they need one from now on."""
         ann, bob, eve = ("write " + "a" * 16, "read " + "b" * 16, "write " + "e" * 16 + " eve")
 
@@ -172,7 +175,7 @@ class EndTests(RedisTestCase):
         assert end_by(ann + " ann", "write " + "b" * 16, eve) == [True, False, False, False]
         assert end_by(ann + " ann", bob) == [False, True, True, True]
 
-    def test_a_stop_waits_for_the_answer_to_a_write(self) -> None:
+    def test_shutdown_waits_for_the_reply_to_a_write(self) -> None:
         journal = SlowJournal()
         self.make(journal)
         idle, busy, stuck = self.client(), self.client(), self.client()
@@ -193,7 +196,7 @@ class EndTests(RedisTestCase):
     def test_a_stop_without_clients_is_over_at_once(self) -> None:
         self.successResultOf(self.service.stopService())
 
-    def test_a_fault_is_logged_and_the_client_lives_on(self) -> None:
+    def test_an_internal_error_is_logged_and_keeps_the_connection(self) -> None:
         journal = SlowJournal()
         self.make(journal)
         client = self.client()
@@ -201,5 +204,5 @@ class EndTests(RedisTestCase):
         self.patch(self.service.database, "tokens", lambda: 1 / 0)
         journal.commits[0].callback(None)
         assert client.drain() == b"+OK\r\n"
-        assert client.ask("GET", "value").startswith(b"-ERR the node failed to do this")
+        assert client.ask("GET", "value").startswith(b"-ERR internal error")
         assert len(logged_errors(self, ZeroDivisionError)) == 1

@@ -34,7 +34,7 @@ class TextTests(SynchronousTestCase):
             with pytest.raises(RefusalError, match=why):
                 value_of(text.encode())
 
-    def test_the_words_of_json_have_one_spelling(self) -> None:
+    def test_misspelled_json_literals_are_rejected(self) -> None:
         """The text "False" would be true in most programs."""
         for text, meant in [
             ("True", "true"),
@@ -44,17 +44,15 @@ class TextTests(SynchronousTestCase):
             ("NULL", "null"),
             ("nil", "null"),
         ]:
-            with pytest.raises(
-                RefusalError, match=f"ERR {text.strip()} is no JSON: write {meant}, or '\"{text.strip()}\"'"
-            ):
+            with pytest.raises(RefusalError, match=f"ERR {text.strip()} .* {meant}, .* '\"{text.strip()}\"'"):
                 value_of(text.encode())
             assert value_of(f'"{text.strip()}"'.encode()) == text.strip()
 
-    def test_other_texts_need_no_quotes(self) -> None:
+    def test_other_strings_need_no_quotes(self) -> None:
         for text in ("v1.2", "on", "no", '"Sale" and "more"', "a {b}", "# {b}", "//cdn/x", "NaN", "1,5"):
             assert value_of(text.encode()) == text
 
-    def test_the_mark_that_editors_write_does_not_count(self) -> None:
+    def test_a_byte_order_mark_is_ignored(self) -> None:
         for text, value in (('{"a": 1}', {"a": 1}), ("42", 42), ("v1.2", "v1.2")):
             assert value_of(text.encode("utf-8-sig")) == value
         with pytest.raises(RefusalError, match="not JSON: "):

@@ -15,6 +15,7 @@ from onevalue.gossip.agent.rpc import encode_request
 from onevalue.gossip.serf.filters import FILTERS_MAX
 from onevalue.gossip.serf.join_addresses import TARGETS_MAX
 from onevalue.gossip.serf.own_queries import QUERY_TIME_MAX_S
+from tests.support.golden import check_wording
 from tests.support.rpc_node import TAGS, Client, RpcTestCase
 
 OLD, NEW = bytes(range(32)), bytes(range(100, 116))
@@ -62,7 +63,7 @@ class MembersTests(RpcTestCase):
         assert names(self.filtered(status="alive", role="web", http="http.*")) == ["n1"]
         assert names(self.filtered(status="failed|left")) == []
 
-    def test_what_is_no_expression_closes_the_connection_without_a_word(self) -> None:
+    def test_an_invalid_expression_closes_the_connection_silently(self) -> None:
         """Close it also for more or longer expressions than allowed."""
         too_many = {f"t{index}": "x" for index in range(FILTERS_MAX + 1)}
         for body in [
@@ -76,7 +77,7 @@ class MembersTests(RpcTestCase):
             assert client.ask("members-filtered", 1, body) == []
             assert client.is_closed
 
-    def test_a_coordinate_is_told_where_it_is_known(self) -> None:
+    def test_a_known_coordinate_is_returned(self) -> None:
         """Answer with zeros, and Ok false, for an unknown member."""
         client = self.client()
         [body] = client.ask("get-coordinate", 1, rpc.GetCoordinate("n1"))
@@ -114,14 +115,14 @@ class TagTests(RpcTestCase):
     def test_what_is_refused_changes_nothing(self) -> None:
         """Refuse the node's own tag, a tag without a name, and more than members can carry."""
         client = self.client()
-        for tags, deletes, why in [
-            ({"a": "b"}, ("http",), "set by the node itself"),
-            ({"a": "b", "http": "-"}, (), "set by the node itself"),
-            ({"a": "b", "": "c"}, (), "must have a name"),
-            ({"a": "x" * 600}, ("role",), "512"),
+        for tags, deletes in [
+            ({"a": "b"}, ("http",)),
+            ({"a": "b", "http": "-"}, ()),
+            ({"a": "b", "": "c"}, ()),
+            ({"a": "x" * 600}, ("role",)),
         ]:
             [header] = client.ask("tags", 1, rpc.Tags(tags, deletes))
-            assert why in header["Error"]
+            check_wording(header["Error"])
             assert self.own_tags() == TAGS
 
 
@@ -167,11 +168,11 @@ class JoinTests(RpcTestCase):
         """Return what comes back at once."""
         return client.ask("join", 1, rpc.Join(existing, replay=replay))
 
-    def test_nobody_to_join_is_no_error(self) -> None:
+    def test_joining_no_addresses_succeeds(self) -> None:
         """Answer with 0, as Serf does."""
         assert self.join(self.client()) == [{"Num": 0}]
 
-    def test_why_nobody_answered_is_told_of_each_address(self) -> None:
+    def test_a_failed_join_gives_a_reason_per_address(self) -> None:
         """Give the reason for each address, and the count 0."""
         client = self.client()
         assert self.join(client, "10.0.0.2", "10.0.0.3:99", "no where") == []
@@ -209,7 +210,7 @@ class QueryTests(RpcTestCase):
             {"From": "", "Payload": None, "Type": "done"},
         ]
 
-    def test_what_comes_at_once_is_told_after_the_response(self) -> None:
+    def test_early_records_follow_the_response(self) -> None:
         """Hold records back that come while the query is being sent."""
         [port] = self.reactor.udp_ports
         self.patch(port, "write", self.receive)
@@ -237,7 +238,7 @@ class QueryTests(RpcTestCase):
         self.wait(DONE_PAUSE_S + 0.1)
         assert client.more()[1:] == [{"From": "", "Payload": None, "Type": "done"}]
 
-    def test_a_client_that_has_gone_is_not_told_the_end(self) -> None:
+    def test_a_disconnected_client_gets_no_done_record(self) -> None:
         """Leave no delayed call behind."""
         self.gossip.answer_query("uptime", lambda _: b"7 days")
         client, before = self.client(), len(self.reactor.getDelayedCalls())
@@ -259,7 +260,7 @@ class QueryTests(RpcTestCase):
             self.wait(5)
             assert [each["Type"] for each in [*found, *client.more()][1::2]] == ["response"] * answers + ["done"]
 
-    def test_what_is_refused_is_not_asked(self) -> None:
+    def test_a_rejected_query_is_not_sent(self) -> None:
         """Refuse Serf's own names, wrong expressions, wrong times and long payloads, and send no record."""
         client = self.client()
         for query, why in [
@@ -274,13 +275,13 @@ class QueryTests(RpcTestCase):
         self.wait(10)
         assert client.more() == []
 
-    def test_only_so_many_queries_of_a_client_are_under_way(self) -> None:
+    def test_concurrent_queries_are_limited(self) -> None:
         """Allow QUERIES_MAX for each client, and end the queries of a client that goes."""
         client = self.client()
         for seq in range(QUERIES_MAX):
             assert client.ask("query", seq, rpc.Query("q", timeout_ns=60_000_000_000)) == []
         [header] = client.ask("query", 90, rpc.Query("q"))
-        assert "under way" in header["Error"]
+        check_wording(header["Error"])
         assert self.client().ask("query", 1, rpc.Query("q", timeout_ns=1_000_000_000)) == []
         self.wait(1.1)
         client.lose()
@@ -306,7 +307,7 @@ class KeyTests(RpcTestCase):
         assert self.envelope.keyring is not None
         assert self.envelope.keyring.keys == (NEW,)
 
-    def test_a_key_that_is_none_is_refused(self) -> None:
+    def test_an_invalid_key_is_rejected(self) -> None:
         """Ask no member, and do not repeat the text in the error."""
         for text in ("", "xx", "c2hvcnQ=", os.urandom(5).hex()):
             header, body = self.client().ask("use-key", 1, rpc.Key(text))
@@ -314,13 +315,13 @@ class KeyTests(RpcTestCase):
             assert not text or text not in header["Error"]
             assert (body["NumNodes"], body["Keys"]) == (0, None)
 
-    def test_what_members_refuse_is_told(self) -> None:
+    def test_member_errors_are_reported(self) -> None:
         """Report a member that keeps its only key."""
         header, body = self.asked("remove-key", OLD)
         assert header["Error"] == "1/1 nodes reported failure"
         assert (body["NumErr"], list(body["Messages"])) == (1, ["n1"])
 
-    def test_members_that_are_silent_are_told_of(self) -> None:
+    def test_unresponsive_members_are_reported(self) -> None:
         """Report how many have answered when the time is up."""
         self.hear_of("n2")
         client = self.client()

@@ -4,10 +4,11 @@ import msgpack
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from onevalue.features.serf_rpc.server import CONNECTIONS_MAX, FAULT, GREETING_TIME_MAX_S
+from onevalue.features.serf_rpc.server import CONNECTIONS_MAX, HANDSHAKE_TIME_MAX_S, INTERNAL_ERROR
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S, UNSENT_SIZE_MAX
 from onevalue.gossip.agent.rpc import REQUEST_SIZE_MAX, REQUESTS, ErrorText, encode_request
+from tests.support.golden import check_wording
 from tests.support.rpc_node import Client, RpcTestCase
 from tests.support.skips import takes_long
 
@@ -82,10 +83,10 @@ class HandshakeTests(RpcTestCase):
         assert client.ask("auth", 2, rpc.Auth("")) == []
         assert not client.is_closed
 
-    def test_a_client_that_says_nothing_is_cut_off(self) -> None:
+    def test_the_handshake_times_out(self) -> None:
         """Keep a client that has done its handshake."""
         silent, greeted = Client(self), self.client()
-        self.wait(GREETING_TIME_MAX_S + 0.2)
+        self.wait(HANDSHAKE_TIME_MAX_S + 0.2)
         assert silent.is_cut_off
         self.wait(600)
         assert not greeted.is_closed
@@ -135,15 +136,15 @@ class KeyTests(RpcTestCase):
         ]
         assert client.is_closed
 
-    def test_a_client_that_does_not_tell_the_key_is_cut_off(self) -> None:
+    def test_authentication_times_out(self) -> None:
         """Cut off a client that has done its handshake only."""
         silent, known = self.client(), self.client()
         known.ask("auth", 1, rpc.Auth("sesame"))
-        self.wait(GREETING_TIME_MAX_S + 0.2)
+        self.wait(HANDSHAKE_TIME_MAX_S + 0.2)
         assert silent.is_cut_off
         assert not known.is_closed
 
-    def test_another_key_cuts_off_who_came_by_the_old_one(self) -> None:
+    def test_changing_the_key_disconnects_clients(self) -> None:
         """Keep all clients if the new key is the old one."""
         client = self.client()
         client.ask("auth", 1, rpc.Auth("sesame"))
@@ -159,7 +160,7 @@ class KeyTests(RpcTestCase):
 class RequestTests(RpcTestCase):
     """Bytes that are no request."""
 
-    def test_a_body_that_is_none_closes_the_connection_without_a_word(self) -> None:
+    def test_an_invalid_body_closes_the_connection_silently(self) -> None:
         """Change nothing."""
         for body in (b"\x07", b"\xa1x", msgpack.packb({"Name": 7}), msgpack.packb({"Payload": {}}), b"\xc1"):
             client = self.client()
@@ -167,7 +168,7 @@ class RequestTests(RpcTestCase):
             assert client.is_closed, body
         assert self.gossip.serf_side.stats()["event_time"] == "1"
 
-    def test_a_header_that_is_none_closes_the_connection_without_a_word(self) -> None:
+    def test_an_invalid_header_closes_the_connection_silently(self) -> None:
         for data in (b"GET / HTTP/1.1\r\n\r\n", b"\xc1", msgpack.packb({"Command": "stats", "Seq": -1}), b"\x93\1\2\3"):
             client = self.client()
             assert client.send(data) == []
@@ -180,18 +181,18 @@ class RequestTests(RpcTestCase):
         assert client.send(data[: REQUEST_SIZE_MAX + 100]) == []
         assert client.is_closed
 
-    def test_after_the_end_nothing_is_looked_at(self) -> None:
+    def test_input_after_closing_is_ignored(self) -> None:
         """Ignore further requests."""
         client = self.client()
         client.send(b"\xc1")
         assert client.send(EVENT) == []
         assert self.gossip.serf_side.stats()["event_time"] == "1"
 
-    def test_a_fault_of_the_node_is_told_and_logged(self) -> None:
+    def test_an_internal_error_is_reported_and_logged(self) -> None:
         """Answer with an error and a body of zeros, and keep the connection open."""
         client = self.client()
         self.rpc.commands._stats = None
-        assert client.ask("stats", 4) == [{"Error": FAULT, "Seq": 4}, {}]
+        assert client.ask("stats", 4) == [{"Error": INTERNAL_ERROR, "Seq": 4}, {}]
         assert len(self.flushLoggedErrors(TypeError)) == 1
         assert not client.is_closed
 
@@ -239,7 +240,7 @@ class RequestFuzzTests(RpcTestCase):
     @takes_long
     @settings(max_examples=300, deadline=None, suppress_health_check=list(HealthCheck))
     @given(st.lists(REQUEST, max_size=5))
-    def test_no_body_finds_a_fault(self, requests: list[tuple[str, int, object]]) -> None:
+    def test_no_body_causes_an_internal_error(self, requests: list[tuple[str, int, object]]) -> None:
         """Carry out or refuse each request, and leave nothing behind."""
         client = self.client()
         found = []
@@ -248,7 +249,7 @@ class RequestFuzzTests(RpcTestCase):
             found += client.send(data if REQUESTS[command] is None else data + msgpack.packb(body))
         client.lose()
         self.turn()
-        assert FAULT not in [error for error, _ in headers(found)]
+        assert INTERNAL_ERROR not in [error for error, _ in headers(found)]
         assert self.own_tags()["http"] == "http:8080"
         assert not self.rpc.connections
         assert not self.gossip.serf_side._observers
@@ -303,7 +304,7 @@ class BusyTests(RpcTestCase):
 
     key = "sesame"
 
-    def test_each_answer_has_its_turn(self) -> None:
+    def test_each_response_is_scheduled(self) -> None:
         """Answer in later turns, not while bytes come in."""
         client = Client(self)
         client.protocol.dataReceived(HELLO)
@@ -340,7 +341,7 @@ class BusyTests(RpcTestCase):
 class SlowTests(RpcTestCase):
     """A client that does not read."""
 
-    def test_a_client_that_does_not_read_for_long_is_cut_off(self) -> None:
+    def test_a_stalled_client_is_disconnected(self) -> None:
         """Keep a client that reads within BEHIND_TIME_MAX_S."""
         slow, fast = self.client(), self.client()
         for client in (slow, fast):
@@ -350,9 +351,9 @@ class SlowTests(RpcTestCase):
         self.wait(BEHIND_TIME_MAX_S / 2 + 0.2)
         assert slow.is_cut_off
         assert not fast.is_closed
-        assert self.rpc._monitor._lines[-1][1].endswith("an RPC client that did not read was cut off")
+        check_wording(self.rpc._monitor._lines[-1][1].partition(": ")[2])
 
-    def test_a_client_for_whom_too_much_waits_is_cut_off(self) -> None:
+    def test_a_client_with_a_large_backlog_is_disconnected(self) -> None:
         """Cut the client off instead of dropping records."""
         client = self.client()
         client.ask("stream", 1, rpc.Stream("user"))
@@ -375,7 +376,7 @@ class SlowTests(RpcTestCase):
             client.transport.clear()
         assert not client.is_closed
 
-    def test_only_so_many_clients_are_admitted(self) -> None:
+    def test_the_number_of_clients_is_limited(self) -> None:
         """Refuse one more than CONNECTIONS_MAX until another has gone."""
         clients = [self.client() for _ in range(CONNECTIONS_MAX)]
         assert self.rpc.buildProtocol(None) is None

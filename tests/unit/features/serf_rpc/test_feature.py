@@ -14,6 +14,6 @@ class ExposureTests(SynchronousTestCase):
             assert exposure((host, 1), has_key=False) == []
         for host in ("10.0.0.1", "0.0.0.0", "::", "host.example"):
             [sentence] = exposure((host, 7373), has_key=False)
-            assert "is open, until it has a key" in sentence
+            assert "--rpc-auth-file" in sentence
             [sentence] = exposure((host, 7373), has_key=True)
             assert "is not encrypted" in sentence

@@ -65,7 +65,7 @@ class MonitorTests(SynchronousTestCase):
         [line] = self.told
         assert line.endswith("[ERR] onevalue.test: it failed: by nothing")
 
-    def test_the_newest_lines_are_told_first(self) -> None:
+    def test_the_backlog_is_sent_first(self) -> None:
         """Begin with the remembered lines, and end when stopped."""
         for number in range(LINES_MAX + 10):
             self.log.info("line {number}", number=number)
@@ -86,7 +86,7 @@ class MonitorTests(SynchronousTestCase):
         assert len(self.told[0]) < LINE_LENGTH_MAX + 100
         assert "\x1b" not in self.told[0]
 
-    def test_who_logs_when_told_does_not_feed_himself_for_ever(self) -> None:
+    def test_a_watcher_that_logs_does_not_loop(self) -> None:
         """Send at most LINES_MAX lines in one turn to a watcher that logs each of them."""
 
         def tell(line: str) -> None:
@@ -98,7 +98,7 @@ class MonitorTests(SynchronousTestCase):
         assert self.told[0].endswith("first")
         assert len(self.told) == LINES_MAX
 
-    def test_lines_of_other_threads_are_told_on_the_reactors(self) -> None:
+    def test_lines_from_other_threads_are_sent_in_the_reactor_thread(self) -> None:
         """Call no watcher in the thread that logs."""
         self.monitor.begin("info", self.told.append)
         thread = threading.Thread(target=self.log.info, args=("from afar",))
@@ -115,7 +115,7 @@ class MonitorCommandTests(RpcTestCase):
 
     log = Logger("onevalue.test")
 
-    def test_a_client_is_told_of_the_log(self) -> None:
+    def test_a_client_receives_the_log(self) -> None:
         """Send each line as a record until the client stops the monitor."""
         self.log.info("before")
         client = self.client()

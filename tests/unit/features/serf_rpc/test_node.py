@@ -89,7 +89,7 @@ class RpcNodeTests(WholeNodeTestCase):
             yield node.stopService()
 
     @inlineCallbacks
-    def test_what_is_open_to_others_is_said(self) -> Steps:
+    def test_an_exposed_port_is_logged(self) -> Steps:
         """Warn at the start, as for the other ports."""
         said: list[str] = []
         hear: Any = lambda event: said.append(formatEvent(event))  # noqa: E731  # an ILogObserver, if not by type
@@ -121,7 +121,7 @@ class RpcNodeTests(WholeNodeTestCase):
         yield node.stopService()
 
     @inlineCallbacks
-    def test_a_client_for_whom_ever_more_records_wait_is_cut_off(self) -> Steps:
+    def test_a_client_with_a_growing_backlog_is_disconnected(self) -> Steps:
         """Count what waits, although Twisted pauses the producer again at each write."""
         self.patch(flow, "UNSENT_SIZE_MAX", 1 << 18)
         node, service, port = self.serve()

@@ -9,6 +9,7 @@ from onevalue.features.serf_rpc.server import LEAVE_TIME_MAX_S, LEFT_PAUSE_S
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S
 from onevalue.gossip.agent.rpc import encode_request
+from tests.support.golden import check_wording
 from tests.support.rpc_node import Client, RpcTestCase
 
 LEAVE = encode_request("leave", 5)
@@ -30,7 +31,7 @@ class ServiceTests(RpcTestCase):
         assert not self.rpc.running
         assert self.rpc._monitor not in globalLogPublisher._observers
 
-    def test_a_stop_with_nobody_is_over_at_once(self) -> None:
+    def test_shutdown_without_clients_is_immediate(self) -> None:
         """Allow a second stop."""
         self.successResultOf(self.rpc.stopService())
         self.successResultOf(self.rpc.stopService())
@@ -60,17 +61,17 @@ class ServiceTests(RpcTestCase):
         client.lose()
         assert self.rpc_calls() == 0
 
-    def test_a_leave_that_does_not_come_is_told_as_an_error(self) -> None:
+    def test_leave_times_out(self) -> None:
         """Answer after LEAVE_TIME_MAX_S, and let the client ask again."""
         client = self.client()
         client.send(LEAVE)
         self.wait(LEAVE_TIME_MAX_S + 0.2)
         [header] = client.more()
-        assert "has not left within 30 s" in header["Error"]
+        check_wording(header["Error"])
         assert client.send(LEAVE) == []
         assert self.leaves == 2
 
-    def test_all_who_have_it_leave_are_told(self) -> None:
+    def test_every_leave_request_gets_a_response(self) -> None:
         """Answer each client once, but for one that has gone."""
         clients = [self.client() for _ in range(3)]
         for client in clients:

@@ -12,6 +12,7 @@ from onevalue.gossip.serf import events as told
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import encode_message
 from onevalue.gossip.wire.serf_messages import SerfMessage, UserEventMessage, encode_serf
+from tests.support.golden import check_wording
 from tests.support.rpc_node import Client, RpcTestCase
 
 
@@ -66,7 +67,7 @@ class StreamTestCase(RpcTestCase):
 class RecordTests(StreamTestCase):
     """The records that a stream sends."""
 
-    def test_members_events_and_queries_are_told(self) -> None:
+    def test_members_events_and_queries_are_streamed(self) -> None:
         """Send each record after a header with the seq of the stream."""
         client = self.stream("*")
         self.hear_of("n2", role="db")
@@ -80,7 +81,7 @@ class RecordTests(StreamTestCase):
         assert event == {"Event": "user", "LTime": 5, "Name": "deploy", "Payload": b"p", "Coalesce": True}
         assert {**query, "LTime": 0} == {"Event": "query", "ID": 1, "LTime": 0, "Name": "uptime", "Payload": b"?"}
 
-    def test_what_happens_to_members_has_its_kind(self) -> None:
+    def test_member_events_have_their_type(self) -> None:
         """Tell apart new tags, a join, a failure, a leave and a prune."""
         client = self.stream("*")
         self.client().ask("tags", 1, rpc.Tags({"a": "b"}))
@@ -91,7 +92,7 @@ class RecordTests(StreamTestCase):
             *("member-update:", "member-join:", "member-failed:", "member-leave:", "member-reap:"),
         ]
 
-    def test_own_events_are_told_too(self) -> None:
+    def test_local_events_are_streamed(self) -> None:
         """Send the events of clients, and those that carry the value."""
         client = self.stream("user")
         self.client().ask("event", 1, rpc.Event("deploy", b"7", coalesce=False))
@@ -99,20 +100,20 @@ class RecordTests(StreamTestCase):
         self.gossip.send_value_event(b"v", [])
         assert self.told(client) == ["user:deploy", "user:shown", "user:onevalue"]
 
-    def test_an_event_that_is_too_long_is_refused_and_not_told(self) -> None:
+    def test_an_oversized_event_is_rejected_and_not_streamed(self) -> None:
         client = self.stream("user")
         [header] = self.client().ask("event", 1, rpc.Event("deploy", b"x" * 600, coalesce=False))
         assert "at most 512" in header["Error"]
         assert self.told(client) == []
 
-    def test_an_event_by_the_name_of_the_values_is_refused(self) -> None:
+    def test_the_name_of_value_events_is_reserved(self) -> None:
         """Refuse an event that its receivers would take for a write."""
         client = self.stream("user")
         [header] = self.client().ask("event", 1, rpc.Event("onevalue", b"{}", coalesce=False))
         assert "carry the value" in header["Error"]
         assert self.told(client) == []
 
-    def test_only_what_is_wanted_is_told(self) -> None:
+    def test_only_matching_events_are_streamed(self) -> None:
         """Filter for each stream, also for two of one client."""
         client = self.stream("user:deploy", self.stream("member-join"), seq=2)
         for name in ("deploy", "other"):
@@ -135,7 +136,7 @@ class RecordTests(StreamTestCase):
         self.hear_event("again", 6)
         assert self.told(client) == ["user:again"]
 
-    def test_a_seq_has_one_stream_and_a_client_so_many(self) -> None:
+    def test_streams_are_unique_per_seq_and_limited(self) -> None:
         """Refuse a second stream with the same seq, and more than STREAMS_MAX."""
         client = self.client()
         [header] = client.ask("stream", 1, rpc.Stream("nix"))
@@ -145,9 +146,9 @@ class RecordTests(StreamTestCase):
         [header] = client.ask("stream", 1, rpc.Stream("user"))
         assert header["Error"] == ErrorText.STREAM_EXISTS
         [header] = client.ask("stream", 999, rpc.Stream("user"))
-        assert f"at most {STREAMS_MAX}" in header["Error"]
+        assert str(STREAMS_MAX) in header["Error"]
 
-    def test_events_from_before_a_join_are_told_only_with_replay(self) -> None:
+    def test_events_from_before_a_join_need_replay(self) -> None:
         """Send events that come by gossip meanwhile in any case."""
         side = self.gossip.serf_side
         client = self.stream("user")
@@ -185,7 +186,7 @@ class RespondTests(StreamTestCase):
         assert [each["ID"] for each in other.more()[1::2]] == [1, 2]
         assert client.ask("respond", 2, rpc.Respond(2, b"7 days")) == []
         [header] = client.ask("respond", 3, rpc.Respond(2, b"8 days"))
-        assert "answered before" in header["Error"]
+        check_wording(header["Error"])
         assert asker.more()[1] == {"From": "n1", "Payload": b"7 days", "Type": "response"}
 
     def test_an_unknown_query_cannot_be_answered(self) -> None:
@@ -211,7 +212,7 @@ class RespondTests(StreamTestCase):
         assert client.ask("respond", 3, rpc.Respond(1, b"short")) == []
         assert asker.more()[1]["Payload"] == b"short"
 
-    def test_only_so_many_queries_wait_for_an_answer(self) -> None:
+    def test_unanswered_queries_are_limited(self) -> None:
         """Forget queries whose time is up, then the oldest."""
         client = self.stream("query")
         session = client.protocol._session

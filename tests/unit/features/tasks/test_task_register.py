@@ -55,11 +55,11 @@ class RegisterTests(SynchronousTestCase):
             assert decide(played(BEGIN), TaskRequest(do, "migrate", OTHER), "web-2", 103) == played(BEGIN)
             assert decide(document, TaskRequest(do, "migrate", ONE), "web-1", 103) is document
 
-    def test_others_see_that_a_host_lives_whose_clock_was_set_back(self) -> None:
+    def test_a_heartbeat_advances_after_the_clock_is_set_back(self) -> None:
         """Each report changes the document."""
         assert last(decide(played(BEGIN), TaskRequest("live", "migrate", ONE), "web-1", 7)).heard == 101
 
-    def test_a_run_is_replaced_only_by_who_has_seen_it(self) -> None:
+    def test_replacing_a_run_needs_its_id(self) -> None:
         """And never one that did its work."""
         for status, may in ((None, True), (3, True), (0, False)):
             document = played(BEGIN)
@@ -69,12 +69,12 @@ class RegisterTests(SynchronousTestCase):
             assert (last(decide(document, again, "web-2", 102)).run == OTHER) is may
             assert last(decide(document, replace(again, over="2" * 12), "web-2", 102)).run == ONE
 
-    def test_of_several_that_replace_a_run_one_does(self) -> None:
+    def test_only_one_replacement_of_a_run_succeeds(self) -> None:
         """The others name a run that is gone."""
         document = decide(played(BEGIN), replace(BEGIN, run=OTHER, over=ONE), "web-2", 101)
         assert decide(document, replace(BEGIN, run="2" * 12, over=ONE), "web-3", 102) is document
 
-    def test_a_task_is_forgotten_by_who_has_seen_its_last_run(self) -> None:
+    def test_forgetting_a_task_needs_the_id_of_its_last_run(self) -> None:
         """Then it may run once more."""
         document = played(BEGIN)
         assert decide(document, TaskRequest("forget", "migrate", over=OTHER), "web-2", 101) is document

@@ -49,7 +49,7 @@ class TaskRouteTests(SynchronousTestCase):
         assert response.status == 400
         return str(response.json["detail"])
 
-    def test_the_answer_has_the_last_run_of_the_task(self) -> None:
+    def test_the_response_has_the_last_run(self) -> None:
         """So the client sees whether the task is its own."""
         task: Any = {"name": "a", "host": "web-1", "run": RUN, "began": 100, "heard": 100, "status": None}
         task["keep"] = 60
@@ -66,10 +66,10 @@ class TaskRouteTests(SynchronousTestCase):
 
     def test_malformed_requests_are_refused(self) -> None:
         """The answer says what would do."""
-        assert "do must be begin, live" in self.refusal(do="start", name="a")
+        assert "begin, live" in self.refusal(do="start", name="a")
         assert "at most 64 letters" in self.refusal(do="begin", name="a b", run=RUN)
-        assert "12 hex digits" in self.refusal(do="begin", name="a")
-        assert "12 hex digits" in self.refusal(do="look", name="a", run="x")
+        assert "hex digits" in self.refusal(do="begin", name="a")
+        assert "hex digits" in self.refusal(do="look", name="a", run="x")
         assert "from 0 to 255" in self.refusal(do="end", name="a", run=RUN, status=256)
         assert "keep" in self.refusal(do="begin", name="a", run=RUN, keep=0)
         assert self.voter.document == {}

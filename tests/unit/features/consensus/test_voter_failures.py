@@ -9,7 +9,7 @@ from onevalue.common.errors import InDoubtError, NotReadyError
 from onevalue.common.types import Generation
 from onevalue.features.consensus.decider import SKIPPED_S
 from onevalue.features.consensus.forgetting import forget_voters
-from onevalue.features.consensus.messages import IncomingCall, encode_call, vote_in, vote_text
+from onevalue.features.consensus.messages import IncomingCall, decode_vote, encode_call, encode_vote
 from onevalue.features.consensus.register import Epoch, Prepare, Proposal, Read, Vote
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.simulation.clock import NodeClock
@@ -21,7 +21,7 @@ from onevalue.store.store import Source
 from tests.support.strict_cluster import VOTERS, StrictCluster
 
 
-class UselessVoterTests(StrictCluster):
+class UnavailableVoterTests(StrictCluster):
     """The first voter has trouble, and gossip calls it alive."""
 
     nodes = 6
@@ -41,7 +41,7 @@ class UselessVoterTests(StrictCluster):
             assert self.successResultOf(written).value == f"{number} at {index}"
             self.run_for(SKIPPED_S + 1)  # a node tries the first voter again
 
-    def test_a_voter_without_voters_is_passed_over(self) -> None:
+    def test_a_voter_started_without_the_option_is_skipped(self) -> None:
         """Somebody has restarted it without the option."""
         for names in ((), ("n00000", "n00002", "n00003")):
             self.cluster.crash(self.cluster.hosts[0])
@@ -51,7 +51,7 @@ class UselessVoterTests(StrictCluster):
             self.run_for(10)
             self.check_writes()
 
-    def test_a_voter_that_does_not_reach_the_others_is_passed_over(self) -> None:
+    def test_a_partitioned_voter_is_skipped(self) -> None:
         """The other nodes reach all."""
         self.cut(0, 1, 2)
         self.run_for(30)
@@ -65,7 +65,7 @@ class UselessVoterTests(StrictCluster):
             self.run_for(2 * CALL_TIME_MAX_S + 0.5)
             assert self.successResultOf(written).value == number
 
-    def test_voters_that_have_lost_each_other_go_on_soon(self) -> None:
+    def test_voters_recover_quickly_after_a_partition(self) -> None:
         """They find each other again without a client."""
         for index in range(6):
             self.cut(index, *(other for other in range(6) if other != index))
@@ -77,7 +77,7 @@ class UselessVoterTests(StrictCluster):
         self.run_for(2)
         assert self.successResultOf(written).value == 7
 
-    def test_a_write_that_nobody_waits_for_comes_before_no_newer_one(self) -> None:
+    def test_an_abandoned_write_does_not_overwrite_a_newer_one(self) -> None:
         """The first voter stands still, and finds the old call when it goes on."""
         self.write(3, "first")
         self.run_for(3)
@@ -91,7 +91,7 @@ class UselessVoterTests(StrictCluster):
         self.run_for(20)
         assert {self.current(index).value for index in range(6)} == {"newer"}
 
-    def test_a_disk_that_hangs_stops_nobody_else(self) -> None:
+    def test_a_hung_disk_does_not_block_other_nodes(self) -> None:
         """Not even when another voter was away for a while."""
         self.cluster.hosts[0].disk.hangs = True
         self.run_for(5)
@@ -107,14 +107,14 @@ class UselessVoterTests(StrictCluster):
         """Each of them gets its answer when the disk goes on."""
         self.cluster.hosts[1].disk.hangs = True
         voting = self.decider(1).voting
-        answers = [voting.answer(1, Prepare(1000, VOTERS)), *(voting.answer(1, Read()) for _ in range(1000))]
+        answers = [voting.handle(1, Prepare(1000, VOTERS)), *(voting.handle(1, Read()) for _ in range(1000))]
         self.run_for(1)
         self.cluster.hosts[1].disk.repair()
         self.run_for(1)
         for each in answers:
             self.successResultOf(each)
 
-    def test_a_disk_that_hangs_while_an_era_begins_stops_nobody_else(self) -> None:
+    def test_a_hung_disk_during_an_epoch_change_does_not_block_other_nodes(self) -> None:
         """The voter that begins the era cannot enter it."""
         self.cluster.crash(self.cluster.hosts[2])
         self.cluster.hosts[2].disk.wipe()
@@ -126,19 +126,19 @@ class UselessVoterTests(StrictCluster):
         self.check_writes()
         assert self.current(3).era == 3
 
-    def test_a_full_disk_delays_no_answer(self) -> None:
+    def test_a_full_disk_does_not_delay_responses(self) -> None:
         """A majority of the voters has the write."""
         self.cluster.hosts[3].disk.broken = "database or disk is full"
         self.check_writes()
 
-    def test_a_disk_that_hangs_delays_an_answer_by_a_second(self) -> None:
+    def test_a_hung_disk_delays_a_response_by_a_second(self) -> None:
         """That of a node that is no voter."""
         self.cluster.hosts[3].disk.hangs = True
         written = self.write(3, 7)
         self.run_for(CALL_TIME_MAX_S + 0.5)
         assert self.successResultOf(written).value == 7
 
-    def test_who_hangs_up_does_not_disturb_the_next_caller(self) -> None:
+    def test_a_cancelled_call_does_not_affect_the_next(self) -> None:
         """The disk goes on with the vote."""
         decider, node = self.decider(1), self.cluster.nodes[1]
         self.cluster.hosts[1].disk.hangs = True
@@ -177,7 +177,7 @@ class DiskTests(StrictCluster):
 class BeginTests(SynchronousTestCase):
     """How a strict cluster begins."""
 
-    def test_nobody_is_told_to_begin_anew(self) -> None:
+    def test_a_starting_cluster_never_suggests_forgetting_the_voters(self) -> None:
         """That is advice for clusters whose voters are gone."""
         cluster = Cluster(1, 4, Link(LATENCIES["lan"]), Settings(voters=VOTERS))
         for host in cluster.hosts:
@@ -185,7 +185,7 @@ class BeginTests(SynchronousTestCase):
         while any(node.parts.writer.not_ready for node in cluster.nodes):
             cluster.clock.run_until(cluster.clock.now + 0.01)
             for node in cluster.nodes:
-                assert "Begin anew" not in (node.parts.writer.not_ready or "")
+                assert "--forget-voters" not in (node.parts.writer.not_ready or "")
 
     def test_a_value_outlives_all_voters(self) -> None:
         """They begin with nothing, and hear of the value later."""
@@ -232,10 +232,10 @@ class ForgettingTests(StrictCluster):
         assert chosen < other
         self.write(0, 1)
         self.run_for(1)
-        disk, vote = vote_in(self.cluster.hosts[0].disk.contents.vote)
+        disk, vote = decode_vote(self.cluster.hosts[0].disk.contents.vote)
         vote = replace(vote, proposal=Proposal(other))
         journal = self.cluster.hosts[3].disk.open(NodeClock(self.cluster.clock))
-        journal.contents = replace(EMPTY, state=chosen, vote=vote_text(disk, vote))
+        journal.contents = replace(EMPTY, state=chosen, vote=encode_vote(disk, vote))
         forget_voters(journal)
         assert journal.contents.state is not None
         assert journal.contents.state.value == "a chosen one"
@@ -248,10 +248,10 @@ class ForgettingTests(StrictCluster):
         assert journal.contents.state is not None
         assert (journal.contents.state.value, journal.contents.state.era) == (42, 2)
 
-    def test_the_state_of_an_era_is_there_though_only_the_vote_was_written(self) -> None:
+    def test_the_base_state_is_recovered_from_the_vote_alone(self) -> None:
         """A power cut came between the two."""
         before, after = State(Generation(ERA_SIZE + 7), 7), State(Generation(2 * ERA_SIZE + 7), 7)
         assert state_at_start(EMPTY) is None
         assert state_at_start(replace(EMPTY, state=before)) is before
-        contents = replace(EMPTY, state=before, vote=vote_text("ab", Vote(Epoch(base=after))))
+        contents = replace(EMPTY, state=before, vote=encode_vote("ab", Vote(Epoch(base=after))))
         assert state_at_start(contents) == after

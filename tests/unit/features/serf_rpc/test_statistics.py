@@ -8,12 +8,12 @@ from onevalue.gossip.agent.flow import BEHIND_TIME_MAX_S
 from tests.support.rpc_node import Client, RpcTestCase
 
 
-class FigureTests(RpcTestCase):
+class StatisticsTests(RpcTestCase):
     """A node whose RPC has a key."""
 
     key = "sesame"
 
-    def test_it_tells_where_it_listens_and_how_many_clients_there_are(self) -> None:
+    def test_the_address_and_client_count_are_reported(self) -> None:
         """Leave out a client that has gone."""
         clients = [self.client() for _ in range(3)]
         clients[0].lose()
@@ -41,7 +41,7 @@ class FigureTests(RpcTestCase):
         events = self.rpc.figures().events
         assert (events["refused"], events["wrong_keys"]) == (2, 1)
 
-    def test_clients_that_are_turned_away_or_cut_off_count(self) -> None:
+    def test_rejected_and_disconnected_clients_are_counted(self) -> None:
         """Count clients beyond CONNECTIONS_MAX, and clients that did not read."""
         clients = [self.client() for _ in range(CONNECTIONS_MAX)]
         assert self.rpc.buildProtocol(None) is None
@@ -52,7 +52,7 @@ class FigureTests(RpcTestCase):
         events = self.rpc.figures().events
         assert (events["clients_refused"], events["clients_too_slow"]) == (1, 1)
 
-    def test_status_tells_all_but_the_commands(self) -> None:
+    def test_status_omits_only_the_command_counts(self) -> None:
         """Show address, clients and counters."""
         Client(self)
         assert dict(self.rpc.figures().status) == {
