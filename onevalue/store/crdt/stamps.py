@@ -99,7 +99,7 @@ class Override(NamedTuple):
 
 
 class Temporary(NamedTuple):
-    """One register of a write with a TTL, in a two-level context (temporary.py).
+    """One register of a write with a TTL, in a two-level context (two_level_ttls.py).
 
     Attributes:
         path: of the register.

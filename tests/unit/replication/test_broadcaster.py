@@ -42,14 +42,14 @@ URL = "http://10.0.0.2:8080"
 
 
 class FaultyReplicator(Replicator):
-    """A Spread whose next `faults` turns raise. With `always_due`, its deadline is always past."""
+    """A Replicator whose next `faults` turns raise. With `always_due`, its deadline is always past."""
 
     faults = 0
     always_due = False
     turns = 0
 
     def handle_timer(self, now: float) -> None:
-        """See Spread."""
+        """See Replicator."""
         self.turns += 1
         if self.faults:
             self.faults -= 1
@@ -57,7 +57,7 @@ class FaultyReplicator(Replicator):
         super().handle_timer(now)
 
     def next_deadline(self) -> float | None:
-        """See Spread."""
+        """See Replicator."""
         return 0.0 if self.always_due else super().next_deadline()
 
 
@@ -199,7 +199,7 @@ class BroadcasterTests(SynchronousTestCase):
         assert 5 <= self.faults_logged() <= 25
 
     def test_a_deadline_that_is_always_past_does_not_spin(self) -> None:
-        """Call Spread once in a turn of the reactor."""
+        """Call Replicator once in a turn of the reactor."""
         self.clock.advance(0)
         self.replicator.always_due = True
         self.meet("n2")
