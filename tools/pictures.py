@@ -227,7 +227,7 @@ def rollout(cluster: Cluster, camera: Camera) -> None:
     for on in (["web-2"], ["web-2", "web-4"]):
         cluster.ask("PUT", "v1/rollout", {"on": on, "next": new}, "anna", "INC-413: the new search")
     camera.shoot("rollout", cluster.url(1), "have the new value")
-    camera.shoot("take-back", cluster.url(1), "have the new value", "document.querySelector('#take-back').click()")
+    camera.shoot("roll-back", cluster.url(1), "have the new value", "document.querySelector('#roll-back').click()")
     edit = """
         document.querySelector('#edit').click();
         setTimeout(() => {

@@ -116,13 +116,13 @@ async function colours() {
 }
 
 async function refusals() {
-  const { detailOf, strange } = await import("/page/requests.js");
+  const { detailOf, unexpected } = await import("/page/requests.js");
   const told = async (body) => detailOf(new Response(body, { status: 503 }));
   same([await told('{"detail": "it stops"}'), await told("<html>"), await told("null"), await told('{"detail": 7}')],
     ["it stops", null, null, null], "what the node says");
-  same([strange({ status: 502 }), strange({ status: 200 })],
-    ["something that is no node answers, with HTTP status 502, bad gateway",
-      "something that is no node answers, with HTTP status 200"], "what is no node");
+  same([unexpected({ status: 502 }), unexpected({ status: 200 })],
+    ["the response is not from a node: HTTP status 502, bad gateway",
+      "the response is not from a node: HTTP status 200"], "what is no node");
 }
 
 async function streams() {
@@ -139,7 +139,7 @@ async function streams() {
     states.push(told.at(-1));
   }
   window.fetch = real;
-  const other = "something that is no node answers, with HTTP status";
+  const other = "the response is not from a node: HTTP status";
   same(states, [["lost", `${other} 502, bad gateway`], ["lost", `${other} 403, forbidden`], ["lost", `${other} 200`],
     ["lost", "it stops"], ["denied", "who?"]], "what a stream says of answers");
 }

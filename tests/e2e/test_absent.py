@@ -58,7 +58,7 @@ async def test_both_sides_say_why_they_are_apart(
 
 
 @ensure_deferred
-async def test_a_member_that_comes_back_with_another_key_is_told_by_its_name(begin: Begin) -> None:
+async def test_a_member_that_returns_with_another_key_is_reported_by_name(begin: Begin) -> None:
     """And no more once it has the right one."""
     hosts = [free_address(), free_address()]
     one, other = begin("n1", hosts[0], hosts, KEY), begin("n2", hosts[1], hosts, KEY)
@@ -78,7 +78,7 @@ async def test_a_member_that_comes_back_with_another_key_is_told_by_its_name(beg
 
 
 @ensure_deferred
-async def test_machines_of_one_name_are_told_by_each_of_them(begin: Begin) -> None:
+async def test_a_duplicate_name_is_reported_by_both_hosts(begin: Begin) -> None:
     """Three machines from one image, which join each other."""
     hosts = sorted([free_address(), free_address(), free_address()])
     machines = [begin("raspberrypi", host, hosts) for host in hosts]

@@ -51,7 +51,7 @@ def value_event(state: State) -> bytes:
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_a_stranger_cannot_freeze_the_value(house: House) -> None:
+async def test_an_unauthenticated_client_cannot_freeze_the_value(house: House) -> None:
     """Generations at the end of the range, and absurdly far ahead, change nothing on any way in; writes go on."""
     one, two = await house.cluster(2)
     await one.set(5)

@@ -121,7 +121,7 @@ async def test_tokens_are_read_again_at_sighup(house: House) -> None:
 
 
 @ensure_deferred
-async def test_what_was_made_for_a_token_ends_with_it(house: House) -> None:
+async def test_cached_responses_and_streams_end_with_their_token(house: House) -> None:
     """A stream that is open, and an answer that is remembered, when the token counts no more."""
     path = token_file(house, f"write {WRITE}", f"read {READ}")
     node = await house.node("n", options=["--token-file", str(path)]).start()
@@ -263,7 +263,7 @@ async def test_a_certificate_that_does_not_verify_is_refused(house: House, fault
 
 
 @ensure_deferred
-async def test_what_cannot_be_used_is_one_clear_line(house: House) -> None:
+async def test_an_unusable_file_gives_a_one_line_error(house: House) -> None:
     """Certificates, keys, authorities, tokens: the last line names option and file; no traceback, and no token."""
     one, other = (Authority.new(house.folder / "ca").pair(name, "127.0.0.1") for name in "ab")
     loose = token_file(house, f"write {WRITE}")

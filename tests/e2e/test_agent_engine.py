@@ -121,7 +121,7 @@ async def test_an_agent_that_dies_and_comes_back_is_lived_with(house: House) -> 
 
 
 @ensure_deferred
-async def test_a_node_that_starts_while_its_agent_is_away_asks_the_members_of_its_last_run(house: House) -> None:
+async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(house: House) -> None:
     """So it learns before it writes, and has an agent that comes up alone join them."""
     nodes = await three(house)
     lonely, other = nodes[1], nodes[2]
@@ -139,7 +139,7 @@ async def test_a_node_that_starts_while_its_agent_is_away_asks_the_members_of_it
 
 
 @ensure_deferred
-async def test_an_agent_that_stands_still_counts_as_away_until_it_goes_on(house: House) -> None:
+async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(house: House) -> None:
     """It answers nothing, though its port is open; the node serves meanwhile."""
     node = await beside(house, "a1")
     assert node.agent.process is not None
@@ -204,7 +204,7 @@ async def test_a_node_goes_over_to_the_embedded_engine_and_back(house: House) ->
 
 
 @ensure_deferred
-async def test_the_agent_is_told_when_its_node_stops(house: House) -> None:
+async def test_the_agent_is_notified_when_its_node_stops(house: House) -> None:
     """And runs on without our tag."""
     node = await beside(house, "a1")
     await node.stop()
@@ -212,7 +212,7 @@ async def test_the_agent_is_told_when_its_node_stops(house: House) -> None:
 
 
 @ensure_deferred
-async def test_an_agent_with_a_key_and_another_name_are_told_in_clear_words(house: House) -> None:
+async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(house: House) -> None:
     """In the status and in the log; with the right key and name it works."""
     config = house.folder / "agent.json"
     config.write_text(json.dumps({"rpc_auth": "s3cret"}))

@@ -128,7 +128,7 @@ def crashing_streams() -> list[bytes]:
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
-async def test_what_crashes_a_real_agent_does_nothing(house: House) -> None:
+async def test_input_that_crashes_a_real_agent_is_harmless(house: House) -> None:
     """The six inputs, as packets and as streams, are counted as malformed, and nothing else happens."""
     node = await watched(house)
     packets, streams = crashing_packets(), crashing_streams()

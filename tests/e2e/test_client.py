@@ -65,7 +65,7 @@ async def test_whatever_a_node_holds_can_be_written_back(house: House) -> None:
 
 
 @ensure_deferred
-async def test_output_that_cannot_be_written_is_told(house: House) -> None:
+async def test_unwritable_output_is_reported(house: House) -> None:
     """On one line, by a process that ends with 1, and not with what Python says at its end."""
     node = await house.node("n").start()
     assert (await node.set(7)).status == 200  # or `get` would say that nobody has written yet
@@ -144,7 +144,7 @@ async def test_another_node_is_asked_when_one_is_down(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_write_that_is_cut_off_is_open(house: House) -> None:
+async def test_an_interrupted_write_has_an_unknown_outcome(house: House) -> None:
     """Status 5, and no other node is asked; upon one state it is, and is done."""
     node = await house.node("n").start()
     with scripted_node(lambda _connection, _request: None) as cutting:

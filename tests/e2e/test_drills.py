@@ -36,13 +36,13 @@ def test_a_node_that_is_killed_comes_back_with_all_that_it_acknowledged() -> Non
 
 
 @pytest.mark.extended
-def test_a_node_that_stood_still_catches_up_and_accuses_nobody() -> None:
+def test_a_stalled_node_catches_up_and_accuses_no_member() -> None:
     """SIGSTOP and SIGCONT: it alone is called failed, and holds within seconds what was written meanwhile."""
     assert broken_by("stop") == []
 
 
 @pytest.mark.extended
-def test_a_node_whose_disk_is_full_mends_itself_when_there_is_room() -> None:
+def test_a_node_with_a_full_disk_recovers_when_there_is_space() -> None:
     """It refuses own writes with 503 and the reason, hears of those of others, and takes writes again untouched."""
     assert broken_by("full") == []
 
@@ -59,18 +59,18 @@ def test_a_jump_of_the_wall_clock_changes_only_the_time_of_writes() -> None:
 
 
 @pytest.mark.extended
-def test_a_cluster_never_hears_of_a_node_whose_port_was_taken() -> None:
+def test_a_node_whose_port_is_taken_never_joins() -> None:
     """Whichever port it is: one line of its log, exit status 1, and no trace in the list of members."""
     assert broken_by("port") == []
 
 
 @pytest.mark.extended
-def test_after_a_partition_the_later_write_stands() -> None:
+def test_after_a_partition_the_later_write_wins() -> None:
     """Two nodes against one that writes more: all read and write on, and their value is everywhere in the end."""
     assert broken_by("partition") == []
 
 
-def test_a_node_whose_data_folder_was_removed_acknowledges_nothing() -> None:
+def test_a_node_whose_data_directory_was_removed_acknowledges_nothing() -> None:
     """Before it is started again, and then not until it has learnt what its cluster holds."""
     assert broken_by("folder") == []
 

@@ -281,7 +281,7 @@ async def test_labels_keep_clusters_apart(house: House) -> None:
 
 
 @ensure_deferred
-async def test_what_cannot_be_done_with_keys_is_refused(house: House) -> None:
+async def test_invalid_key_operations_are_refused(house: House) -> None:
     """Wrong keys, fields, actions and senders are refused by name, and nothing changes."""
     key = new_key()
     node = await house.node("n", options=["--key-file", key_file(house, key)]).start()

@@ -93,7 +93,7 @@ async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, house: Hou
 
 
 @ensure_deferred
-async def test_what_is_acknowledged_after_a_failed_sync_stands(disk: FailingSync) -> None:
+async def test_a_write_acknowledged_after_a_failed_sync_is_durable(disk: FailingSync) -> None:
     """Though the write that was left open had the same generation, and a value that would win."""
     node = await disk.node.start()
     disk.fail()

@@ -97,7 +97,7 @@ async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(house: Hou
 
 
 @ensure_deferred
-async def test_a_web_page_of_another_site_hears_of_a_switch(house: House) -> None:
+async def test_a_web_page_of_another_site_is_notified_of_a_switch(house: House) -> None:
     """Its site is named, so the browser lets it read. It polls once a minute, so it has heard of the switch.
 
     It is opened before anybody has written a flag.

@@ -21,7 +21,7 @@ async def shell(node: Node, house: House, line: str) -> tuple[int, str]:
 
 
 @ensure_deferred
-async def test_each_trouble_is_told_to_people_cron_and_monitoring(house: House) -> None:
+async def test_each_problem_is_reported_to_people_cron_and_monitoring(house: House) -> None:
     """All is well; then one of three hosts is down; then two are, and this one is alone."""
     one, two, three = await house.cluster(3)
 

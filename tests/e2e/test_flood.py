@@ -24,7 +24,7 @@ GROWTH_MAX_MB = 100.0
 
 @pytest.mark.parametrize("flood_s", [7, pytest.param(20, marks=pytest.mark.extended)])
 @ensure_deferred
-async def test_pipelined_requests_of_a_stranger_do_not_hold_up_a_node(house: House, flood_s: int) -> None:
+async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(house: House, flood_s: int) -> None:
     """300 connections: the node stays healthy, and no other member suspects it."""
     node, other = await house.cluster(2)
     assert node.process is not None

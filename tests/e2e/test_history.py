@@ -76,7 +76,7 @@ async def test_each_node_lists_what_it_has_accepted(house: House) -> None:
 
 
 @ensure_deferred
-async def test_as_many_are_kept_as_the_node_is_told(house: House) -> None:
+async def test_the_configured_number_of_entries_is_kept(house: House) -> None:
     """Over a restart; fewer from the next write on; none with 0, nor without a journal."""
     node = house.node("alone", options=["--history-max", "3"])
     await node.start()

@@ -137,7 +137,7 @@ async def test_events_travel_in_both_directions(make: Make, house: House) -> Non
 
 
 @ensure_deferred
-async def test_value_events_of_others_are_told(make: Make) -> None:
+async def test_value_events_of_others_are_delivered(make: Make) -> None:
     """With their payload, once."""
     mine, partner = await make()
     assert (await partner.run("event", "-coalesce=false", "onevalue", '{"generation": 5}'))[1] == 0

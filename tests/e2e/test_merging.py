@@ -67,7 +67,7 @@ class Fleet:
 
 @ensure_deferred
 @pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.extended)])
-async def test_a_hotfix_stands_after_a_cut(house: House, network: Network, count: int) -> None:
+async def test_a_hotfix_survives_a_partition(house: House, network: Network, count: int) -> None:
     """Ann writes on one side, once. Bob writes twice on the host that is cut off. Twice in a row."""
     fleet = Fleet(house, network)
     await fleet.start(count)
@@ -86,9 +86,7 @@ async def test_a_hotfix_stands_after_a_cut(house: House, network: Network, count
 
 
 @ensure_deferred
-async def test_of_two_changes_of_one_part_the_later_one_stands_and_the_other_is_named(
-    house: House, network: Network
-) -> None:
+async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(house: House, network: Network) -> None:
     """A kill switch that was thrown last is off everywhere. Each host says what was lost, and how to bring it back."""
     fleet = Fleet(house, network)
     await fleet.start(3)

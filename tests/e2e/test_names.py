@@ -41,7 +41,7 @@ async def known_at(watchers: Sequence[Node], name: str, host: str, within_s: flo
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_of_two_nodes_of_one_name_the_later_is_no_member_says_so_and_goes_on(house: House) -> None:
+async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_running(house: House) -> None:
     """It holds the value all the same, and is a member once the other is gone."""
     agent = await house.agent("a1").start()
     n2 = await house.node("n2", join=[agent]).start()

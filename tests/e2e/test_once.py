@@ -111,7 +111,7 @@ async def test_a_command_never_runs_twice(house: House, network: Network) -> Non
 
 
 @ensure_deferred
-async def test_a_task_is_run_again_only_if_somebody_says_so(house: House) -> None:
+async def test_a_task_is_run_again_only_on_request(house: House) -> None:
     """What failed counts as run until --again. What was done stays done until it is forgotten."""
     join = [free_address() for _ in range(3)]
     nodes = [house.node(f"n{i}", host=host, join=join, options=VOTERS) for i, host in enumerate(join, 1)]

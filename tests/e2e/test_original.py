@@ -94,7 +94,7 @@ async def test_writes_cross_both_ways(house: House, original: Callable[[str], Or
 
 
 @ensure_deferred
-async def test_an_original_is_told_nothing_while_the_value_is_no_integer(
+async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_integer(
     house: House, original: Callable[[str], Original]
 ) -> None:
     """It keeps what it had, and ours count that; with the next integer it is one of the cluster again."""

@@ -51,7 +51,7 @@ def lines_in(path: Path) -> list[str]:
 
 
 @ensure_deferred
-async def test_quick_writes_at_all_hosts_are_told_once(house: House) -> None:
+async def test_rapid_writes_on_all_hosts_are_each_notified_once(house: House) -> None:
     """In the order of each host, also those that were made while its command was not there."""
     nodes = await house.cluster(3)
     assert (await nodes[0].call("PUT", "/v1/value", json={})).status == 200
@@ -88,7 +88,7 @@ async def test_quick_writes_at_all_hosts_are_told_once(house: House) -> None:
 
 
 @ensure_deferred
-async def test_the_recipe_posts_texts_as_they_are(house: House) -> None:
+async def test_the_recipe_posts_strings_unchanged(house: House) -> None:
     """No shell, no markup and no mention of the chat reads what people write; what the chat refuses is posted again."""
     posts: list[object] = []
     answers, times = [429, 400, 200], []

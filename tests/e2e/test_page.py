@@ -97,17 +97,17 @@ async def test_it_shows_the_cluster_as_it_is(house: House, browser: Browser) -> 
     await browser.says("connection", "live")
     await browser.says("value", "42")
     assert (browser.text("cluster"), browser.text("seen")) == ("shop", "seen from n1")
-    await hosts_are(browser, dict.fromkeys(("n1", "n2", "n3"), "has it"))
+    await hosts_are(browser, dict.fromkeys(("n1", "n2", "n3"), "in sync"))
     assert "rack=b" in browser.text("hosts")
     value = {"release": "v2", "big": 2**60}
     await nodes[1].call("PUT", "/v1/value?author=ann&message=INC-7", json=value)
     await browser.says("value", '"big": 1152921504606846976')
     await browser.says("by", "by ann: “INC-7”")
     await browser.says("headline", "3 of 3 hosts in sync.")
-    await browser.says("history", "ann · INC-7 · on each host that was up in ")
+    await browser.says("history", "ann · INC-7 · replicated in ")
     assert browser.driver.title == "shop"
     await nodes[2].kill()
-    await hosts_are(browser, {"n3": "down since ", "n1": "has it", "n2": "has it"})
+    await hosts_are(browser, {"n3": "down since ", "n1": "in sync", "n2": "in sync"})
     await browser.says("headline", "2 of 3 hosts in sync.")
     await browser.says("more", "n3 ")
     await nodes[1].kill()
@@ -129,7 +129,7 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
     nodes = await house.cluster(3)
     await nodes[2].kill()
     browser.open(nodes[0].url)
-    await hosts_are(browser, {"n3": "down", "n1": "has it", "n2": "has it"})
+    await hosts_are(browser, {"n3": "down", "n1": "in sync", "n2": "in sync"})
     await nodes[0].stop()
     await nodes[0].start()
     await browser.says("headline", "2 of 3 hosts in sync.", 20)
@@ -141,11 +141,11 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
     assert browser.text("forgetting-heading") == "Remove n3?"
     browser.tab_to("forgetting-go")
     browser.press(Keys.ENTER)
-    await hosts_are(browser, {"n1": "has it", "n2": "has it"})
+    await hosts_are(browser, {"n1": "in sync", "n2": "in sync"})
     await browser.says("headline", "2 of 2 hosts in sync.")
     await nodes[0].stop()
     await nodes[0].start()
-    await browser.says("mends", f"check whether {nodes[2].host} is running and reachable, or remove it from --join")
+    await browser.says("remedies", f"check whether {nodes[2].host} is running and reachable, or remove it from --join")
     assert browser.console_errors() == []
 
 
@@ -209,10 +209,10 @@ async def test_nothing_is_written_over_that_was_not_seen(house: House, browser: 
     browser.press("e")
     replace(browser, '"a": 1', '"a": 2')
     await node.call("PUT", "/v1/value?author=tom", json={"a": 1, "b": 1, "c": 5})
-    await browser.says("writing-news", "changed by tom meanwhile. Both changes are kept")
+    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept")
     assert '"c": 5' in browser.text("diff")
     await node.call("PUT", "/v1/value?author=tom", json={"a": 3, "b": 1, "c": 5})
-    await browser.says("writing-news", "See what you would write over")
+    await browser.says("writing-news", "check what you would overwrite")
     assert '-   "a": 3,\n+   "a": 2,' in browser.text("diff")
     await write(browser)
     await browser.says("value", '"a": 2')
@@ -269,7 +269,7 @@ async def test_a_write_that_was_left_does_not_touch_the_next(house: House, brows
 async def test_the_focus_stays_on_a_button_that_waits(house: House, browser: Browser) -> None:
     """While the node is silent: nothing has to be looked for with the tabulator when it speaks again."""
     node, process = await writes_to_silence(house, browser)
-    assert (browser.text("writing-go"), browser.usable("writing-go")) == ("Writing", False)
+    assert (browser.text("writing-go"), browser.usable("writing-go")) == ("Saving", False)
     browser.press(Keys.ENTER)  # is no second write
     assert browser.focused() == "writing-go"
     process.signal("CONT")
@@ -298,7 +298,7 @@ async def test_a_large_value_folds_and_can_be_searched(house: House, browser: Br
     browser.script("window.node = fetch; fetch = async () => new Response('<html>', { status: 502 })")
     browser.tab_to("edit")
     browser.press(Keys.ENTER)
-    await browser.says("writing-problem", "Something that is no node answers, with HTTP status 502, bad gateway.")
+    await browser.says("writing-problem", "The response is not from a node: HTTP status 502, bad gateway.")
     assert browser.script("return document.getElementById('writing-problem').role") == "alert"
     browser.script("fetch = window.node")
     browser.press(Keys.ESCAPE, Keys.ENTER)
@@ -315,20 +315,20 @@ async def test_a_large_value_folds_and_can_be_searched(house: House, browser: Br
 
 
 @ensure_deferred
-async def test_a_node_that_is_not_heard_is_said_to_be_so(house: House, browser: Browser) -> None:
+async def test_an_unreachable_node_is_reported(house: House, browser: Browser) -> None:
     """Stopped, it is disconnected at once, halted, soon; what is old can be read, not changed, and it comes back."""
     node = await house.node("n1").start()
     browser.open(node.url)
     await browser.says("connection", "live")
     await node.stop()
     await browser.says("connection", "disconnected")
-    await browser.says("more", "as it was")
+    await browser.says("more", "The data below is")
     assert not browser.usable("edit")
     assert "Disconnected" in browser.driver.title
     assert violations(browser) == []
     await node.start()
     await browser.says("connection", "live", 15)
-    assert "as it was" not in browser.text("more")
+    assert "The data below is" not in browser.text("more")
     assert node.process is not None
     node.process.signal("STOP")
     await browser.says("connection", "disconnected", DISCONNECTED_WITHIN_S)
@@ -378,20 +378,20 @@ async def test_a_token_is_asked_for(house: House, browser: Browser) -> None:
     tokens.write_text(f"write {WRITE} ann\nread {READ}\n", encoding="ascii")
     node: Node = await house.node("n1", options=["--token-file", str(tokens)]).start()
     browser.open(node.url)
-    await browser.says("headline", "asks for a token")
+    await browser.says("headline", "requires a token")
     assert browser.focused() == "gate-token"
     assert not browser.shown("for-programs")  # a link sends no token
     assert violations(browser) == []
     browser.press("wrong-token-of-tests", Keys.ENTER)
-    await browser.says("gate-why", "does not know")
+    await browser.says("gate-why", "does not recognize")
     browser.tab_to("gate-token")
     browser.press(READ, Keys.ENTER)
     await browser.says("value", "42")
     assert not browser.shown("gate")
-    await browser.says("why-not", "You may only read.")
+    await browser.says("why-not", "read-only access")
     wish(browser, "7")
     await write(browser)
-    await browser.says("writing-problem", "may only read")
+    await browser.says("writing-problem", "read-only")
     assert browser.focused() == "writing-token"
     browser.press(WRITE, Keys.ENTER)
     await browser.says("value", "7")
@@ -404,7 +404,7 @@ async def test_a_token_is_asked_for(house: House, browser: Browser) -> None:
     assert WRITE not in str(browser.script("return [document.cookie, JSON.stringify(localStorage), location.href]"))
     browser.tab_to("forget-token", 60)
     browser.press(Keys.ENTER)
-    await browser.says("headline", "asks for a token")
+    await browser.says("headline", "requires a token")
     assert browser.console_errors() == []
 
 
@@ -446,7 +446,7 @@ async def test_its_modules_do_what_they_say(house: House, browser: Browser) -> N
 
 
 @ensure_deferred
-async def test_what_a_schema_refuses_can_be_written_all_the_same(house: House, browser: Browser) -> None:
+async def test_a_value_that_the_schema_refuses_can_be_forced(house: House, browser: Browser) -> None:
     """The page shows the node's words, and the button says what it does now."""
     schema = house.folder / "schema.json"
     schema.write_text('{"maximum": 100}')
@@ -455,8 +455,8 @@ async def test_what_a_schema_refuses_can_be_written_all_the_same(house: House, b
     await browser.says("value", "42")
     wish(browser, "250")
     await write(browser)
-    await browser.says("writing-problem", "It was not written: the value must be at most 100, not 250 (schema).")
-    assert browser.text("writing-go") == "Write it all the same"
+    await browser.says("writing-problem", "Not saved: the value must be at most 100, not 250 (schema).")
+    assert browser.text("writing-go") == "Save anyway"
     await write(browser)
     await browser.says("value", "250")
     await browser.says("history", "(schema ignored)")

@@ -78,11 +78,11 @@ async def test_the_page_works_below_a_path(house: House, browser: Browser) -> No
         await nodes[0].call("PUT", "/v1/value", json="long " * 5000)
         await browser.says("value", "long long")
         await nodes[1].kill()
-        await hosts_are(browser, {"n1": "has it", "n2": "down"})
+        await hosts_are(browser, {"n1": "in sync", "n2": "down"})
         browser.script("document.querySelector('#hosts button').click()")
         browser.tab_to("forgetting-go")
         browser.press(Keys.ENTER)
-        await hosts_are(browser, {"n1": "has it"})
+        await hosts_are(browser, {"n1": "in sync"})
         links = browser.script("return [...document.querySelectorAll('#for-programs a')].map((link) => link.href)")
         assert [(await request("GET", link)).status for link in links] == [200, 200, 200]
         assert browser.console_errors() == []

@@ -30,22 +30,22 @@ async def stage(node: Node, *hosts: str) -> None:
 
 
 @ensure_deferred
-async def test_a_rollout_is_seen_and_taken_back(house: House, browser: Browser) -> None:
+async def test_a_rollout_is_shown_and_rolled_back(house: House, browser: Browser) -> None:
     """The page shows the old value, what changes, and where; by keyboard alone it takes the rollout back."""
     node = await begin(house, "n1")
     browser.open(node.url)
-    await browser.says("rollout-where", "A rollout is under way: n1 has the new value, 1 of 1 host.")
+    await browser.says("rollout-where", "Rollout in progress: n1 has the new value, 1 of 1 host.")
     await browser.says("history", "rollout: on 1 host")
     await hosts_are(browser, {"n1": "new value"})
     assert browser.text("rollout-changes") == 'release: "v1.2" → "v1.3"'
-    assert re.fullmatch(f"This stage was begun {RECENTLY} by ann: “INC-412”", browser.text("rollout-by"))
+    assert re.fullmatch(f"This stage was started {RECENTLY} by ann: “INC-412”", browser.text("rollout-by"))
     assert '"v1.2"' in browser.text("value")
     assert "$rollout" not in browser.text("all")
     assert (violations(browser), browser.overflow()) == ([], 0)
-    browser.tab_to("take-back")
+    browser.tab_to("roll-back")
     browser.press(Keys.ENTER)
     await browser.says("diff", '+   "release": "v1.2"')
-    assert browser.text("writing-heading") == "Take the rollout back?"
+    assert browser.text("writing-heading") == "Roll back the rollout?"
     await write(browser)
     await browser.says("history", "rollout: taken back")
     assert (await node.value())["value"] == OLD
@@ -54,15 +54,15 @@ async def test_a_rollout_is_seen_and_taken_back(house: House, browser: Browser) 
 
 
 @ensure_deferred
-async def test_who_writes_during_a_rollout_is_told_that_it_ends(house: House, browser: Browser) -> None:
+async def test_a_write_that_would_end_a_rollout_warns_first(house: House, browser: Browser) -> None:
     """The editor has the old value alone, and what it writes holds on all hosts."""
     node = await begin(house, "n1")
     browser.open(node.url)
     await browser.says("value", "v1.2")
     browser.press("e")
     replace(browser, '"percent": 10', '"percent": 25')
-    assert browser.text("writing-ends").startswith("A rollout is under way. This write ends it")
-    assert browser.text("writing-go") == "End the rollout and write it"
+    assert browser.text("writing-ends").startswith("A rollout is in progress. This write ends it")
+    assert browser.text("writing-go") == "End the rollout and save"
     assert '-   "percent": 10,\n+   "percent": 25,' in browser.text("diff")
     await write(browser)
     await browser.says("value", "25")
@@ -71,7 +71,7 @@ async def test_who_writes_during_a_rollout_is_told_that_it_ends(house: House, br
 
 
 @ensure_deferred
-async def test_a_rollout_may_go_on_while_somebody_takes_it_back(house: House, browser: Browser) -> None:
+async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(house: House, browser: Browser) -> None:
     """The next stage is taken back as well. Of a rollout that has ended, nothing is."""
     node = await begin(house, "n1")
     browser.open(node.url)
@@ -79,10 +79,10 @@ async def test_a_rollout_may_go_on_while_somebody_takes_it_back(house: House, br
     browser.press("u")
     await browser.says("diff", "v1.3")
     await stage(node, "n1", "n2")
-    await browser.says("writing-news", "changed by ann meanwhile")
-    assert browser.text("writing-go") == "Take it back"
+    await browser.says("writing-news", "changed by ann in the meantime")
+    assert browser.text("writing-go") == "Roll back"
     await node.call("PUT", "/v1/value?author=ann", json=NEXT)
-    await browser.says("writing-news", "The rollout was ended by ann meanwhile.")
+    await browser.says("writing-news", "The rollout was ended by ann in the meantime.")
     assert not browser.usable("writing-go")
     assert browser.console_errors() == []
 
@@ -112,7 +112,7 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(house: Ho
     [etag] = (await nodes[1].call("GET", "/v1/value.json")).headers.getRawHeaders("etag")
     await nodes[1].call("POST", "/v1/applied", json={"etag": etag, "ok": False, "reason": "no database"})
     browser.open(nodes[0].url)
-    await hosts_are(browser, {"n1": "has it", "n2": "program failed"})
+    await hosts_are(browser, {"n1": "in sync", "n2": "program failed"})
     await browser.says("hosts", "no database")
     await browser.says("headline", "A program on n2 failed to apply the value: no database.")
     assert violations(browser) == []
@@ -137,7 +137,7 @@ async def test_other_writes_leave_a_rollout_with_an_id_running(house: House, bro
     await browser.says("diff", '+   "percent": 10')
     await write(browser)
     await browser.says("value", "10")
-    browser.tab_to("take-back")
+    browser.tab_to("roll-back")
     browser.press(Keys.ENTER)
     await browser.says("diff", '+   "release": "v1.2"')
     await node.call("PATCH", "/v1/value", json={"percent": 50})

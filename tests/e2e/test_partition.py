@@ -59,9 +59,7 @@ async def remedy(network: Network, left: Sequence[Host], right: Sequence[Host]) 
 
 @pytest.mark.long
 @ensure_deferred
-async def test_a_cluster_cut_in_two_for_longer_than_every_timeout_heals_by_itself(
-    house: House, network: Network
-) -> None:
+async def test_a_partition_longer_than_every_timeout_heals_by_itself(house: House, network: Network) -> None:
     """Each side forgets the other and goes on; one node of a side even restarts; then all have the last value."""
     hosts = [await network.host() for _ in range(5)]
     seed, *rest = hosts

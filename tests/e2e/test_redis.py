@@ -183,7 +183,7 @@ async def output(command: Sequence[str], **environ: str) -> str:
 
 @pytest.mark.parametrize("name", PROGRAMS)
 @ensure_deferred
-async def test_a_client_reads_writes_and_hears_of_changes(house: House, name: str) -> None:
+async def test_a_client_reads_writes_and_is_notified_of_changes(house: House, name: str) -> None:
     """Its password is a token, whose comment is the author."""
     environ = {"NODE_PATH": str(node_modules())} if PROGRAMS[name][0] == "node" else {}
     if find_spec("redis") is None or find_spec("txredisapi") is None:

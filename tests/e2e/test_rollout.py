@@ -170,7 +170,9 @@ async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(house
 
 @pytest.mark.long
 @ensure_deferred
-async def test_a_kill_switch_on_the_other_side_of_a_cut_is_not_overwritten(house: House, network: Network) -> None:
+async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten(
+    house: House, network: Network
+) -> None:
     """The rollout writes nothing while hosts are silent that it has not touched."""
     hosts = [await network.host() for _ in range(3)]
     seeds = [host.address for host in hosts]

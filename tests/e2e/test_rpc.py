@@ -189,7 +189,7 @@ async def test_keys_are_rotated_alike(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_monitor_and_streams_tell_what_happens(house: House) -> None:
+async def test_a_monitor_and_streams_report_events(house: House) -> None:
     """`serf monitor` shows lines of the log as Serf writes them, old ones first; an event is among them."""
     both = await pairs(house)
     assert SERF is not None

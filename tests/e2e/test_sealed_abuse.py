@@ -61,7 +61,7 @@ def alive(name: str, host: str, tags: dict[str, str], incarnation: int = 1) -> A
 
 
 @ensure_deferred
-async def test_packets_and_streams_of_strangers_are_refused_and_counted(house: House) -> None:
+async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(house: House) -> None:
     """Wrong key, wrong label, none, cut short, changed: counted by kind, and no member comes of it."""
     key = os.urandom(32)
     node = await one_node(house, key)

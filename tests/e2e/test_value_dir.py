@@ -46,7 +46,7 @@ func main() {
 
 @ensure_deferred
 @pytest.mark.extended
-async def test_what_reloads_a_configmap_reloads_from_the_folder(house: House) -> None:
+async def test_a_configmap_reloader_works_with_the_value_directory(house: House) -> None:
     """At each change, and after a restart of the node too. A program whose member is new hears of it."""
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/github.com/spf13/viper").is_dir():
         demand("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")

@@ -65,7 +65,7 @@ async def test_a_large_value_is_soon_everywhere_and_survives_restarts(house: Hou
 
 
 @ensure_deferred
-async def test_what_is_too_large_is_413_and_nothing_changes(house: House) -> None:
+async def test_an_oversized_value_is_413_and_changes_nothing(house: House) -> None:
     """The limit is in the answer and in the status; a node takes more from others than from clients."""
     small = house.node("n1", options=["--value-size-max", "100"])
     await small.start()
@@ -94,7 +94,7 @@ async def test_writes_wait_for_as_many_nodes_as_they_want(house: House) -> None:
 
 
 @ensure_deferred
-async def test_too_few_in_time_is_504_and_the_write_stands(house: House) -> None:
+async def test_too_few_acks_is_504_and_the_write_is_committed(house: House) -> None:
     """A member that stands still does not confirm; when it goes on, it gets the write all the same."""
     one, two, three = await house.cluster(3)
     for node in (two, three):

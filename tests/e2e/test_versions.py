@@ -100,7 +100,7 @@ async def exchanged(node: Node) -> int:
 
 
 @ensure_deferred
-async def test_each_version_opens_the_data_folder_of_the_other(house: House, before: str) -> None:
+async def test_each_version_opens_the_data_directory_of_the_other(house: House, before: str) -> None:
     """The value and its history stay."""
     node = await house.node("n", environ={"PYTHONPATH": before}).start()
     assert (await node.set(7)).status == 200

@@ -16,7 +16,7 @@ from tests.support.waiting import ensure_deferred, eventually, pause
 
 
 @ensure_deferred
-async def test_watch_prints_changes_and_never_goes_back(house: House) -> None:
+async def test_watch_prints_changes_in_order(house: House) -> None:
     """Over two nodes of which one is behind, by whatever ends a stream; SIGTERM ends it with 0."""
     streams = [event(4, 1) + event(5, 2), b"data: nonsense\n\n", event(3, 9) + b": beat\n\n" + event(6, 3)]
     over = threading.Event()
@@ -136,7 +136,7 @@ os.fsync = slow
 
 
 @ensure_deferred
-async def test_a_program_finds_the_value_in_file_and_folder(house: House) -> None:
+async def test_a_program_finds_the_value_in_the_file_and_the_directory(house: House) -> None:
     """It hears of a change when both have it, also of the first one after the start of the node."""
     (house.folder / "sitecustomize.py").write_text(SLOW_DISK)
     environ = {"PYTHONPATH": f"{house.folder}:{ROOT}"}

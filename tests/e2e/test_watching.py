@@ -69,7 +69,7 @@ def read_some(client: socket.socket) -> bytes:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_write_on_one_node_is_heard_by_a_watcher_of_another(house: House) -> None:
+async def test_a_write_on_one_node_reaches_a_watcher_of_another(house: House) -> None:
     """Soon, once, with the state that the node then shows."""
     one, two = await house.cluster(2)
     raw = await watch(two.host)

@@ -85,7 +85,7 @@ def test_one_seed_gives_one_run_in_every_process() -> None:
     assert " n00000 " in seen[0]
 
 
-def test_a_campaign_tells_what_failed_and_how_to_see_it_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_campaign_reports_what_failed_and_how_to_reproduce_it(capsys: pytest.CaptureFixture[str]) -> None:
     """Write figures to standard output, and progress to standard error."""
     out = io.StringIO()
     assert campaign((8, 18), 2, out) == []

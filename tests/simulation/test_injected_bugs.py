@@ -47,7 +47,7 @@ def case(*values: object, seed: int) -> object:
 
 
 @pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
-def test_a_planted_bug_is_complained_about(bug: str, seed: int) -> None:
+def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
     """Find the bug within one run."""
     assert planted.play(bug, seed).violation is not None
 
@@ -55,7 +55,7 @@ def test_a_planted_bug_is_complained_about(bug: str, seed: int) -> None:
 @pytest.mark.parametrize(
     "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
 )
-def test_without_the_bug_there_is_no_complaint(scenario: Scenario) -> None:
+def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
     """Show that the complaint is about the bug."""
     assert Run(scenario).play().violation is None
 
@@ -65,6 +65,6 @@ def test_each_bug_has_its_seed() -> None:
     assert sorted(KNOWN) == sorted(planted.BUGS)
 
 
-def test_a_kill_switch_that_is_merged_with_the_end_of_a_rollout_is_no_complaint() -> None:
+def test_a_kill_switch_merged_with_the_end_of_a_rollout_is_not_a_violation() -> None:
     """Both are written within 15 ms, and both stand."""
     assert Run(planted.scenario_of("a return ends any rollout", 463652323)).play().violation is None

@@ -57,7 +57,7 @@ class JudgeTests(SynchronousTestCase):
         [fault] = faults(replace(KEPT, final={"n1": written(2, 21), "n2": written(3, 5)}))
         assert "same state" in fault
 
-    def test_what_was_acknowledged_must_be_on_the_disk_of_the_node(self) -> None:
+    def test_an_acknowledged_write_must_be_on_the_nodes_disk(self) -> None:
         """That others have it is not enough, unless the disk itself was lost."""
         histories = {**KEPT.histories, "n1": frozenset({"1-10", "2-21"})}
         [fault] = faults(replace(KEPT, histories=histories))
@@ -76,7 +76,7 @@ class JudgeTests(SynchronousTestCase):
         [fault] = faults(replace(KEPT, restarts=[Restart("n1", held=(2, 19), acknowledged=(2, 20))]))
         assert "n1 came back" in fault
 
-    def test_reads_may_neither_fail_nor_go_back(self) -> None:
+    def test_reads_must_succeed_and_be_monotonic(self) -> None:
         """And there must have been some."""
         broken = Reads(answered=5, failures=["no answer"] * 9, steps_back=["went back"])
         found = faults(replace(KEPT, reads={"n1": broken, "n2": Reads()}))

@@ -115,6 +115,6 @@ class DifferenceTests(SynchronousTestCase):
             "This is new. If it may stay for good, record it by `make promises`:\n  new"
         )
 
-    def test_the_same_lines_are_no_difference(self) -> None:
+    def test_identical_lines_give_an_empty_diff(self) -> None:
         """Say nothing."""
         assert not promises.difference({"same"}, {"same"})

@@ -1,1 +1,1 @@
-"""The live page at `/`: its files, and the stream /v1/live with what they show."""
+"""The live page at `/`: its static files, and the /v1/live stream that feeds it."""

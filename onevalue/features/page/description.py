@@ -1,4 +1,4 @@
-"""What the OpenAPI description says of the live page."""
+"""The OpenAPI description of the page's routes."""
 
 from onevalue.features.page.topics import NOTHING_WRONG
 from onevalue.web.openapi.components import answer, text_answer
@@ -69,11 +69,11 @@ def _operations() -> list[Operation]:
 
 
 def _events() -> Part:
-    """Return the schemas of the events of `/v1/live`: of the kind hosts, for example, that of LiveHosts."""
+    """Return the schemas of the events of `/v1/live`. The event `hosts` has the schema LiveHosts, and so on."""
     difference = record(
         {"path": {**TEXT, "description": "such as .flags.checkout; a dot alone is the whole value"}},
-        {"old": TEXT, "new": TEXT, "by": {**TEXT, "description": "who, if not the author of the state"}},
-        description="a part of the value, with the start of its JSON before and after",
+        {"old": TEXT, "new": TEXT, "by": {**TEXT, "description": "the author, if not that of the state"}},
+        description="a changed key, with an excerpt of its JSON before and after",
     )
     changes: Part = {
         "differences": listed(difference, description="the first ones"),
@@ -92,7 +92,7 @@ def _events() -> Part:
     state: Part = {
         **shown(),
         **changes,
-        "spread_s": {**SECONDS_OR_NULL, "description": "from the first host that had it to the last, if measured"},
+        "spread_s": {**SECONDS_OR_NULL, "description": "replication time from the first host to the last, if measured"},
     }
     event = record({"time": SECONDS, **dict.fromkeys(("kind", "text"), TEXT), "times": number(1)})
     return {
@@ -101,12 +101,12 @@ def _events() -> Part:
             description="what the token of the client allows; sent once",
         ),
         "LiveNode": record(
-            {"version": {**TEXT, "description": "a page that came with another one asks to be loaded again"}},
+            {"version": {**TEXT, "description": "a page served by another version asks for a reload"}},
             {
-                name: {"description": "only such a page needs it"}
+                name: {"description": "only for pages of earlier releases"}
                 for name in ("name", "now", "uptime_s", *NOTHING_WRONG)
             },
-            description="for pages of earlier releases; sent once. LiveHosts says how the node is",
+            description="for pages of earlier releases; sent once. LiveHosts has the node's health",
         ),
         "LiveState": record(
             {**shown(), "lost": lost({**TEXT}), "temporary": temporary({**TEXT}), "left_off": left_off()},

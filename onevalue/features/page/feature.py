@@ -1,4 +1,4 @@
-"""What every node shows to browsers."""
+"""The page as a feature. It is always enabled."""
 
 from onevalue.features.page.description import description
 from onevalue.features.page.files import PageRoutes

@@ -1,4 +1,4 @@
-"""The files of the live page, which browsers load."""
+"""Serve the page's static files."""
 
 import hashlib
 from dataclasses import dataclass
@@ -20,14 +20,14 @@ MEDIA_TYPES = {
     ".svg": b"image/svg+xml",
     ".txt": b"text/plain; charset=utf-8",
 }
-"""Types of the files that are served; other files in the folder are not."""
+"""The file types that are served; other files in the directory are not."""
 
 SECURITY_POLICY = (
     b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
     b"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; "
     b"trusted-types 'none'"
 )
-"""Allow nothing from other sites, nothing inline, and no text that becomes markup (CSP 3, Trusted Types)."""
+"""Allow nothing from other sites, nothing inline, and no conversion of strings to markup (CSP 3, Trusted Types)."""
 
 HEADERS = {
     b"Content-Security-Policy": SECURITY_POLICY,
@@ -47,7 +47,7 @@ class File:
 
 
 class PageRoutes:
-    """GET / and /page/NAME. The files hold no data of the node, so they need no token."""
+    """GET / and /page/NAME. The files contain no data, so they require no token."""
 
     def __init__(self) -> None:
         self._files: dict[str, File] | None = None
@@ -58,16 +58,16 @@ class PageRoutes:
         app.route("/page/<name>", methods=["GET"])(self.file)
 
     def index(self, request: IRequest) -> bytes:
-        """Answer with the page."""
+        """Respond with the page."""
         return self.file(request, INDEX)
 
     def file(self, request: IRequest, name: str) -> bytes:
-        """Answer with a file of the page, or 304 if the client has it."""
+        """Respond with a static file, or 304 if the client has it."""
         if self._files is None:
             self._files = load()
         file = self._files.get(name)
         if file is None:
-            raise ProblemError(404, "there is nothing at this path")
+            raise ProblemError(404, "no such path")
         for header, value in HEADERS.items():
             request.setHeader(header, value)
         if client_has(request, file.tag):
@@ -78,7 +78,7 @@ class PageRoutes:
 
 
 def load() -> dict[str, File]:
-    """Read all files of the page. The first request does this, so a node without visitors does not hold them."""
+    """Read all static files. This happens on the first request, so a node without visitors does not hold them."""
     found = {}
     for path in sorted(FOLDER.iterdir()):
         media_type = MEDIA_TYPES.get(path.suffix)

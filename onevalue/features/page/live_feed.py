@@ -1,7 +1,7 @@
-"""The stream /v1/live with what the live page shows.
+"""The /v1/live stream, which feeds the page.
 
-`LiveFeed` observes the node for all open pages, and has new events made (`facts.LiveTopics`). `watch.Watchers` sends
-them.
+`LiveFeed` observes the node on behalf of all open pages, `topics.LiveTopics` builds the events, and `watch.Watchers`
+sends them.
 """
 
 import json
@@ -17,7 +17,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from onevalue.common.scheduler import cancel
-from onevalue.features.page.poll_schedule import Survey
+from onevalue.features.page.poll_schedule import PollSchedule
 from onevalue.features.page.topics import HISTORY_SENT_MAX, LiveTopics, RecentEvents, RecentStates, serialize_node
 from onevalue.health.fleet import ALL_ASKED_MAX
 from onevalue.replication.undo import own_line
@@ -36,37 +36,38 @@ T = TypeVar("T")
 PREAMBLE = b": what the page at / shows: access, state, hosts, history\n"
 
 BEAT_INTERVAL_S = 5.0
-"""Seconds between two signs of life on the stream of a page. A page that misses two of them connects again."""
+"""The interval between heartbeats on a page's stream. A page that misses two reconnects."""
 
 PAUSE_S = 0.4
-"""Seconds between two events of a topic at least."""
+"""The minimum interval between two events of a topic."""
 
 
 Compose = Callable[[], Coroutine[Any, Any, Mapping[str, object]]]
-"""Makes the JSON object of an event, perhaps in several turns of the reactor."""
+"""Builds an event's JSON object, possibly over several turns of the reactor."""
 
 
 @dataclass(eq=False, slots=True)
 class LiveTopic:
-    """A topic of /v1/live. Its event holds everything about the topic, so a slow page may miss some of them."""
+    """A topic of /v1/live. Each event is a full snapshot of the topic, so a slow page can safely skip some."""
 
     name: str
     event: bytes = b""
     version: int = 0
 
     def renew(self, event: bytes) -> None:
-        """Take over a new event."""
+        """Replace the event."""
         self.event, self.version = event, self.version + 1
 
 
 class LiveFeed:
-    """GET /v1/live. Observes the node for all pages, and has the hosts asked what they hold while a page is open.
+    """GET /v1/live. Observes the node for all pages, and polls the hosts while a page is open.
 
-    With no page open, nothing is asked, made or timed.
+    While no page is open, there are no polls, events or timers.
 
     Args:
-        context: the node.
-        watchers: has the streams to the pages.
+        context: the node's components.
+        watchers: holds the pages' streams.
+        left_off: finds stale switches.
     """
 
     _log = Logger(namespace="onevalue.web")
@@ -76,28 +77,28 @@ class LiveFeed:
         self._watchers = watchers
         self._pages = 0
         self._recent = RecentStates(context.fleet)
-        self._happenings = RecentEvents()
-        self._survey = Survey()
-        self._asking: Deferred[None] | None = None
-        self._next_question: IDelayedCall | None = None
-        facts = LiveTopics(context, self._recent, self._happenings, left_off)
+        self._events = RecentEvents()
+        self._schedule = PollSchedule()
+        self._polling: Deferred[None] | None = None
+        self._next_poll: IDelayedCall | None = None
+        topics = LiveTopics(context, self._recent, self._events, left_off)
         self._state, self._hosts, self._history = map(LiveTopic, ("state", "hosts", "history"))
         self._compose: Mapping[LiveTopic, Compose] = {
-            self._state: facts.state,
-            self._hosts: facts.hosts,
-            self._history: facts.history,
+            self._state: topics.state,
+            self._hosts: topics.hosts,
+            self._history: topics.history,
         }
-        self._life = LiveTopic("life")  # its events are comments
-        self._topics = (*self._compose, self._life)
+        self._heartbeat = LiveTopic("life")  # its events are comments
+        self._topics = (*self._compose, self._heartbeat)
         self._touched: dict[LiveTopic, None] = {}
         self._making: Deferred[None] | None = None
         self._beating = LoopingCall(self._beat)
         self._beating.clock = context.clock
-        self._happenings.add("started", "this node started", context.wall_clock())
+        self._events.add("started", "this node started", context.wall_clock())
         context.store.observe(self._changed)
         context.store.observe_explanations(self._explained)
         context.membership.observe_members(self._members_changed)
-        context.membership.observe_member_events(lambda happening: self._happened(happening.kind, happening.text))
+        context.membership.observe_member_events(lambda event: self._add_event(event.kind, event.text))
         context.replicator.observe_ready(self._now_ready)
         context.journal.observe_problem(self._disk_changed)
 
@@ -106,13 +107,13 @@ class LiveFeed:
         app.route("/v1/live", methods=["GET"])(self.live)
 
     def live(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
-        """Send what the client may do, the newest event of each topic, then each new one, until the client is gone."""
+        """Send the client's permissions and each topic's newest event, then new events until it disconnects."""
         access = self._context.access
         once = {
             "access": {"write": access.may_write(request), "author": access.comment_on(request)},
             "node": serialize_node(self._context),
         }
-        preamble = PREAMBLE + b"".join(named_event(kind, json.dumps(told).encode()) for kind, told in once.items())
+        preamble = PREAMBLE + b"".join(named_event(kind, json.dumps(data).encode()) for kind, data in once.items())
         ended = self._watchers.stream(request, preamble, self._topics, [0] * len(self._topics))
         if isinstance(ended, Deferred):
             self._pages += 1
@@ -124,12 +125,12 @@ class LiveFeed:
     # Pages open and close -------------------------------------------------------------------------------------------
 
     def _opened(self) -> None:
-        self._survey.want(self._context.now)
+        self._schedule.want(self._context.now)
         self._arm()
         self._touch(self._state)
         self._beating.start(BEAT_INTERVAL_S)
         reading = self._context.journal.history(HISTORY_SENT_MAX + 1)
-        reading.addErrback(lambda _: [])  # if it cannot be read, the headline says so
+        reading.addErrback(lambda _: [])  # the headline reports an unreadable journal
         reading.addCallback(self._remember)
 
     def _remember(self, entries: Sequence[HistoryEntry]) -> None:
@@ -142,10 +143,10 @@ class LiveFeed:
         self._pages -= 1
         if not self._pages:
             self._beating.stop()
-            cancel(self._next_question)
-            self._next_question = None
+            cancel(self._next_poll)
+            self._next_poll = None
             self._touched = {}
-            for work in (self._asking, self._making):
+            for work in (self._polling, self._making):
                 if work is not None:
                     work.cancel()
             for topic in self._topics:
@@ -154,8 +155,8 @@ class LiveFeed:
         return result
 
     def _beat(self) -> None:
-        """Show the pages that this node is alive, and what changes without a call of an observer."""
-        self._life.renew(HEARTBEAT)
+        """Send a heartbeat, and refresh the topics that can change without an observer being called."""
+        self._heartbeat.renew(HEARTBEAT)
         self._watchers.notify()
         self._touch(self._hosts)
         if self._context.countdown.due:  # a peer's remainder or a jump of the wall clock may have moved a deadline
@@ -164,7 +165,7 @@ class LiveFeed:
     # Events ---------------------------------------------------------------------------------------------------------
 
     def _touch(self, *topics: LiveTopic) -> None:
-        """Make new events of these topics soon, if a page is open."""
+        """Schedule new events for these topics, if a page is open."""
         if self._pages:
             self._touched |= dict.fromkeys(topics)
             if self._making is None:
@@ -176,7 +177,7 @@ class LiveFeed:
         while self._touched:
             topics, self._touched = self._touched, {}
             for topic in topics:
-                event = await Deferred.fromCoroutine(self._event_of(topic)).addErrback(self._not_told, topic)
+                event = await Deferred.fromCoroutine(self._event_of(topic)).addErrback(self._log_failure, topic)
                 if event not in (None, topic.event):
                     topic.renew(event)
             self._watchers.notify()
@@ -185,11 +186,11 @@ class LiveFeed:
     async def _event_of(self, topic: LiveTopic) -> bytes:
         return named_event(topic.name, json.dumps(await self._compose[topic](), allow_nan=False).encode())
 
-    def _not_told(self, failure: Failure, topic: LiveTopic) -> None:
-        """Log the error, and go on with the other topics."""
+    def _log_failure(self, failure: Failure, topic: LiveTopic) -> None:
+        """Log the error, and continue with the other topics."""
         if failure.check(CancelledError) is not None:
             failure.raiseException()
-        self._log.failure("telling of {topic} failed, and goes on", failure, topic=topic.name)
+        self._log.failure("cannot build the {topic} event of /v1/live", failure, topic=topic.name)
 
     def _made(self, _: object) -> None:
         self._making = None
@@ -202,7 +203,7 @@ class LiveFeed:
             measured = 1 < len(self._context.fleet.up()) <= ALL_ASKED_MAX
             others = changes_of_others(change.old, change.new)
             self._recent.add(as_news(change.old, change.new), now, measured=measured, others=others)
-            self._survey.want(now)
+            self._schedule.want(now)
             self._arm()
             self._touch(self._state, self._hosts, self._history)
 
@@ -215,21 +216,22 @@ class LiveFeed:
             self._arm()
             self._touch(self._hosts)
 
-    def _happened(self, kind: str, text: str) -> None:
-        self._happenings.add(kind, text, self._context.wall_clock())
+    def _add_event(self, kind: str, text: str) -> None:
+        self._events.add(kind, text, self._context.wall_clock())
         self._touch(self._hosts, self._history)
 
     def _now_ready(self) -> None:
-        self._happened("ready", f"this node takes writes: {self._context.replicator.ready_because}")
+        self._add_event("ready", f"this node accepts writes: {self._context.replicator.ready_because}")
 
     def _disk_changed(self) -> None:
         problem = self._context.journal.problem
         if problem is None:
-            self._happened("recovered", "the disk takes writes again")
+            self._add_event("recovered", "the disk is writable again")
         else:
-            self._happened("disk", f"the disk does not take writes: {problem}")
+            self._add_event("disk", f"the disk is not writable: {problem}")
 
-    # Questions to the hosts ----------------------------------------------------------------------------------------
+    # Polling the hosts
+    # -------------------------------------------------------------------------------------------------
 
     def _settle(self) -> None:
         if not self._recent.pending:
@@ -239,24 +241,24 @@ class LiveFeed:
             self._touch(self._history)
 
     def _arm(self) -> None:
-        """Set the delayed call for the next question."""
-        cancel(self._next_question)
-        at = self._survey.next_question(len(self._context.fleet.up()))
-        self._next_question = (
-            None if at is None else self._context.clock.callLater(max(0.0, at - self._context.now), self._ask)
+        """Schedule the next poll."""
+        cancel(self._next_poll)
+        at = self._schedule.next_poll(len(self._context.fleet.up()))
+        self._next_poll = (
+            None if at is None else self._context.clock.callLater(max(0.0, at - self._context.now), self._poll)
         )
 
-    def _ask(self) -> None:
-        self._next_question = None
-        self._survey.asked(self._context.now)
-        self._asking = self._context.inquiry.ask()
-        self._asking.addErrback(lambda failure: failure.trap(CancelledError)).addCallback(self._over)
+    def _poll(self) -> None:
+        self._next_poll = None
+        self._schedule.asked(self._context.now)
+        self._polling = self._context.inquiry.ask()
+        self._polling.addErrback(lambda failure: failure.trap(CancelledError)).addCallback(self._poll_ended)
 
-    def _over(self, _: object) -> None:
-        """Note that the question is over, and plan the next one."""
-        self._asking = None
+    def _poll_ended(self, _: object) -> None:
+        """Record the end of a poll, and schedule the next."""
+        self._polling = None
         self._settle()
-        self._survey.ended(self._context.now, all_hold_it=not self._recent.pending)
+        self._schedule.ended(self._context.now, all_in_sync=not self._recent.pending)
         if self._pages:
             self._arm()
             self._touch(self._hosts)

@@ -1,43 +1,43 @@
-"""When the live page has the hosts asked what they hold."""
+"""Decide when the page polls the hosts for their state."""
 
 from math import inf
 
 ASK_SOON_S = 0.02
-"""Seconds from a change to the question. By then a healthy cluster has the change."""
+"""The delay from a change to the poll. A healthy cluster has converged by then."""
 
 ASK_PAUSE_S = 2.0
-"""Seconds between two questions at least, since each is a broadcast that all members answer."""
+"""The minimum interval between polls, since each is a broadcast that all members respond to."""
 
 ASK_INTERVAL_S = 10.0
-"""Seconds between two questions when nothing changes."""
+"""The interval between polls when nothing changes."""
 
 
-class Survey:
-    """Decides when to ask: soon after a change, and again while some hosts lack it."""
+class PollSchedule:
+    """Schedules a poll soon after a change, and again while some hosts are behind."""
 
     def __init__(self) -> None:
         self._asked_at = -inf
         self._wanted_at = inf
-        self._under_way = False
+        self._in_progress = False
 
     def want(self, now: float) -> None:
-        """Plan a question soon: the value has changed, or a page was opened."""
+        """Request a poll soon: the value has changed, or a page was opened."""
         self._wanted_at = min(self._wanted_at, now + ASK_SOON_S)
 
-    def next_question(self, hosts: int) -> float | None:
-        """Return when to ask next, in seconds of the reactor; None if no question is planned."""
-        if self._under_way or hosts < 2:  # there is nobody else
+    def next_poll(self, hosts: int) -> float | None:
+        """Return the reactor time of the next poll, or None if none is due."""
+        if self._in_progress or hosts < 2:  # no other host to poll
             return None
         in_turn = inf if self._asked_at == -inf else self._asked_at + ASK_INTERVAL_S
         at = max(self._asked_at + ASK_PAUSE_S, min(self._wanted_at, in_turn))
         return None if at == inf else at
 
     def asked(self, now: float) -> None:
-        """Note that a question has been sent."""
-        self._asked_at, self._wanted_at, self._under_way = now, inf, True
+        """Record that a poll has started."""
+        self._asked_at, self._wanted_at, self._in_progress = now, inf, True
 
-    def ended(self, now: float, *, all_hold_it: bool) -> None:
-        """Note that the question is over. Plan another one soon unless all members hold this node's state."""
-        self._under_way = False
-        if not all_hold_it:
+    def ended(self, now: float, *, all_in_sync: bool) -> None:
+        """Record that the poll has ended, and request another unless all members are in sync."""
+        self._in_progress = False
+        if not all_in_sync:
             self.want(now)

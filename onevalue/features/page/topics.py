@@ -1,7 +1,7 @@
-"""What the live page shows: the value, the hosts (`serialize_hosts`), and what happened last.
+"""The topics of the page: the state, the hosts, and recent history.
 
-`LiveTopics` makes a JSON object of each of these three. The other classes keep what it needs: `RecentStates` has the
-history, with the time that each state took to reach all hosts, and `RecentEvents` the events. `lookout` feeds them.
+`LiveTopics` builds a JSON object for each. `RecentStates` keeps the history with each state's replication time, and
+`RecentEvents` the events. `live_feed` updates them.
 """
 
 from collections import deque
@@ -24,22 +24,22 @@ from onevalue.web.views.overrides import serialize_overrides
 from onevalue.web.views.stale_switches import StaleSwitches
 
 HISTORY_SENT_MAX = 20
-"""Newest states that the page lists."""
+"""The number of states that the page lists."""
 
 ANSWER_TIME_MAX_S = 10.0
-"""Seconds to wait for a member that does not say since when it has a change: enough for about five questions."""
+"""How long to wait for a member to report when it received a change: about five polls."""
 
 
 @dataclass(slots=True)
 class RecentState:
-    """A state in the history of this node.
+    """A state in this node's history.
 
     Attributes:
         state: the state.
-        measured: the members are asked since when they have the state; False if one did not say.
-        spread_s: seconds from the first member that had the state to the last; None if not known (yet).
-        differences: from the state before (`changes.serialize_change`); None if they are not made yet.
-        others: who has changed which part, if that was not the write of this state.
+        measured: its replication time is being or was measured; False if a member did not report.
+        spread_s: the time from the first member that had the state to the last; None if unknown.
+        differences: the diff from the previous state (`changes.serialize_change`); None until computed.
+        others: the stamps of the keys that other writes changed, if the state is a merge.
     """
 
     state: State
@@ -52,31 +52,29 @@ class RecentState:
 class RecentStates:
     """The newest states while a page is open, and how long each took to reach all hosts.
 
-    A host that holds a state of a higher generation counts as one that has the state.
+    A host with a higher generation counts as having the state.
 
     Args:
-        fleet: knows since when each host has its state.
+        fleet: knows when each host received its state.
     """
 
     def __init__(self, fleet: Fleet) -> None:
         self._fleet = fleet
-        self._seen: list[
-            RecentState
-        ] = []  # the newest last, and one more than the page lists, to compare the oldest with
-        self._spreads: dict[str, float] = {}  # by tag; this is all that is kept while no page is open
-        self._since_s = -inf  # when the newest state came
+        self._seen: list[RecentState] = []  # newest last; one more than the page lists, as the base of the oldest diff
+        self._spreads: dict[str, float] = {}  # by tag; the only thing kept while no page is open
+        self._since_s = -inf  # when the newest state arrived
 
     def add(self, state: State, now: float, *, measured: bool, others: Mapping[Path, Stamp] | None = None) -> None:
-        """Add a state that came now. If `measured`, the members will be asked since when they have it.
+        """Add a state that has just arrived. If `measured`, the members will be polled for when they received it.
 
-        Members answer only for their newest state, so an older one that is still pending is given up.
+        Members report only their newest state, so a pending measurement of an older one is abandoned.
         """
         self._give_up()
         self._seen = [*self._seen[-HISTORY_SENT_MAX:], RecentState(state, measured, others=others or {})]
         self._since_s = now
 
     def remember(self, states: Iterable[State], others: Mapping[str, Mapping[Path, Stamp]] | None = None) -> None:
-        """Add the older ones of these states, which are those of the journal. `others`: as in Seen, by tag."""
+        """Add the older of these states, which come from the journal. `others` is `RecentState.others` by tag."""
         first = min((seen.state for seen in self._seen), default=None)
         older = sorted({state for state in states if first is None or state < first})
         known = others or {}
@@ -87,31 +85,33 @@ class RecentStates:
         self._seen = [*found, *self._seen][-HISTORY_SENT_MAX - 1 :]
 
     def explain(self, state: State) -> None:
-        """Take over author and message of the newest state, which have become known later."""
+        """Adopt the newest state's author and message, which arrived after the state itself."""
         if self._seen and self._seen[-1].state == state and not state.is_merged:  # a merge is listed `as_news`
             self._seen[-1].state = state
 
     def settle(self, others: Collection[str], now: float) -> bool:
-        """Try to finish the measurement of the newest state. Return True if that succeeded now, or was given up.
+        """Try to complete the measurement of the newest state. Return True if it was just completed or abandoned.
 
-        The measurement is complete when all other hosts have said since when they have the state. It is given up if
-        some say nothing for ANSWER_TIME_MAX_S, though no host lacks the state. A node that is alone measures nothing.
+        It is complete when all other hosts have reported when they received the state. It is abandoned if some are
+        silent for ANSWER_TIME_MAX_S although no host is known to be behind. A single node measures nothing.
         """
         if not others or not self.pending:
             return False
         seen, start_s = self._seen[-1], self._since_s
-        heard = [each for each in map(self._fleet.last_response, others) if each is not None]
-        since = [each.since for each in heard if each.status.tag == seen.state.tag and each.since is not None]
+        reports = [each for each in map(self._fleet.last_response, others) if each is not None]
+        since = [each.since for each in reports if each.status.tag == seen.state.tag and each.since is not None]
         if len(since) == len(others):
             seen.spread_s = round(max(start_s, *since) - min(start_s, *since), 4)
             self._spreads = dict([*self._spreads.items(), (seen.state.tag, seen.spread_s)][-HISTORY_SENT_MAX:])
-        elif now >= start_s + ANSWER_TIME_MAX_S and all(each.at < start_s or each.holds(seen.state) for each in heard):
+        elif now >= start_s + ANSWER_TIME_MAX_S and all(
+            each.at < start_s or each.holds(seen.state) for each in reports
+        ):
             self._give_up()
         return not self.pending
 
     @property
     def pending(self) -> bool:
-        """True while the newest state is measured, and a member has not said yet since when it has the state."""
+        """True while the newest state is being measured and some member has not reported yet."""
         return bool(self._seen) and self._seen[-1].measured and self._seen[-1].spread_s is None
 
     def _give_up(self) -> None:
@@ -120,32 +120,32 @@ class RecentStates:
             self._seen[-1].measured = False
 
     def clear(self) -> None:
-        """Forget all but how long states took to spread: no page is open any more."""
+        """Forget everything but the replication times, because no page is open."""
         self._seen = []
 
     def compare_one(self) -> bool:
-        """Compare a state with the one before, which takes some milliseconds. Return False if all are compared."""
+        """Compute one missing diff, which takes a few milliseconds. Return False if none was missing."""
         for before, seen in zip([None, *self._seen], self._seen, strict=False):
             if seen.differences is None:
                 seen.differences = serialize_change(None if before is None else before.state, seen.state, seen.others)
                 return True
         return False
 
-    def told(self) -> list[dict[str, object]]:
-        """Return the states that are compared as the page shows them, the newest first."""
+    def serialize(self) -> list[dict[str, object]]:
+        """Serialize the states, newest first."""
         newest = self._seen[: -HISTORY_SENT_MAX - 1 : -1]
         return [{**facts_of(seen.state), **(seen.differences or {}), "spread_s": seen.spread_s} for seen in newest]
 
 
 EVENTS_MAX = 20
-"""Events to keep; the oldest is dropped."""
+"""The number of events kept; the oldest is dropped."""
 
 TEXT_SHOWN_MAX = 300
-"""Characters to keep of each text."""
+"""Characters kept of each event's text."""
 
 
 class RecentEvents:
-    """The last events, each as the page shows it: time, kind, text, and how often it happened in a row."""
+    """A ring of recent events: time, kind, text, and the number of consecutive repeats."""
 
     def __init__(self) -> None:
         self._ring: deque[dict[str, object]] = deque(maxlen=EVENTS_MAX)
@@ -157,7 +157,7 @@ class RecentEvents:
             times += int(str(self._ring.pop()["times"]))
         self._ring.append({**what, "time": round(wall_time, 3), "times": times})
 
-    def told(self) -> list[dict[str, object]]:
+    def serialize(self) -> list[dict[str, object]]:
         """Return all events, the newest first."""
         return list(self._ring)[::-1]
 
@@ -167,13 +167,13 @@ VALUE_SENT_SIZE_MAX = 16 * 1024
 
 
 class LiveTopics:
-    """Makes the JSON object of each topic.
+    """Builds the JSON object of each topic.
 
     Args:
-        context: the node.
+        context: the node's components.
         recent: the newest states.
-        member_events: the last events.
-        left_off: knows which switches were left off.
+        member_events: the recent events.
+        left_off: finds stale switches.
     """
 
     def __init__(
@@ -181,34 +181,34 @@ class LiveTopics:
     ) -> None:
         self._context = context
         self._recent = recent
-        self._happenings = member_events
+        self._events = member_events
         self._left_off = left_off
 
     async def state(self) -> dict[str, object]:
-        """Return the state and its stage, with the JSON text of the value without it unless that is large.
+        """Return the state and its rollout, and the value without the rollout unless it is large.
 
-        A browser would round large integers in JSON, so the value goes as a text.
+        The value is sent as a JSON-encoded string, because a browser would round large integers.
         """
         state = self._context.store.current
         small = len(state.text) <= VALUE_SENT_SIZE_MAX
-        told = {
+        fields = {
             **facts_of(state),
             **serialize_stage(state, whole=small),
             "lost": serialize_conflicts(state, as_texts=True),
             "temporary": serialize_overrides(state, self._context.countdown, as_texts=True),
             "left_off": await self._left_off.serialize(),
         }
-        return {**told, "text": state.without_stage.text.decode()} if small else told
+        return {**fields, "text": state.without_stage.text.decode()} if small else fields
 
     async def hosts(self) -> dict[str, object]:
-        """Return how the hosts are."""
+        """Return the health of the hosts."""
         return await serialize_hosts(self._context)
 
     async def history(self) -> dict[str, object]:
         """Return the newest states and events, the newest first."""
         while self._recent.compare_one():
             await deferLater(self._context.clock, 0, lambda: None)
-        return {"states": self._recent.told(), "events": self._happenings.told()}
+        return {"states": self._recent.serialize(), "events": self._events.serialize()}
 
 
 NOTHING_WRONG: Mapping[str, object] = {
@@ -219,11 +219,11 @@ NOTHING_WRONG: Mapping[str, object] = {
     "exposure": [],
     **dict.fromkeys(("not_ready", "isolated", "engine_trouble", "health_score")),
 }
-"""What a page of the first release also wants to know of its node. Without one of these it fails."""
+"""Fields that a page of the first release requires in the `node` event; it fails without them."""
 
 
 def serialize_node(context: Context) -> dict[str, object]:
-    """Return the event by which a page of the first release sees that it is old: the node has another version."""
+    """Return the `node` event, whose version lets a page of the first release detect that it is outdated."""
     up_s = round(context.now - context.started_s, 1)
     now = round(context.wall_clock(), 3)
     return {"version": context.version, "name": context.name, "now": now, "uptime_s": up_s, **NOTHING_WRONG}

@@ -1,4 +1,4 @@
-"""Make a data folder with the code of a commit, for tests/e2e/test_folders.py.
+"""Make a data folder with the code of a commit, for tests/e2e/test_data_directories.py.
 
     python -m tests.data.folders.make COMMIT NAME [OPTION...]
 

@@ -54,7 +54,7 @@ class Story:
         return {".".join(lost.path): lost.text for lost in context.conflicts}
 
 
-def test_a_hotfix_stands_beside_more_changes_on_the_other_side():
+def test_a_hotfix_survives_more_changes_on_the_other_side():
     """Ann writes once, Bob twice, on two sides of a cut: both are there, and nothing is lost."""
     story = Story(release="v1.4", percent=10)
     story.write("A", release="v1.5")
@@ -64,7 +64,7 @@ def test_a_hotfix_stands_beside_more_changes_on_the_other_side():
     assert story.lost == {}
 
 
-def test_the_later_change_of_a_part_stands_and_the_other_one_is_named():
+def test_the_later_change_of_a_key_wins_and_the_conflict_is_reported():
     """Also if the earlier side wrote more often."""
     story = Story(checkout=True)
     story.write("A", checkout=False)
@@ -120,7 +120,7 @@ def test_two_level_clusters_are_not_mixed():
     assert any(node.doubted for node in story.cluster.nodes)
 
 
-def test_a_lost_event_freezes_nobody():
+def test_a_lost_event_freezes_no_node():
     """Where the past cannot be fetched, the larger value is taken whole."""
     story = Story("closed")
     story.cluster.rng.random = lambda: 1.0
@@ -132,7 +132,7 @@ def test_a_lost_event_freezes_nobody():
     assert story.node("B").current.state.whole == story.node("A").current.state.whole
 
 
-def test_a_clock_that_is_ahead_beats_nobody_who_knew():
+def test_a_fast_clock_does_not_beat_a_causally_later_write():
     """B knows A's change, and changes the part again. C writes beside them, before that."""
     story = Story()
     story.node("A").skew, story.node("C").skew = 0.5, 0.2
@@ -184,7 +184,7 @@ def test_two_writes_between_two_events_keep_their_marks():
     assert story.end() == {"a": 2, "b": 1}
 
 
-def test_a_part_that_two_have_removed_does_not_come_back():
+def test_a_key_deleted_on_both_sides_is_not_resurrected():
     """The later mark stays, so that an older value loses against it."""
     story = Story(a=0, b=0)
     story.write("A", a=None)
@@ -227,7 +227,7 @@ def test_many_events_do_not_drive_out_their_base():
     assert {len(node.current.state.whole) for node in cluster.nodes} == {count + 1}
 
 
-def test_who_changes_a_part_as_it_goes_back_wins():
+def test_a_write_concurrent_with_an_expiry_wins():
     """Whichever clock is ahead, and however late the two hear of each other."""
     story = Story(debug=False)
     first = story.node("A")
@@ -250,6 +250,6 @@ def test_random_schedules_break_no_promise(first):
 
 
 @pytest.mark.parametrize("bug", [name for name, bug in BUGS.items() if bug.is_quick])
-def test_a_planted_bug_is_found(bug):
+def test_an_injected_bug_is_found(bug):
     """Otherwise the schedules would prove nothing."""
     assert find(bug, range(SEEDS)) is not None

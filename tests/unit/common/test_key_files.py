@@ -258,7 +258,7 @@ class AccessTests(Folder):
             make(self.path, 0o600)
             self.assert_refused("not a regular file")
 
-    def test_what_cannot_be_opened_is_refused(self) -> None:
+    def test_a_file_that_cannot_be_opened_is_refused(self) -> None:
         """Report the reason of the system: a circle of links, a file in the path, no right to read."""
         self.path.unlink()
         self.path.symlink_to(self.path)
@@ -309,7 +309,7 @@ class AccessTests(Folder):
 class KeepingTests(Folder):
     """The kept keyring."""
 
-    def test_what_is_saved_is_loaded(self) -> None:
+    def test_a_saved_keyring_is_loaded(self) -> None:
         """Replace one ring by another, longer or shorter, and keep the order of the keys."""
         for keys in ([OLD], [NEW, OLD, OTHER], many(KEYS_MAX), [OTHER]):
             self.ring.save(keys)
@@ -361,7 +361,7 @@ class KeepingTests(Folder):
             assert self.ring.load() == (OLD,)
             assert list(self.folder.iterdir()) == [self.path]
 
-    def test_the_ring_is_on_the_disk_before_it_has_its_name(self) -> None:
+    def test_the_keyring_is_synced_before_the_rename(self) -> None:
         """Sync the file, rename it, sync the folder. In another order a crash could empty the ring."""
         done: list[str] = []
         fsync, replace = os.fsync, os.replace
@@ -381,7 +381,7 @@ class KeepingTests(Folder):
         self.ring.save([OLD])
         assert done == ["file", "rename", "folder"]
 
-    def test_what_could_not_be_loaded_is_not_saved(self) -> None:
+    def test_a_keyring_that_could_not_be_loaded_is_not_saved(self) -> None:
         """Refuse no keys, too many, and a wrong size; keep the old ring, and show no key."""
         self.ring.save([OLD])
         for keys in ((), many(KEYS_MAX + 1), (NEW, OTHER[:-1])):

@@ -183,7 +183,7 @@ class FileTests(SynchronousTestCase):
             {sha256(WRITE.encode()).digest(): Right.READ}, {sha256(WRITE.encode()).digest(): ""}
         )
 
-    def test_what_others_may_read_is_refused(self) -> None:
+    def test_a_world_readable_file_is_refused(self) -> None:
         """Check permissions as for a key file."""
         for mode in (0o640, 0o604, 0o620):
             self.path.chmod(mode)
@@ -192,7 +192,7 @@ class FileTests(SynchronousTestCase):
         self.patch(os, "environ", {"CREDENTIALS_DIRECTORY": str(self.folder)})
         assert token_file(self.path).read().count(Right.WRITE) == 1
 
-    def test_what_cannot_be_read_is_refused(self) -> None:
+    def test_an_unreadable_file_is_refused(self) -> None:
         """Refuse a file that is too large, wrong, a folder, or missing."""
         self.path.write_text("#" * (TOKEN_FILE_SIZE_MAX + 1))
         self.assert_refused(f"{TOKEN_FILE_SIZE_MAX} bytes", "only the tokens")

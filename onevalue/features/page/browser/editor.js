@@ -1,4 +1,4 @@
-// The JSON editor of the dialog that writes: searching in it, and reporting syntax errors while someone types.
+// The write dialog's JSON editor: search, and syntax errors as the user types.
 
 import { byId, say } from "./dom.js";
 import { faultOf } from "./json.js";
@@ -12,7 +12,7 @@ export class Editor {
   constructor(dialog) {
     this.dialog = dialog;
     this.text = byId("writing-text");
-    this.text.addEventListener("input", () => this.judge());
+    this.text.addEventListener("input", () => this.validate());
     this.text.addEventListener("keydown", (event) => {
       if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) byId("writing-form").requestSubmit();
     });
@@ -20,13 +20,13 @@ export class Editor {
     this.find.addEventListener("input", () => this.show(0));
     this.find.addEventListener("keydown", (event) => {
       if (event.key !== "Enter") return;
-      event.preventDefault(); // which would go on to what changes
+      event.preventDefault(); // which would submit the form
       this.show(this.text.selectionEnd);
       this.text.focus();
     });
     byId("as-text").addEventListener("click", () => {
       this.text.value = JSON.stringify(this.text.value.trim());
-      this.judge();
+      this.validate();
       this.text.focus();
     });
   }
@@ -37,7 +37,7 @@ export class Editor {
     const text = this.text.value.toLowerCase();
     const at = [text.indexOf(words, from), text.indexOf(words)].find((each) => each >= 0);
     if (words === "" || at === undefined) return;
-    // Of a member that was found by its name, select the value: that is what people want to change.
+    // If the match is a key, select its value, which is what the user wants to change.
     const [, name, value] = /^([^\n]*?": )([^\n{[]+?),?(?:\n|$)/.exec(this.text.value.slice(at)) ?? [];
     const start = at + (name?.length ?? 0);
     this.text.setSelectionRange(start, start + (value ?? words).length);
@@ -45,25 +45,25 @@ export class Editor {
     this.text.scrollTop = above * parseFloat(getComputedStyle(this.text).lineHeight);
   }
 
-  judge() {
+  validate() {
     const typed = this.text.value.trim();
     const fault = this.dialog.base === null ? "" : faultOf(typed);
     say("writing-fault", fault);
     say("writing-place", "");
-    say("as-text", fault !== "" && /^[^{["]/.test(typed) ? "Write it as a text" : "");
+    say("as-text", fault !== "" && /^[^{["]/.test(typed) ? "Save as a string" : "");
     this.text.setAttribute("aria-invalid", String(fault !== "" && typed !== ""));
     this.dialog.ready();
     clearTimeout(this.asking);
     if (fault !== "" && typed !== "") this.asking = setTimeout(() => this.explain(typed), TYPING_PAUSE_MS);
   }
 
-  /** Have the node say what is wrong, in the words of the command. It writes nothing, as there always is a value. */
+  /** Get the node's explanation of a syntax error. The request's precondition always fails, so nothing is written. */
   async explain(typed) {
     const headers = { "Content-Type": "application/json", "If-None-Match": "*" };
     const error = await ask("v1/value", { method: "PUT", headers, body: typed }).catch((refusal) => refusal);
     if (error.status !== 400 || typed !== this.text.value.trim()) return;
     say("writing-fault", `${error.message}.`);
-    say("writing-place", error.answer.excerpt ?? "");
-    if (/ is no JSON: write [^"]+$/.test(error.message)) say("as-text", ""); // the text "False" counts as true
+    say("writing-place", error.response.excerpt ?? "");
+    if (/ is not valid JSON: use [^"]+$/.test(error.message)) say("as-text", ""); // the string "False" is truthy
   }
 }

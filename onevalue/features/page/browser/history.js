@@ -1,4 +1,4 @@
-// What happened last: what each state changed, with author, reason, and how soon it was everywhere; and the events.
+// Recent history: each change with its author, reason and replication time, and recent events.
 
 import { button, byId, element, enable, say } from "./dom.js";
 import { clock, duration } from "./words.js";
@@ -6,14 +6,14 @@ import { clock, duration } from "./words.js";
 const ROWS_FIRST = 5;
 
 export class HistoryView {
-  /** `undo(state)` is called when a person wants to take a state back. */
+  /** `undo(state)` is called when the user wants to undo a change. */
   constructor(undo) {
     this.undo = undo;
     this.all = false;
-    this.told = null;
+    this.rendered = null;
     byId("history-all").addEventListener("click", () => {
       this.all = !this.all;
-      this.told = null;
+      this.rendered = null;
       this.render(this.page);
     });
   }
@@ -21,13 +21,13 @@ export class HistoryView {
   render(page) {
     this.page = page;
     if (page.history === null) return;
-    if (page.history !== this.told) {
-      this.told = page.history;
-      const { states, events } = this.told;
+    if (page.history !== this.rendered) {
+      this.rendered = page.history;
+      const { states, events } = this.rendered;
       const now = page.now();
       const rows = states.filter((state) => state.generation > 0).slice(0, this.all ? Infinity : ROWS_FIRST);
       byId("history").replaceChildren(...rows.map((state) => this.row(state, now)));
-      if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No change yet." }));
+      if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
       say("history-all", states.length <= ROWS_FIRST ? "" : this.all ? "Show fewer" : `Show ${states.length}`);
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
       say("events-host", page.hosts?.name ?? "this host");
@@ -46,7 +46,7 @@ function time(at, now) {
   return element("time", { text: at > 0 ? clock(at, now) : "–", title: new Date(at * 1000).toLocaleString() });
 }
 
-/** A line for what was done to a rollout, and for each part that differs: its path, then the old and the new JSON. */
+/** One line for the rollout step, and one per changed key: its path, then the old and new JSON. */
 export function changes({ differences, differences_count: count, rollout }) {
   const lines = differences.map(({ path, old, new: now, by }) => {
     const line = element("p", { class: "change" });
@@ -60,14 +60,14 @@ export function changes({ differences, differences_count: count, rollout }) {
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
   if (rollout !== undefined) lines.unshift(element("p", { text: `rollout: ${rollout}` }));
-  else if (count === 0) lines.push(element("p", { class: "muted", text: "written again, without a change" }));
+  else if (count === 0) lines.push(element("p", { class: "muted", text: "rewritten, no changes" }));
   return lines;
 }
 
-/** Who, why, and how soon it was everywhere. */
+/** Author, reason and replication time. */
 function about({ author, message, origin, spread_s: spread }) {
   const who = element("b", { text: author ?? `at ${origin || "an unknown host"}` });
-  const soon = typeof spread === "number" && `on each host that was up in ${duration(spread)}`;
+  const soon = typeof spread === "number" && `replicated in ${duration(spread)}`;
   const rest = [message, soon];
   return element("p", { class: "muted small" }, who, ...rest.filter(Boolean).map((text) => ` · ${text}`));
 }

@@ -1,21 +1,22 @@
-// The hosts: those in trouble first, each a link to its own page. Many that are well are dots.
+// The host list: unhealthy hosts first, each linking to its own page. In a large fleet, healthy hosts are dots.
 
 import { button, byId, element, say } from "./dom.js";
 import { ask } from "./requests.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 16;
-// They stand first; the others stay where they are when the value moves.
+// These are listed first. Other hosts keep their position while a change replicates.
 const URGENT = ["down", "absent", "failed", "suspect", "leaving"];
 const OTHERS = URGENT.length + 1;
 const WORDS = {
-  absent: "not there",
-  suspect: "does not answer",
-  behind: "not yet",
-  unknown: "not known yet",
+  "has it": "in sync",
+  absent: "missing",
+  suspect: "not responding",
+  behind: "behind",
+  unknown: "unknown",
   other: "Serf agent",
 };
-const SLOW_S = 0.0005; // less is not worth a word
+const SLOW_S = 0.0005; // shorter round trips are not shown
 const byName = new Intl.Collator("en", { numeric: true }).compare; // n2 before n10
 
 export class HostsView {
@@ -25,7 +26,7 @@ export class HostsView {
     this.forgetting = byId("forgetting");
     byId("hosts-all").addEventListener("click", () => {
       this.all = !this.all;
-      this.told = null;
+      this.rendered = null;
       this.render(this.page);
     });
     byId("forgetting-cancel").addEventListener("click", () => this.forgetting.close());
@@ -37,9 +38,9 @@ export class HostsView {
 
   render(page) {
     this.page = page;
-    if (page.hosts === null || page.hosts === this.told) return;
-    this.told = page.hosts;
-    const { members, name, count } = this.told;
+    if (page.hosts === null || page.hosts === this.rendered) return;
+    this.rendered = page.hosts;
+    const { members, name, count } = this.rendered;
     const urgent = (host) => URGENT.includes(markOf(host));
     const rank = (host) => (urgent(host) ? URGENT.indexOf(markOf(host)) : host.name === name ? URGENT.length : OTHERS);
     const sorted = [...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name));
@@ -53,7 +54,7 @@ export class HostsView {
     this.next(members, name);
   }
 
-  /** The mark of a host. It pulses when the value arrives there. */
+  /** A host's status icon. It pulses when the host receives the value. */
   mark(host) {
     const { name, condition } = host;
     const before = this.conditions.get(name);
@@ -62,14 +63,14 @@ export class HostsView {
   }
 
   dot(host) {
-    const title = `${host.name}: ${told(host, this.page.now())}`;
+    const title = `${host.name}: ${statusOf(host, this.page.now())}`;
     const link = element(host.http ? "a" : "span", { title, href: host.http && `${host.http}/` }, this.mark(host));
     link.append(element("span", { class: "unseen", text: title }));
     return link;
   }
 
   row(host) {
-    const here = host.name === this.told.name;
+    const here = host.name === this.rendered.name;
     const down = host.condition === "down";
     const href = host.http && !here && !down ? `${host.http}/` : null;
     const name = element(href ? "a" : "b", { href, text: host.name });
@@ -79,23 +80,23 @@ export class HostsView {
     const cell = element("div", {}, name, element("span", { class: "muted small", text: ` ${about}` }));
     if (down && this.page.writable) {
       const attributes = { class: "link small", "aria-label": `Remove ${host.name}` };
-      cell.append(button("Remove it", () => this.open(host.name), attributes));
+      cell.append(button("Remove", () => this.open(host.name), attributes));
     }
     if (host.failed) cell.append(element("p", { class: "fault small", text: host.failed }));
     if (host.trouble) cell.append(element("p", { class: "fault small", text: host.trouble }));
     const row = element("li", { class: markOf(host) }, this.mark(host), cell);
-    row.append(element("span", { class: "condition small", text: told(host, this.page.now()) }));
+    row.append(element("span", { class: "condition small", text: statusOf(host, this.page.now()) }));
     return row;
   }
 
-  /** A host that is alone says how the next one joins. */
+  /** On a single node, show how to add a second one. */
   next(members, name) {
     const alone = members.length === 1 && members[0].name === name && members[0].condition === "has it";
     byId("next-host").hidden = !alone;
     if (!alone) return;
     const { address } = members[0];
     const local = address.startsWith("127.") || address.startsWith("[::1]") || address === "::1";
-    const start = "Other hosts cannot reach this one yet. Start it with its address:";
+    const start = "Other hosts cannot reach this one yet. Restart it with its address:";
     say("next-host-how", local ? start : "On the next host:");
     say("next-host-command", local ? "onevalue run --advertise ADDRESS" : `onevalue run --join ${address}`);
   }
@@ -114,18 +115,18 @@ export class HostsView {
       await ask("v1/force-leave", { method: "POST", headers: { "Content-Type": "application/json" }, body });
       if (name === this.name) this.forgetting.close();
     } catch (error) {
-      if (name === this.name) say("forgetting-problem", `It was not forgotten: ${error.message}.`);
+      if (name === this.name) say("forgetting-problem", `The host was not removed: ${error.message}.`);
     }
   }
 }
 
-/** The class of a host, which says how it looks: "failed" if it has trouble, and nothing more urgent is said. */
+/** A host's CSS class: "failed" if it has a problem and no more urgent condition. */
 const markOf = ({ condition, failed, trouble }) =>
   (failed ?? trouble) !== undefined && !URGENT.includes(condition) ? "failed" : condition.replace(" ", "-");
 
-function told(host, now) {
+function statusOf(host, now) {
   const { condition, since, rtt_s: rtt } = host;
-  if (markOf(host) === "failed") return host.trouble ? "has trouble" : "program failed";
+  if (markOf(host) === "failed") return host.trouble ? "unhealthy" : "program failed";
   if (condition === "down") return since === null ? "down" : `down since ${clock(since, now)}`;
   let word = WORDS[condition] ?? condition;
   if (condition === "has it" && host.in_stage !== undefined) word = host.in_stage ? "new value" : "old value";

@@ -1,12 +1,12 @@
-// JSON as a tree of texts, as lines, and compared by lines. Numbers stay the texts that they were, because a browser
+// Parse, format, diff and merge JSON as a tree of tokens. Numbers keep their spelling, because a browser
 // would round integers beyond 2^53.
 
-import { harmless } from "./words.js";
+import { escaped } from "./words.js";
 
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*|true|false|null|[[\]{}:,]/g;
 
 /** A token as the node writes it: 1.10 is the number 1.1. */
-const asWritten = (token) => (/^-?\d+\.\d+$/.test(token) ? token.replace(/(\.\d+?)0+$/, "$1") : harmless(token));
+const asWritten = (token) => (/^-?\d+\.\d+$/.test(token) ? token.replace(/(\.\d+?)0+$/, "$1") : escaped(token));
 
 /** A value as {text}, or as {open, members, close}, each member with its name, which is null in a list. */
 export function parsed(json) {
@@ -38,17 +38,17 @@ export function indented(tree, margin = "") {
   return `${tree.open}\n${lines.join(",\n")}\n${margin}${tree.close}`;
 }
 
-/** The member of this name of an answer of the node. */
+/** The field with this name in a parsed response. */
 export const member = (tree, name) => tree.members.find((each) => each.name === `"${name}"`);
 
-/** A tree with another part at the path of these names; without a text, the part goes. */
-export function withPart(tree, names, text) {
+/** A copy of a tree with the key at `names` replaced, or removed if `text` is undefined. */
+export function withKey(tree, names, text) {
   if (names.length === 0) return { ...parsed(text), name: tree.name };
   const [name, ...rest] = [JSON.stringify(names[0]), ...names.slice(1)];
   const old = tree.members?.find((each) => each.name === name);
   const others = (tree.members ?? []).filter((each) => each !== old);
   if (rest.length === 0 && text === undefined) return { ...tree, members: others };
-  const part = withPart(old ?? { name, open: "{", members: [], close: "}" }, rest, text);
+  const part = withKey(old ?? { name, open: "{", members: [], close: "}" }, rest, text);
   return { name: tree.name, open: "{", members: [...others, { ...part, name }], close: "}" };
 }
 
@@ -64,22 +64,22 @@ export const plain = (tree) => ({
 /** The new value of the rollout in a value; undefined without a rollout. */
 export const next = (tree) => tree.members && member(member(tree, ROLLOUT) ?? { members: [] }, "next");
 
-const TEXT_OR_BLANKS = /("[^"\\]*(?:\\.[^"\\]*)*")|[\s\u200b\u2060]+/g;
+const STRING_OR_WHITESPACE = /("[^"\\]*(?:\\.[^"\\]*)*")|[\s\u200b\u2060]+/g;
 
-/** Why a text is no JSON, for people; "" if it is. Nodes take all blanks, also those that do not break. */
+/** The syntax error in a string, or "" if it is valid JSON. Nodes accept any whitespace, including non-breaking. */
 export function faultOf(text) {
-  if (text.trim() === "") return "There is nothing to write yet.";
+  if (text.trim() === "") return "Enter a value.";
   try {
-    JSON.parse(text.replace(TEXT_OR_BLANKS, (_, quoted) => quoted ?? " "));
+    JSON.parse(text.replace(STRING_OR_WHITESPACE, (_, quoted) => quoted ?? " "));
     return "";
   } catch (error) {
-    return `This is not JSON yet: ${error.message}.`;
+    return `Invalid JSON: ${error.message}.`;
   }
 }
 
 const COMPARED_MAX = 4_000_000; // pairs of lines, which take some 50 ms
 
-/** The lines of both texts in order, as [sign, line]: "-" is gone, "+" is new, " " stays. */
+/** A line diff, as [sign, line]: "-" removed, "+" added, " " unchanged. */
 export function compared(before, after) {
   const [a, b] = [before.split("\n"), after.split("\n")];
   let start = 0;
@@ -91,7 +91,7 @@ export function compared(before, after) {
   return [...same(a.slice(0, start)), ...changed, ...same(a.slice(a.length - end))];
 }
 
-/** Likewise of lists of lines, by their longest common subsequence. */
+/** Diff two lists of lines by their longest common subsequence. */
 function between(a, b) {
   if (a.length * b.length > COMPARED_MAX) return [...a.map((line) => ["-", line]), ...b.map((line) => ["+", line])];
   const width = b.length + 1;
@@ -120,8 +120,8 @@ function between(a, b) {
 }
 
 /**
- * `mine` with what changed from `base` to `theirs`, as {text, clash}. Objects are merged member by member, and all else
- * is changed whole, as nodes do it. Where both changed the same part, `mine` stays: that is a clash.
+ * A three-way merge of `mine` and `theirs`, as {text, clash}. Objects are merged key by key, and anything else
+ * is replaced whole, as on the nodes. If both changed the same key, `mine` wins and `clash` is set.
  */
 export function merged(base, mine, theirs) {
   let clash = false;

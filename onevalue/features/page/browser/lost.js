@@ -1,24 +1,24 @@
-// Changes that were lost because somebody else changed the same part at the same time, each with a way back.
+// Conflicts: changes that a concurrent write to the same key overwrote, each with a button to restore it.
 
 import { button, byId, element, enable } from "./dom.js";
 import { ago } from "./words.js";
 
 const VALUE_SHOWN_MAX = 80;
 
-const whoOf = ({ author, origin }) => author || `somebody at ${origin || "an unknown host"}`;
+const whoOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
 const brief = (text) => (text.length > VALUE_SHOWN_MAX ? `${text.slice(0, VALUE_SHOWN_MAX)}…` : text);
 
 export class LostView {
-  /** `bringBack(lost, who)` is called when a person wants a change back. */
+  /** `bringBack(lost, who)` is called when the user wants to restore a change. */
   constructor(bringBack) {
     this.bringBack = bringBack;
-    this.told = null;
+    this.rendered = null;
   }
 
   render(page) {
     const lost = page.state?.lost ?? [];
-    if (lost !== this.told) {
-      this.told = lost;
+    if (lost !== this.rendered) {
+      this.rendered = lost;
       const now = page.now();
       const rows = lost.map((each) => this.row(each, now));
       byId("lost").replaceChildren(...rows);
@@ -29,12 +29,12 @@ export class LostView {
 
   row(each, now) {
     const { path, value, removed, stands, by, time } = each;
-    const what = value === undefined ? (removed ? "its removal" : "a long value") : brief(value);
+    const what = value === undefined ? (removed ? "deleted" : "a long value") : brief(value);
     const then = stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
     const who = whoOf(each);
-    const lost = `Lost: ${path.slice(1) || "the value"}: ${what}, ${ago(Math.max(0, now - time))} by ${who}.`;
-    const row = element("li", {}, `${lost} At the same time ${whoOf(by)} ${then}. `);
-    if (each.restore.length > 0) row.append(button("Bring it back", () => this.bringBack(each, who)));
+    const lost = `Overwritten: ${path.slice(1) || "the value"}: ${what}, ${ago(Math.max(0, now - time))} by ${who}.`;
+    const row = element("li", {}, `${lost} Concurrently, ${whoOf(by)} ${then}. `);
+    if (each.restore.length > 0) row.append(button("Restore", () => this.bringBack(each, who)));
     return row;
   }
 }

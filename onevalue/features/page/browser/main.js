@@ -1,4 +1,4 @@
-// The page: one stream in, what it told last, and the views, drawn at most once for each picture on the screen.
+// The page's entry point: one event stream, the latest event of each kind, and views that render once per frame.
 
 import { byId, element, say } from "./dom.js";
 import { HistoryView } from "./history.js";
@@ -13,7 +13,7 @@ import { ValueView } from "./value.js";
 import { counted, duration } from "./words.js";
 import { Writing } from "./writing.js";
 
-const QUIET_MS = 1500; // what passes sooner is neither shown as waiting nor read out
+const QUIET_MS = 1500; // shorter states are neither shown as waiting nor announced
 const TITLE_VALUE_MAX = 24;
 
 /** What the page knows: the newest of each kind of event, and the connection. */
@@ -33,15 +33,15 @@ const page = {
   now() {
     return Date.now() / 1000 + this.clockOff;
   },
-  /** The node takes writes, as far as the page knows. */
+  /** The node accepts writes, as far as the page knows. */
   get writable() {
     return this.live && this.hosts.not_ready === null;
   },
 };
 
 const stream = new Stream("v1/live", token, {
-  opened(answer) {
-    page.clockOff = new Date(answer.headers.get("Date")) / 1000 - Date.now() / 1000;
+  opened(response) {
+    page.clockOff = new Date(response.headers.get("Date")) / 1000 - Date.now() / 1000;
   },
   event(name, object) {
     page[name] = object;
@@ -72,7 +72,7 @@ const views = [
 let drawing = null;
 
 function draw() {
-  if (document.hidden) drawAll(); // the title tells, and no picture is made
+  if (document.hidden) drawAll(); // a hidden tab gets no frames, but its title must update
   else drawing ??= requestAnimationFrame(drawAll);
 }
 
@@ -81,10 +81,10 @@ function drawAll() {
   for (const view of views) view.render(page);
 }
 
-// The frame: which cluster this is, how it is, and whether the page is up to date ---------------------------------
+// The frame: the cluster's name and health, and whether the page is up to date --- ---------------------------------
 
 let loaded = null; // the version that these files came with
-let waitsSince = null; // when the node began to wait for something that mostly passes at once
+let waitsSince = null; // when the node began to wait for something that is usually transient
 
 function frame() {
   const { connection, hosts, state } = page;
@@ -93,8 +93,8 @@ function frame() {
   say("connection", { live: "live", lost: "disconnected", denied: "no token" }[connection] ?? connection);
   gate();
   const { level, text, more } = sentence();
-  const mends = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
-  byId("mends").replaceChildren(...[...new Set(mends)].filter(Boolean).map((mend) => element("li", { text: mend })));
+  const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
+  byId("remedies").replaceChildren(...[...new Set(remedies)].filter(Boolean).map((text) => element("li", { text })));
   say("headline", text);
   say("more", more);
   byId("now").hidden = text === "";
@@ -111,22 +111,22 @@ function frame() {
   say("exposure", hosts.exposure.map((each) => `${each[0].toUpperCase()}${each.slice(1)}.`).join(" "));
 }
 
-/** How things are, the worst first: the page itself, then what the node says. */
+/** The headline. Problems of the page itself take precedence over the node's. */
 function sentence() {
   const { connection, detail, hosts } = page;
-  if (connection === "denied") return { level: "wait", text: "This node asks for a token.", more: "" };
+  if (connection === "denied") return { level: "wait", text: "This node requires a token.", more: "" };
   const age = Date.now() - stream.freshAt;
   const since = duration(Math.max(10, age / 1000)); // in whole seconds
-  const old = hosts === null ? "" : `All below is as it was ${since} ago. `;
+  const old = hosts === null ? "" : `The data below is ${since} old. `;
   if (connection === "lost") {
     const who = hosts === null ? "Not connected." : `Disconnected from ${hosts.name}.`;
     const why = detail === "" ? "" : `${detail[0].toUpperCase()}${detail.slice(1)}. `;
-    return { level: "bad", text: who, more: `${old}${why}Trying again.` };
+    return { level: "bad", text: who, more: `${old}${why}Retrying.` };
   }
   if (hosts === null) return { level: "wait", text: "", more: "" };
   if (age > SILENCE_MAX_MS) return { level: "wait", text: `Waiting for ${hosts.name}.`, more: old };
   if (loaded !== null && hosts.version !== loaded)
-    return { level: "wait", text: "This page is old.", more: `The node runs ${hosts.version}. Load it again.` };
+    return { level: "wait", text: "This page is outdated.", more: `The node runs ${hosts.version}. Reload the page.` };
   if (hosts.headline.level !== "wait") waitsSince = null;
   else if (performance.now() - (waitsSince ??= performance.now()) < QUIET_MS && shown !== null) return shown;
   shown = hosts.headline;
@@ -135,17 +135,17 @@ function sentence() {
 
 let shown = null;
 
-/** What a person sees of the page in a row of tabs: trouble, else a short value, and which cluster it is. */
-function title(level, trouble, text) {
+/** The tab's title: a problem, or else a short value, and the cluster's name. */
+function title(level, problem, text) {
   const { connection, hosts } = page;
   const name = hosts?.cluster || hosts?.name || "OneValue";
   if (connection === "lost") return `Disconnected · ${name}`;
-  if (level === "bad") return `⚠ ${trouble} · ${name}`;
-  if (connection !== "live") return name; // a tab that rests does not know the value
+  if (level === "bad") return `⚠ ${problem} · ${name}`;
+  if (connection !== "live") return name; // a suspended tab does not know the value
   return text === "" || text.length > TITLE_VALUE_MAX || /^[{[]/.test(text) ? name : `${text} · ${name}`;
 }
 
-const HUES = [20, 45, 190, 220, 262, 325]; // no red and no green, which say how things are
+const HUES = [20, 45, 190, 220, 262, 325]; // no red and no green, which indicate health
 
 /** A colour for a name, as an angle: production, staging, dev, test and qa differ. */
 export function hueOf(name) {
@@ -163,7 +163,7 @@ function gate() {
   byId("for-programs").hidden = token.text !== "" || denied; // a link sends no token
   if (page.connection === "connecting") return;
   const refused = token.text !== "";
-  say("gate-why", refused ? "It does not know the token that was sent." : "Any token of its token file will do.");
+  say("gate-why", refused ? "The node does not recognize this token." : "Enter any token from the node's token file.");
   byId("gate").hidden = !denied;
   if (opens) byId("gate-token").focus();
 }
@@ -179,7 +179,7 @@ byId("forget-token").addEventListener("click", () => {
   location.reload();
 });
 
-// Keys, the clock, and who hears the page --------------------------------------------------------------------------
+// Shortcuts, the clock and screen readers --------------------------------------------------------------------------
 
 document.addEventListener("keydown", (event) => {
   const typing = event.target.closest("input, textarea, dialog");
@@ -190,25 +190,25 @@ document.addEventListener("keydown", (event) => {
   press();
 });
 
-const heard = {};
+const announced = {};
 
-/** Tell screen readers what matters, when it has come to rest. */
+/** Announce important changes to screen readers, once they have settled. */
 function announce() {
   const { connection, state } = page;
-  if (connection === "connecting") return; // which mostly passes at once
+  if (connection === "connecting") return; // usually transient
   const value = state?.rollout ? byId("rollout-where").textContent : `The value is now ${state && spoken(state)}.`;
   const news = { how: byId("headline").textContent, value: state === null ? "" : value };
   for (const [kind, text] of Object.entries(news)) {
-    if (text === heard[kind]) continue;
-    const first = !heard[kind]; // what was there when the page opened is no news
-    heard[kind] = text;
-    clearTimeout(heard[`${kind} timer`]);
-    if (!first) heard[`${kind} timer`] = setTimeout(() => (byId("announcer").textContent = text), QUIET_MS);
+    if (text === announced[kind]) continue;
+    const first = !announced[kind]; // the initial state is not announced
+    announced[kind] = text;
+    clearTimeout(announced[`${kind} timer`]);
+    if (!first) announced[`${kind} timer`] = setTimeout(() => (byId("announcer").textContent = text), QUIET_MS);
   }
 }
 
 function spoken({ text = "", author, origin }) {
-  const value = text === "" || text.length > 120 ? "a long one" : text;
+  const value = text === "" || text.length > 120 ? "too long to read out" : text;
   return `${value}, written ${author ? `by ${author}` : `at ${origin || "an unknown host"}`}`;
 }
 

@@ -1,7 +1,7 @@
-// Questions to the node, with the token that it may ask for, and why it refused, for people.
+// Requests to the node: the bearer token, and readable errors.
 
 const KEY = "onevalue.token";
-const ANSWER_TIME_MAX_MS = 15_000;
+const RESPONSE_TIME_MAX_MS = 15_000;
 const WORDS = {
   401: "unauthorized",
   403: "forbidden",
@@ -10,10 +10,10 @@ const WORDS = {
   500: "internal error",
   502: "bad gateway",
   503: "service unavailable",
-  504: "the gateway has waited too long",
+  504: "gateway timeout",
 };
 
-/** The token: kept for this tab alone, until it is closed. */
+/** The token, stored until this tab is closed. */
 export const token = {
   get text() {
     return sessionStorage.getItem(KEY) ?? "";
@@ -27,31 +27,31 @@ export const token = {
   },
 };
 
-/** The node refused. `answer` is its problem document. */
+/** The node refused. `response` is its problem document. */
 export class Refusal extends Error {
-  constructor(status, text, answer) {
-    super(answer.detail);
+  constructor(status, text, response) {
+    super(response.detail);
     this.status = status;
     this.text = text;
-    this.answer = answer;
+    this.response = response;
   }
 }
 
-/** The text of the answer. Throws a Refusal of the node, or an Error that says for people what else went wrong. */
+/** Return the response body. Throws a Refusal for a problem document, and a readable Error for anything else. */
 export async function ask(path, { method = "GET", headers = {}, body } = {}) {
-  let answer;
+  let response;
   try {
-    const signal = AbortSignal.timeout(ANSWER_TIME_MAX_MS);
+    const signal = AbortSignal.timeout(RESPONSE_TIME_MAX_MS);
     const all = { ...headers, ...token.headers() };
-    answer = await fetch(path, { method, headers: all, body, signal, cache: "no-store" });
+    response = await fetch(path, { method, headers: all, body, signal, cache: "no-store" });
   } catch (error) {
-    throw new Error(error.name === "TimeoutError" ? "the node has not answered for 15 s" : "the node does not answer");
+    throw new Error(`the node ${error.name === "TimeoutError" ? "did not respond within 15 s" : "is not responding"}`);
   }
-  const text = await answer.text();
+  const text = await response.text();
   const found = readable(text);
-  if (answer.ok && found !== undefined) return text;
-  if (typeof found?.detail !== "string") throw new Error(strange(answer));
-  throw new Refusal(answer.status, text, found);
+  if (response.ok && found !== undefined) return text;
+  if (typeof found?.detail !== "string") throw new Error(unexpected(response));
+  throw new Refusal(response.status, text, found);
 }
 
 function readable(text) {
@@ -62,14 +62,14 @@ function readable(text) {
   }
 }
 
-/** What the node says in an answer that is a refusal; null: it is no node that answers. */
-export async function detailOf(answer) {
-  const detail = readable(await answer.text())?.detail;
+/** The detail of an error response, or null if it is not a problem document. */
+export async function detailOf(response) {
+  const detail = readable(await response.text())?.detail;
   return typeof detail === "string" ? detail : null;
 }
 
-/** An answer that is not of a node, in words; HTTP/2 brings none with the number. */
-export function strange({ status }) {
+/** Describe a response that is not from a node. HTTP/2 has no reason phrases. */
+export function unexpected({ status }) {
   const words = WORDS[status] ?? "";
-  return `something that is no node answers, with HTTP status ${status}${words && `, ${words}`}`;
+  return `the response is not from a node: HTTP status ${status}${words && `, ${words}`}`;
 }

@@ -1,4 +1,4 @@
-// A rollout that is under way: which hosts have the new value, what changes, and the button that takes it back.
+// The current rollout: which hosts have the new value, what changes, and the rollback button.
 
 import { byId, element, enable, say } from "./dom.js";
 import { changes } from "./history.js";
@@ -9,8 +9,8 @@ import { haveIt } from "./words.js";
 export class RolloutView {
   /** `rollBack()` is called when the user wants to roll back. */
   constructor(rollBack) {
-    this.told = null;
-    byId("take-back").addEventListener("click", () => rollBack());
+    this.rendered = null;
+    byId("roll-back").addEventListener("click", () => rollBack());
   }
 
   render(page) {
@@ -18,12 +18,12 @@ export class RolloutView {
     const rollout = state?.rollout;
     byId("rollout").hidden = rollout === undefined || hosts === null;
     if (byId("rollout").hidden) return;
-    say("rollout-where", `A rollout is under way: ${haveIt(rollout.on, hosts.expected)}`);
+    say("rollout-where", `Rollout in progress: ${haveIt(rollout.on, hosts.expected)}`);
     if (rollout.started) sayWho("rollout-by", "Started", rollout.started, page.now());
-    else sayWho("rollout-by", "This stage was begun", state, page.now());
-    enable(byId("take-back"), writable);
-    if (rollout === this.told) return;
-    this.told = rollout;
+    else sayWho("rollout-by", "This stage was started", state, page.now());
+    enable(byId("roll-back"), writable);
+    if (rollout === this.rendered) return;
+    this.rendered = rollout;
     byId("rollout-changes").replaceChildren(...changes(rollout));
     byId("rollout-all").hidden = rollout.text === undefined;
     byId("rollout-value").replaceChildren(...(rollout.text === undefined ? [] : lines(parsed(rollout.text), "", 2)));

@@ -1,25 +1,25 @@
-// Keeps a stream of events from this node open: reads it with fetch, since an EventSource sends no token; notices when
-// nothing comes any more; connects again by itself; rests while nobody can see the page.
+// An event stream client. It uses fetch because EventSource cannot send a token, detects a silent connection,
+// reconnects with backoff, and is suspended while the tab is hidden.
 
-import { detailOf, strange } from "./requests.js";
+import { detailOf, unexpected } from "./requests.js";
 
 export const SILENCE_MAX_MS = 12_000; // the node sends something every 5 s
 export const HIDDEN_MAX_MS = 60_000; // a browser has six connections to a host, for all its tabs
 export const PAUSE_FIRST_MS = 500;
 export const PAUSE_MAX_MS = 10_000;
 
-/** The pause after so many failures in a row; `chance`, 0 to 1, keeps many pages from coming back all at once. */
+/** The backoff after consecutive failures. `chance`, 0 to 1, adds jitter so that pages do not reconnect together. */
 export function pauseMs(failures, chance) {
   const whole = Math.min(PAUSE_MAX_MS, PAUSE_FIRST_MS * 2 ** Math.min(failures - 1, 30));
   return Math.round(whole / 2 + (whole / 2) * chance);
 }
 
 /**
- * One stream, from `start` on for ever; closed while the tab has been hidden for `hiddenMaxMs`, until it is shown.
+ * A stream that stays open from `start` on, except while the tab has been hidden for more than `hiddenMaxMs`.
  *
- * `on.event(name, object)` hears each event. `on.state(word, detail)` hears "connecting" (also when it rests: it will,
- * as soon as it is shown), "live", "lost" (detail: why, for people) and "denied" (detail: what the node said; then it
- * waits for `retryNow`). `on.opened(answer)` sees the head of each stream.
+ * `on.event(name, object)` receives each event. `on.state(word, detail)` receives "connecting" (also while
+ * suspended), "live", "lost" (detail: the reason) and "denied" (detail: the node's error; the stream then
+ * waits for `retryNow`). `on.opened(response)` receives the response of each connection.
  */
 export class Stream {
   constructor(url, token, on, hiddenMaxMs = HIDDEN_MAX_MS) {
@@ -28,12 +28,12 @@ export class Stream {
     this.on = on;
     this.hiddenMaxMs = hiddenMaxMs;
     this.failures = 0;
-    this.heardAt = null; // performance.now() of the last byte; null while it is not live
+    this.receivedAt = null; // performance.now() of the last byte; null while it is not live
     this.freshAt = null; // Date.now() then, which also counts while the computer sleeps; it stays when the stream ends
-    this.abort = null; // of the last try; null: it waits for a token, or rests
+    this.abort = null; // of the last attempt; null while waiting for a token or suspended
     this.timer = null;
     this.watchdog = null;
-    this.hiding = null; // the timer after which it rests
+    this.hiding = null; // the timer that suspends the stream
     this.resting = false;
   }
 
@@ -53,11 +53,11 @@ export class Stream {
     else this.hurry();
   }
 
-  /** Nothing is open, and nothing is tried, until the tab is shown. Nothing was lost, and nothing has failed. */
+  /** Suspend the stream until the tab is shown. This does not count as a failure. */
   rest() {
     if (this.abort === null) return;
     const { abort } = this;
-    this.abort = null; // first, so that its end is no loss
+    this.abort = null; // first, so that the abort is not reported as a lost connection
     abort.abort("nobody sees the page");
     clearTimeout(this.timer);
     this.timer = null;
@@ -65,10 +65,10 @@ export class Stream {
     this.stop("connecting");
   }
 
-  /** Whoever waits for the next try tries now; one that is live but silent is looked at. */
+  /** Skip the backoff and reconnect now, or check a live connection for silence. */
   hurry() {
     if (this.timer !== null) this.retryNow();
-    else if (this.heardAt !== null) this.watch();
+    else if (this.receivedAt !== null) this.watch();
   }
 
   retryNow() {
@@ -81,37 +81,37 @@ export class Stream {
   async connect() {
     const abort = (this.abort = new AbortController());
     this.resting = false;
-    this.heardAt = null;
+    this.receivedAt = null;
     this.on.state("connecting");
     this.arm(SILENCE_MAX_MS);
     let why = "the node ended the stream";
     let wait = null;
     try {
-      const answer = await fetch(this.url, {
+      const response = await fetch(this.url, {
         headers: this.token.headers(),
         signal: abort.signal,
         cache: "no-store",
       });
-      if (!answer.ok) {
-        const detail = await detailOf(answer);
-        if (detail !== null && (answer.status === 401 || answer.status === 403)) {
+      if (!response.ok) {
+        const detail = await detailOf(response);
+        if (detail !== null && (response.status === 401 || response.status === 403)) {
           if (abort !== this.abort) return;
           this.abort = null;
           this.stop("denied", detail);
           return;
         }
-        wait = Number(answer.headers.get("Retry-After")) * 1000 || null;
-        throw new Error(detail ?? strange(answer));
+        wait = Number(response.headers.get("Retry-After")) * 1000 || null;
+        throw new Error(detail ?? unexpected(response));
       }
-      if (!answer.headers.get("Content-Type")?.startsWith("text/event-stream")) throw new Error(strange(answer));
-      this.on.opened?.(answer);
-      await this.readAll(answer.body, abort);
+      if (!response.headers.get("Content-Type")?.startsWith("text/event-stream")) throw new Error(unexpected(response));
+      this.on.opened?.(response);
+      await this.readAll(response.body, abort);
     } catch (error) {
       if (abort.signal.aborted) why = String(abort.signal.reason);
-      // What fetch itself says is for programs.
-      else why = error instanceof TypeError ? "the node does not answer" : error.message;
+      // The messages of fetch itself are not meant for users.
+      else why = error instanceof TypeError ? "the node is not responding" : error.message;
     }
-    if (abort !== this.abort) return; // another try has taken over
+    if (abort !== this.abort) return; // a newer attempt has taken over
     this.failures += 1;
     this.stop("lost", why);
     const pause = Math.max(wait ?? 0, pauseMs(this.failures, Math.random()));
@@ -124,8 +124,8 @@ export class Stream {
     for (;;) {
       const { done, value } = await reader.read();
       if (done || abort !== this.abort) return;
-      if (this.heardAt === null) this.on.state("live");
-      this.heardAt = performance.now();
+      if (this.receivedAt === null) this.on.state("live");
+      this.receivedAt = performance.now();
       this.freshAt = Date.now();
       this.failures = 0;
       this.arm(SILENCE_MAX_MS);
@@ -135,7 +135,7 @@ export class Stream {
 
   stop(word, detail) {
     clearTimeout(this.watchdog);
-    this.heardAt = null;
+    this.receivedAt = null;
     this.on.state(word, detail);
   }
 
@@ -146,22 +146,22 @@ export class Stream {
 
   /** A stream that has been silent for too long is given up. A tab that slept may find out only now. */
   watch() {
-    const silent = this.heardAt === null ? SILENCE_MAX_MS : performance.now() - this.heardAt;
-    if (silent >= SILENCE_MAX_MS - 1) this.abort?.abort("nothing was heard from the node");
+    const silent = this.receivedAt === null ? SILENCE_MAX_MS : performance.now() - this.receivedAt;
+    if (silent >= SILENCE_MAX_MS - 1) this.abort?.abort("the node stopped sending");
     else this.arm(SILENCE_MAX_MS - silent);
   }
 }
 
-/** Gives each complete event {name, data} to `tell`; comments, ids and retry times are of no use here. */
+/** Passes each complete event {name, data} to `onEvent`, ignoring comments, ids and retry times. */
 export class EventReader {
-  constructor(tell) {
-    this.tell = tell;
+  constructor(onEvent) {
+    this.onEvent = onEvent;
     this.rest = ""; // a line that is not complete
     this.name = "";
     this.data = [];
   }
 
-  /** More text has come; a line may be cut anywhere. */
+  /** Feed more text, which may end in the middle of a line. */
   read(text) {
     const whole = this.rest + text;
     // A return at the very end may be half of a line break: it waits for what follows.
@@ -173,7 +173,7 @@ export class EventReader {
 
   readLine(line) {
     if (line === "") {
-      if (this.data.length > 0) this.tell({ name: this.name || "message", data: this.data.join("\n") });
+      if (this.data.length > 0) this.onEvent({ name: this.name || "message", data: this.data.join("\n") });
       this.name = "";
       this.data = [];
       return;

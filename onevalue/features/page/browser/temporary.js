@@ -1,4 +1,4 @@
-// Parts that go back by themselves, each with what it goes back to, and when.
+// Temporary overrides, each with the value that it reverts to, and when.
 
 import { byId, element } from "./dom.js";
 import { clock, duration } from "./words.js";
@@ -6,13 +6,13 @@ import { clock, duration } from "./words.js";
 const VALUE_SHOWN_MAX = 80;
 
 export class TemporaryView {
-  told = null;
+  rendered = null;
 
   render(page) {
     const temporary = page.state?.temporary ?? [];
     const minute = Math.floor(page.now() / 60);
-    if (temporary === this.told && minute === this.minute) return;
-    [this.told, this.minute] = [temporary, minute];
+    if (temporary === this.rendered && minute === this.minute) return;
+    [this.rendered, this.minute] = [temporary, minute];
     byId("temporary").replaceChildren(...temporary.map((each) => element("li", {}, sentence(each, page.now()))));
     byId("temporary").hidden = temporary.length === 0;
   }
@@ -20,9 +20,9 @@ export class TemporaryView {
 
 function sentence({ path, back, until, author, origin }, now) {
   const short = back?.length > VALUE_SHOWN_MAX ? `${back.slice(0, VALUE_SHOWN_MAX)}…` : back;
-  const then = back === undefined ? "goes away" : `goes back to ${short}`;
+  const then = back === undefined ? "will be removed" : `reverts to ${short}`;
   const when = until > now ? `at ${clock(until, now)}, in ${duration(until - now)}` : "now";
-  return `${path.slice(1) || "The value"} ${then} ${when}, as ${author || origin || "somebody"} wanted.`;
+  return `${path.slice(1) || "The value"} ${then} ${when} (set by ${author || origin || "an unknown client"}).`;
 }
 
 /** The overrides that end if the document `before` is replaced by `after`, both JSON, as entries of `timers`. */

@@ -3,11 +3,11 @@
 import { byId, element, enable, say } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
 import { ask } from "./requests.js";
-import { ago, harmless, size } from "./words.js";
+import { ago, escaped, size } from "./words.js";
 
 const LINES_FIRST = 14; // as many as fit above the history; deeper objects are folded
 const MEMBERS_FIRST = 50; // of an object or list; the others are folded
-const FETCH_PAUSE_MS = 2000; // at most, by chance, so that many pages do not fetch a large value all at once
+const FETCH_PAUSE_MS = 2000; // the maximum jitter, so that many pages do not fetch a large value all at once
 const AGAIN_MS = 2000; // after a fetch that failed
 
 export class ValueView {
@@ -28,8 +28,8 @@ export class ValueView {
     enable(byId("copy"), this.tree !== null);
     this.by(state, page.now());
     enable(byId("edit"), page.writable);
-    const reading = page.access.write ? "" : "You may only read. To change the value you need a token that may write.";
-    say("why-not", page.writable ? reading : "It cannot be changed here now.");
+    const reading = page.access.write ? "" : "You have read-only access. Changing the value requires a write token.";
+    say("why-not", page.writable ? reading : "This node is not accepting writes right now.");
   }
 
   async change(state) {
@@ -39,16 +39,16 @@ export class ValueView {
     this.againAt = Infinity;
     this.tree = state.text === undefined ? null : parsed(state.text);
     if (this.tree === null) {
-      if (!again) tell(`Fetching ${size(state.size)}`);
+      if (!again) showMessage(`Fetching ${size(state.size)}`);
       if (!first) await new Promise((done) => setTimeout(done, Math.random() * FETCH_PAUSE_MS));
-      const answer = await ask("v1/value").catch((error) => error);
+      const response = await ask("v1/value").catch((error) => error);
       if (state.tag !== this.tag) return;
-      if (answer instanceof Error) {
-        tell(`It could not be fetched: ${answer.message}. Trying again.`);
+      if (response instanceof Error) {
+        showMessage(`Cannot load the value: ${response.message}. Retrying.`);
         this.againAt = performance.now() + AGAIN_MS;
         return;
       }
-      this.tree = plain(member(parsed(answer), "value"));
+      this.tree = plain(member(parsed(response), "value"));
       enable(byId("copy"), true);
     }
     this.draw();
@@ -71,7 +71,7 @@ export class ValueView {
     const wanted = long ? this.search.value.trim().toLowerCase() : "";
     const words = wanted.split(/[\s.]+/).filter(Boolean); // as in a path: limits.web rps
     const shown = wanted === "" ? tree : (matching(tree, [wanted]) ?? matching(tree, words));
-    const nothing = element("p", { class: "muted", text: "Nothing like this in it" });
+    const nothing = element("p", { class: "muted", text: "No matches" });
     const depth = wanted === "" ? depthThatFits(tree) : Infinity;
     byId("value").replaceChildren(...(shown === null ? [nothing] : lines(shown, "", depth)));
   }
@@ -79,7 +79,7 @@ export class ValueView {
   /** Who wrote the value. During a rollout without an id, the last write is its stage, which the rollout shows. */
   by(state, now) {
     byId("by").hidden = state.rollout !== undefined && state.rollout.id === undefined;
-    if (state.generation === 0) say("by", "Nobody has changed it yet.");
+    if (state.generation === 0) say("by", "Never changed.");
     else sayWho("by", "Changed", state, now);
   }
 
@@ -93,15 +93,15 @@ export class ValueView {
   }
 }
 
-/** Say this in place of the value. */
-const tell = (text) => byId("value").replaceChildren(element("p", { class: "muted", text }));
+/** Show a message instead of the value. */
+const showMessage = (text) => byId("value").replaceChildren(element("p", { class: "muted", text }));
 
 /** Who did something, when and why: "Changed 5 minutes ago by ann: “INC-412”". */
 export function sayWho(id, what, { author, message, origin, time }, now) {
   const when = time > 0 ? ` ${ago(Math.max(0, now - time))}` : "";
   const words = `${what}${when} ${author ? "by" : "at"} `;
   const who = author || origin || "an unknown host";
-  const why = message ? harmless(`: “${message}”`) : "";
+  const why = message ? escaped(`: “${message}”`) : "";
   const place = byId(id);
   if (place.textContent !== words + who + why) place.replaceChildren(words, element("b", { text: who }), why);
 }
@@ -130,7 +130,7 @@ function height({ members = [] }, depth) {
   return members.reduce((sum, each) => sum + height(each, depth - 1), 2);
 }
 
-/** The tree with only those members that have all words in them, or in the names above them; null if there are none. */
+/** The tree filtered to the keys whose content or path contains all words; null if none match. */
 function matching(tree, words) {
   const own = `${tree.name ?? ""} ${tree.text ?? ""}`.toLowerCase();
   const missing = words.filter((word) => !own.includes(word));
@@ -139,7 +139,7 @@ function matching(tree, words) {
   return members.length === 0 ? null : { ...tree, members };
 }
 
-/** The elements of a tree, with what stands after it; open down to this depth. */
+/** The elements of a tree, followed by `after`, and expanded to `depth`. */
 export function lines(tree, after, depth) {
   const name = tree.name ? [element("span", { class: "name", text: tree.name }), ": "] : [];
   if (tree.members === undefined) {

@@ -1,6 +1,6 @@
-// Times, durations and sizes in words.
+// Format times, durations and sizes.
 
-/** `count` things, with the plural that English has. */
+/** `count` with its noun, pluralized. */
 export const counted = (count, one, many = `${one}s`) => `${count} ${count === 1 ? one : many}`;
 
 /** A duration in seconds, with about two digits: 41 ms, 1.2 s, 3 min, 5 h, 2 days. */
@@ -28,7 +28,7 @@ export function ago(seconds) {
   return `${counted(unit === "second" ? whole - (whole % 10) : whole, unit)} ago`;
 }
 
-/** The time of day; of another day, the date before it. */
+/** The time of day, preceded by the date unless it is today. */
 export function clock(unixSeconds, nowSeconds) {
   const date = new Date(unixSeconds * 1000);
   const time = date.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });
@@ -48,9 +48,9 @@ export function haveIt(names, count) {
 
 const CODED = /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
-/** Text of strangers, with codes for control characters and those that turn the direction of all that follows. */
-export const harmless = (text) =>
+/** Escape control characters and bidirectional overrides in untrusted text. */
+export const escaped = (text) =>
   text.replace(CODED, (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, "0")}`);
 
-/** Bytes in words: 312 bytes, 4.2 KiB. */
+/** A size: 312 bytes, 4.2 KiB. */
 export const size = (bytes) => (bytes < 1024 ? counted(bytes, "byte") : `${(bytes / 1024).toFixed(1)} KiB`);

@@ -1,23 +1,23 @@
-// The dialog that writes: a text to edit or a change to undo, then the lines that would change, with the reason. It
-// writes only if that state is still current; if another change comes, the lines are compared anew.
+// The write dialog: edit the value or choose a change to undo, then review the diff and give a reason. The write is
+// conditional on the reviewed state; if another change arrives, the diff is recomputed.
 
 import { button, byId, element, enable, enabled, say } from "./dom.js";
 import { Editor, LINES_MAX } from "./editor.js";
-import { compared, faultOf, indented, member, merged, next, parsed, plain, withPart } from "./json.js";
+import { compared, faultOf, indented, member, merged, next, parsed, plain, withKey } from "./json.js";
 import { Refusal, ask, token } from "./requests.js";
 import { endedBy, timerChange } from "./temporary.js";
 import { clock, duration } from "./words.js";
 
-const LOOK_TIME_MS = 800; // whoever pressed twice has not looked
+const LOOK_TIME_MS = 800; // so that a double click cannot skip the review
 const CONTEXT = 2; // lines around a change
 const TAGS = { "-": "del", "+": "ins", " ": "span" };
 const AUTHOR = "onevalue.author";
-const ENDS = "A rollout is under way. This write ends it: all hosts will read what you write.";
+const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
-const LOST = "The page is disconnected. Wait until it is back.";
+const LOST = "The page is disconnected. Wait for it to reconnect.";
 
-/** Who wrote a state, in words. */
-const writerOf = ({ author, origin }) => author || (origin ? `somebody at ${origin}` : "somebody");
+/** A state's author, for display. */
+const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
 
 export class Writing {
   /** `wrote()` is called after a write with another token. */
@@ -27,7 +27,7 @@ export class Writing {
     this.dialog = byId("writing");
     this.text = byId("writing-text");
     this.go = byId("writing-go");
-    this.opened = 0; // how often: answers may come when the dialog is open for something else
+    this.opened = 0; // a counter, to ignore responses that belong to an earlier use of the dialog
     byId("author").value = localStorage.getItem(AUTHOR) ?? "";
     byId("writing-form").addEventListener("submit", (event) => {
       event.preventDefault();
@@ -50,26 +50,26 @@ export class Writing {
     this.text.value = this.source = this.base.text;
     this.text.setSelectionRange(0, 0);
     this.text.scrollTop = 0;
-    this.text.wrap = /^[{[]/.test(this.base.text) ? "off" : "soft"; // a text is one long line
+    this.text.wrap = /^[{[]/.test(this.base.text) ? "off" : "soft"; // a string is one long line
     this.editor.find.value = byId("search").value;
     this.enter("edit");
     this.editor.show(0);
   }
 
-  /** Open it with a part as a lost change had it; without a value, the part goes. */
+  /** Open the dialog to restore an overwritten change. A key without a value is removed. */
   async bringBack({ restore, for_s: forS }, who) {
-    this.open("Bring this change back?", null);
+    this.open("Restore this change?", null);
     this.forS = forS;
     this.enter("edit");
     if (!(await this.load())) return;
     this.source = this.base.text;
-    const restored = restore.reduce((tree, { names, value }) => withPart(tree, names, value), parsed(this.source));
+    const restored = restore.reduce((tree, { names, value }) => withKey(tree, names, value), parsed(this.source));
     this.text.value = indented(restored);
-    byId("message").value = `back to the change by ${who}`;
+    byId("message").value = `restore the change by ${who}`;
     this.review();
   }
 
-  /** Open it with what takes back a state; without one, the newest change. */
+  /** Open the dialog to undo a state, by default the newest change. */
   async undo(state) {
     this.open("Undo this change?", state?.tag ?? "");
     this.enter("review");
@@ -77,8 +77,8 @@ export class Writing {
   }
 
   async rollBack() {
-    this.open("Take the rollout back?", "");
-    this.takesBack = true;
+    this.open("Roll back the rollout?", "");
+    this.rollsBack = true;
     this.enter("review");
     await this.propose();
   }
@@ -88,12 +88,12 @@ export class Writing {
     this.undoes = undoes; // the tag; null: the text is edited
     this.base = this.wanted = null; // the state that is compared: {tag, text}; and the JSON to write
     this.busy = this.looking = this.forced = false;
-    this.takesBack = false; // what is undone is a rollout
+    this.rollsBack = false; // what is undone is a rollout
     this.forS = undefined; // the TTL of a change that is restored
     this.layered = undefined; // the effect of an undo on TTLs, and the request that writes it
     this.text.value = byId("message").value = "";
     byId("token-field").hidden = this.page.access.write;
-    byId("author-field").hidden = this.page.access.author !== ""; // then the token says who writes
+    byId("author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
     for (const id of ["writing-news", "writing-fault", "writing-problem", "as-text"]) say(id, "");
@@ -101,45 +101,45 @@ export class Writing {
     this.dialog.showModal();
   }
 
-  /** Have the newest state as the base. Returns false if that fails, or the dialog is open for something else now. */
+  /** Load the newest state as the base. Returns false on failure, or if the dialog has been reopened since. */
   async load() {
     const { opened } = this;
     const { state } = this.page;
     if (state.text !== undefined) this.base = { tag: state.tag, text: indented(parsed(state.text)) };
     else {
-      const answer = await this.asked("v1/value");
-      if (answer === null || opened !== this.opened) return false;
-      this.base = { tag: JSON.parse(answer).tag, text: indented(plain(member(parsed(answer), "value"))) };
+      const response = await this.asked("v1/value");
+      if (response === null || opened !== this.opened) return false;
+      this.base = { tag: JSON.parse(response).tag, text: indented(plain(member(parsed(response), "value"))) };
     }
     return true;
   }
 
-  /** The answer; null if there is none. Then the page says why. */
+  /** Return the response body, or show the error and return null. */
   async asked(path) {
     const { opened } = this;
     try {
       return await ask(path);
     } catch (error) {
       if (opened !== this.opened) return null;
-      if (error instanceof Refusal && error.answer.candidates) await this.offer(error);
+      if (error instanceof Refusal && error.response.candidates) await this.offer(error);
       else say("writing-problem", `${error.message[0].toUpperCase()}${error.message.slice(1)}.`);
       return null;
     }
   }
 
   async propose() {
-    if (this.takesBack) return this.proposeRollback();
+    if (this.rollsBack) return this.proposeRollback();
     const { opened } = this;
     const asksFor = this.undoes;
-    const answer = await this.asked(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
-    if (answer === null || opened !== this.opened) return;
-    const { before, current, undoes, timers } = JSON.parse(answer);
+    const response = await this.asked(`v1/undo${this.undoes && `?tag=${this.undoes}`}`);
+    if (response === null || opened !== this.opened) return;
+    const { before, current, undoes, timers } = JSON.parse(response);
     // A value alone cannot recreate a TTL, so the node makes such an undo itself.
     this.layered = timers && { timers, body: JSON.stringify(asksFor ? { tag: asksFor } : {}) };
-    const tree = parsed(answer);
+    const tree = parsed(response);
     // Only for a rollback does the node propose the current state without its stage as the one before.
-    this.takesBack = before.generation === current.generation && current.value?.$rollout !== undefined;
-    if (this.takesBack) return this.proposeRollback();
+    this.rollsBack = before.generation === current.generation && current.value?.$rollout !== undefined;
+    if (this.rollsBack) return this.proposeRollback();
     this.undoes = undoes.tag;
     this.base = { tag: current.tag, text: indented(plain(member(member(tree, "current"), "value"))) };
     const what = undoes.message?.slice(0, 90) || `the change by ${undoes.author || undoes.origin}`;
@@ -149,11 +149,11 @@ export class Writing {
 
   async proposeRollback() {
     const { opened } = this;
-    const answer = await this.asked("v1/value");
-    if (answer === null || opened !== this.opened) return;
-    const { tag, value } = JSON.parse(answer);
-    const whole = member(parsed(answer), "value");
-    say("writing-heading", "Take the rollout back?");
+    const response = await this.asked("v1/value");
+    if (response === null || opened !== this.opened) return;
+    const { tag, value } = JSON.parse(response);
+    const whole = member(parsed(response), "value");
+    say("writing-heading", "Roll back the rollout?");
     const newest = next(whole);
     if (newest === undefined) return say("writing-news", "The rollout has already ended.");
     this.base = { tag, text: indented(newest), rollout: value.$rollout.id };
@@ -161,16 +161,16 @@ export class Writing {
     this.compare(indented(plain(whole)));
   }
 
-  /** The change cannot be taken back by itself: list the states to which one can go back. */
-  async offer({ text, answer }) {
+  /** The change cannot be undone on its own, so list the earlier states to revert to. */
+  async offer({ text, response }) {
     this.layered = undefined;
     if (!(await this.load())) return;
-    say("writing-news", `It cannot be undone alone: ${answer.detail}. You can go back to an earlier value instead.`);
+    say("writing-news", `Cannot undo this change: ${response.detail}. You can revert to an earlier value instead.`);
     const trees = member(parsed(text), "candidates").members;
-    const rows = answer.candidates.map((state, index) => {
+    const rows = response.candidates.map((state, index) => {
       const value = indented(member(trees[index], "value"));
       const about = [state.author || state.origin, state.message, value.replace(/\s+/g, " ").slice(0, 80)];
-      const choose = button("Go back to it", () => {
+      const choose = button("Revert to this", () => {
         byId("message").value = `back to ${state.message || state.tag}`;
         this.compare(value);
       });
@@ -189,7 +189,7 @@ export class Writing {
     byId("writing-review").hidden = step !== "review";
     byId("writing-back").hidden = step !== "review" || this.undoes !== null;
     (step === "edit" ? this.text : byId("message")).focus();
-    this.editor.judge();
+    this.editor.validate();
   }
 
   review() {
@@ -217,7 +217,7 @@ export class Writing {
     this.look();
   }
 
-  /** Keep the button still until people have seen what it does now. */
+  /** Disable the button briefly, so that the user can see what it now does. */
   look() {
     this.looking = true;
     this.ready();
@@ -233,23 +233,23 @@ export class Writing {
     const { base, busy, looking, page, same, step, wanted } = this;
     const fits = step === "edit" ? faultOf(this.text.value) === "" : wanted !== null && !looking && !same;
     enable(this.go, base !== null && !busy && page.live && fits);
-    const rollout = step === "review" && !this.takesBack ? page.state.rollout : undefined;
+    const rollout = step === "review" && !this.rollsBack ? page.state.rollout : undefined;
     const ends = rollout !== undefined && rollout.id === undefined;
     say("writing-ends", ends ? ENDS : rollout ? MAY_END : "");
-    const written = ends ? "End the rollout and write it" : "Write it";
-    const deed = this.takesBack ? "Take it back" : this.forced ? "Write it all the same" : written;
-    const label = busy ? "Writing" : step === "edit" ? "See what changes" : deed;
+    const written = ends ? "End the rollout and save" : "Save";
+    const deed = this.rollsBack ? "Roll back" : this.forced ? "Save anyway" : written;
+    const label = busy ? "Saving" : step === "edit" ? "Review changes" : deed;
     if (this.go.textContent !== label) this.go.textContent = label;
   }
 
-  /** While it is open, other changes may come. */
+  /** Handle changes that arrive while the dialog is open. */
   render(page) {
     if (!this.dialog.open) return;
     const problem = byId("writing-problem");
     if (!page.live) say("writing-problem", LOST);
     else if (problem.textContent === LOST) say("writing-problem", "");
     const { base, busy } = this;
-    // An older one was on its way when the node was asked.
+    // Ignore an older state that was in flight when the base was loaded.
     const newer = base !== null && page.state.tag !== base.tag && parseInt(page.state.tag) >= parseInt(base.tag);
     if (newer && !busy && page.live) this.overtaken(page.state);
     this.ready();
@@ -259,9 +259,9 @@ export class Writing {
     const { base: old, opened } = this;
     if (old.rollout !== undefined && old.rollout === state.rollout?.id) return; // the rollback is still the same
     this.base = this.wanted = null; // nothing is written before it is compared with the new value
-    if (this.takesBack && state.rollout === undefined) {
+    if (this.rollsBack && state.rollout === undefined) {
       byId("diff").replaceChildren();
-      say("writing-news", `The rollout was ended by ${writerOf(state)} meanwhile.`);
+      say("writing-news", `The rollout was ended by ${writerOf(state)} in the meantime.`);
       return;
     }
     await (this.undoes === null ? this.load() : this.propose());
@@ -271,7 +271,7 @@ export class Writing {
       return;
     }
     if (old.unread) say("writing-problem", "");
-    const news = `The value was changed by ${writerOf(state)} meanwhile.`;
+    const news = `The value was changed by ${writerOf(state)} in the meantime.`;
     if (this.undoes !== null) {
       if (this.wanted !== null) say("writing-news", `${news} This is what would change now.`);
       return;
@@ -281,7 +281,7 @@ export class Writing {
     if (this.step === "review") this.compare(this.text.value.trim());
   }
 
-  /** Take into the text what others have changed since it was made, as soon as it is JSON. */
+  /** Merge concurrent changes into the edited text, as soon as it is valid JSON. */
   join() {
     const { base, source, text } = this;
     if (this.undoes !== null || source === base.text || faultOf(text.value) !== "") return;
@@ -290,7 +290,7 @@ export class Writing {
     text.value = both;
     text.setSelectionRange(cursor, cursor);
     this.source = base.text;
-    const how = clash ? "See what you would write over: both changed the same part." : "Both changes are kept.";
+    const how = clash ? "You both changed the same key; check what you would overwrite." : "Both changes are kept.";
     say("writing-news", `${this.news} ${how}`);
   }
 
@@ -301,7 +301,7 @@ export class Writing {
     const given = byId("writing-token").value.trim();
     if (given !== "") token.text = given;
     byId("writing-token").value = "";
-    say("writing-problem", ""); // what is said anew is heard anew
+    say("writing-problem", ""); // so that a repeated error is announced again
     this.working(true);
     try {
       const written = JSON.parse(await this.put());
@@ -313,31 +313,31 @@ export class Writing {
     if (opened === this.opened) this.working(false);
   }
 
-  /** Close, unless another write of the same moment has won. `render` compares with that one when the stream has it. */
+  /** Close, unless a concurrent write has won. `render` compares with that one when the stream has it. */
   written({ tag, superseded_by: winner, warnings }) {
     if (winner === undefined || winner.tag === tag) {
       if (warnings === undefined) this.dialog.close();
-      else this.mend(tag, warnings);
+      else this.showWarnings(tag, warnings);
       return;
     }
     this.base = { tag, text: this.base.text };
     this.wanted = null;
-    const what = `Your write does not hold: ${writerOf(winner)} wrote at the same moment, and that value has won.`;
-    say("writing-problem", `${what} Write again if you still want yours.`);
+    const what = `Your change was overwritten by a concurrent write by ${writerOf(winner)}.`;
+    say("writing-problem", `${what} Save again to reapply it.`);
   }
 
-  /** The value was written, but programs cannot use it as it is: say why, and let people go on with it. */
-  mend(tag, warnings) {
+  /** The value was written, but programs cannot use it as it is: show why, and let the user fix it. */
+  showWarnings(tag, warnings) {
     const text = indented(parsed(this.wanted));
     this.base = { tag, text };
     this.text.value = this.source = text;
     this.undoes = this.wanted = null;
-    this.takesBack = false;
+    this.rollsBack = false;
     byId("candidates").replaceChildren();
     say("writing-heading", "Change the value");
     say("writing-news", "");
     this.enter("edit");
-    say("writing-problem", `It was written, but ${warnings.join("; ")}.`);
+    say("writing-problem", `Saved, but ${warnings.join("; ")}.`);
   }
 
   working(busy) {
@@ -348,7 +348,7 @@ export class Writing {
   put() {
     const author = byId("author").value.trim();
     localStorage.setItem(AUTHOR, author);
-    const force = this.forced || this.undoes !== null ? "true" : ""; // no schema refuses a way back
+    const force = this.forced || this.undoes !== null ? "true" : ""; // an undo bypasses the schema
     const all = { author, message: byId("message").value.trim(), force, for: this.forS ?? "" };
     const about = Object.entries(all).filter(([, text]) => text !== "");
     const query = new URLSearchParams(about);
@@ -357,7 +357,7 @@ export class Writing {
       query.set("id", this.base.rollout);
       delete headers["If-Match"]; // writes to other keys do not matter
     }
-    if (this.takesBack) return ask(`v1/rollout?${query}`, { method: "DELETE", headers });
+    if (this.rollsBack) return ask(`v1/rollout?${query}`, { method: "DELETE", headers });
     if (this.layered) return ask(`v1/undo?${query}`, { method: "POST", headers, body: this.layered.body });
     return ask(`v1/value?${query}`, { method: "PUT", headers, body: this.wanted });
   }
@@ -365,11 +365,11 @@ export class Writing {
   refused(error) {
     const { status } = error;
     if (!(error instanceof Refusal)) {
-      say("writing-problem", `Whether it was written is open: ${error.message}. Look before you try again.`);
+      say("writing-problem", `The outcome is unknown: ${error.message}. Check the value before you retry.`);
     } else if (status === 412) {
-      say("writing-problem", "It was not written: another change was faster."); // the stream tells which
+      say("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
     } else {
-      say("writing-problem", status === 504 ? `${error.message}.` : `It was not written: ${error.message}.`);
+      say("writing-problem", status === 504 ? `${error.message}.` : `Not saved: ${error.message}.`);
       if (status === 422) {
         this.forced = true;
         this.look();

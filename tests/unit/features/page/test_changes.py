@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.types import Generation
 from onevalue.features.page.changes import DIFFERENCE_SIZE_MAX, DIFFERENCES_LISTED_MAX
-from onevalue.features.page.poll_schedule import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, Survey
+from onevalue.features.page.poll_schedule import ASK_INTERVAL_S, ASK_PAUSE_S, ASK_SOON_S, PollSchedule
 from onevalue.features.page.topics import (
     ANSWER_TIME_MAX_S,
     EVENTS_MAX,
@@ -34,7 +34,7 @@ def listed(recent: RecentStates) -> list[dict[str, object]]:
     """Return the history as the page lists it."""
     while recent.compare_one():
         pass
-    return recent.told()
+    return recent.serialize()
 
 
 class SpreadingTests(SynchronousTestCase):
@@ -58,7 +58,7 @@ class SpreadingTests(SynchronousTestCase):
 
     def replicator(self) -> list[object]:
         """Return the time that each change took, the newest first."""
-        return [each["spread_s"] for each in self.changes.told()]
+        return [each["spread_s"] for each in self.changes.serialize()]
 
     def test_it_ends_when_the_last_of_those_present_had_it(self) -> None:
         """Compute the time from how long members have held the change, not from when they were asked."""
@@ -121,14 +121,14 @@ class SpreadingTests(SynchronousTestCase):
         self.settle(ALL)
         assert self.replicator() == [0.25]
 
-    def test_who_has_failed_is_not_waited_for(self) -> None:
+    def test_a_failed_member_is_not_waited_for(self) -> None:
         """Wait only for members that are present."""
         self.add(state(1), 10.0)
         self.hear("n2", state(1).tag, 10.1, 0.1)
         assert not self.settle(ALL)
         assert self.settle(("n1", "n2"))
 
-    def test_what_nobody_watched_is_not_measured(self) -> None:
+    def test_a_change_without_an_open_page_is_not_measured(self) -> None:
         """Do not measure states that came while no page was open. Remember what was measured before."""
         self.add(state(1), 10.0)
         self.hear("n2", state(1).tag, 10.5, 0.25)
@@ -160,7 +160,7 @@ class SpreadingTests(SynchronousTestCase):
 class HistoryTests(SynchronousTestCase):
     """The history that the page lists."""
 
-    def test_each_state_is_told_with_what_it_changed(self) -> None:
+    def test_each_state_is_listed_with_its_diff(self) -> None:
         """Join the states of the journal and those that came since. Take over a reason that is known later."""
         recent = RecentStates(WebNode(serves=False).fleet)
         recent.add(state(3, {"a": 1, "b": {"c": [1, 2]}}), 5.0, measured=False)
@@ -172,7 +172,7 @@ class HistoryTests(SynchronousTestCase):
         assert second["differences"] == [{"path": ".", "old": "7", "new": '{"a":1,"b":{"c":[2]}}'}]
         assert first["differences"] == [{"path": ".", "new": "7"}]
 
-    def test_of_long_texts_the_place_that_differs_is_told(self) -> None:
+    def test_long_strings_are_cut_to_where_they_differ(self) -> None:
         """Show what stands around the first byte that differs."""
         recent = RecentStates(WebNode(serves=False).fleet)
         for generation, letter in enumerate("ab", 1):
@@ -189,48 +189,48 @@ class SurveyTests(SynchronousTestCase):
     """When to ask all members."""
 
     def setUp(self) -> None:
-        self.survey = Survey()
+        self.survey = PollSchedule()
 
-    def test_nothing_is_asked_before_somebody_wants_it(self) -> None:
+    def test_there_is_no_poll_until_one_is_requested(self) -> None:
         """Plan no question before a page is open."""
-        assert self.survey.next_question(3) is None
+        assert self.survey.next_poll(3) is None
 
     def test_a_change_is_followed_by_a_question(self) -> None:
         """Ask soon after a change. Ask once for many changes, and pause before the next question."""
         for now in (100.0, 100.01):
             self.survey.want(now)
-        assert self.survey.next_question(3) == 100.0 + ASK_SOON_S
+        assert self.survey.next_poll(3) == 100.0 + ASK_SOON_S
         self.survey.asked(100.02)
         self.survey.want(100.03)
-        assert self.survey.next_question(3) is None
-        self.survey.ended(100.5, all_hold_it=True)
-        assert self.survey.next_question(3) == 100.02 + ASK_PAUSE_S
+        assert self.survey.next_poll(3) is None
+        self.survey.ended(100.5, all_in_sync=True)
+        assert self.survey.next_poll(3) == 100.02 + ASK_PAUSE_S
 
     def test_it_is_asked_now_and_then_when_nothing_changes(self) -> None:
         """Ask from time to time, and sooner while some members lack the state."""
         self.survey.want(100.0)
         self.survey.asked(100.0)
-        self.survey.ended(100.1, all_hold_it=True)
-        assert self.survey.next_question(3) == 100.0 + ASK_INTERVAL_S
+        self.survey.ended(100.1, all_in_sync=True)
+        assert self.survey.next_poll(3) == 100.0 + ASK_INTERVAL_S
         self.survey.asked(110.0)
-        self.survey.ended(110.1, all_hold_it=False)
-        assert self.survey.next_question(3) == 110.0 + ASK_PAUSE_S
+        self.survey.ended(110.1, all_in_sync=False)
+        assert self.survey.next_poll(3) == 110.0 + ASK_PAUSE_S
 
-    def test_a_node_that_is_alone_asks_nobody(self) -> None:
+    def test_a_single_node_does_not_poll(self) -> None:
         self.survey.want(100.0)
-        assert self.survey.next_question(1) is None
+        assert self.survey.next_poll(1) is None
 
 
 class HappeningTests(SynchronousTestCase):
     """The last events."""
 
-    def test_what_repeats_is_one_entry(self) -> None:
+    def test_a_repeated_event_is_one_entry(self) -> None:
         """Count an event that repeats, and keep the time of the last one."""
         ring = RecentEvents()
         for wall_time in (1.0, 2.0, 3.0):
             ring.add("refuted", "n2 was told otherwise", wall_time)
         ring.add("failed", "member failed: n2", 4.0)
-        told = [(each["kind"], each["times"], each["time"]) for each in ring.told()]
+        told = [(each["kind"], each["times"], each["time"]) for each in ring.serialize()]
         assert told == [("failed", 1, 4.0), ("refuted", 3, 3.0)]
 
     def test_it_is_bounded(self) -> None:
@@ -238,5 +238,5 @@ class HappeningTests(SynchronousTestCase):
         ring = RecentEvents()
         for number in range(EVENTS_MAX + 5):
             ring.add("event", f"{number} " + "x" * 1000, 1.0)
-        told = ring.told()
+        told = ring.serialize()
         assert (len(told), len(str(told[0]["text"]))) == (EVENTS_MAX, TEXT_SHOWN_MAX)

@@ -36,7 +36,7 @@ class ServedTests(SynchronousTestCase):
             assert response.headers["x-content-type-options"] == "nosniff"
         assert sorted(load()) == sorted(path.name for path in FOLDER.iterdir())
 
-    def test_who_has_it_need_not_get_it_again(self) -> None:
+    def test_a_client_with_the_current_etag_gets_304(self) -> None:
         """Answer 304 with the policy. Send no body to HEAD."""
         tag = self.node.get("/").headers["etag"]
         response = self.node.get("/", If_None_Match=tag)
@@ -44,7 +44,7 @@ class ServedTests(SynchronousTestCase):
         assert response.headers["content-security-policy"] == SECURITY_POLICY.decode()
         assert self.node.request("HEAD", "/page/main.js").status == 200
 
-    def test_what_is_not_in_the_table_is_not_there(self) -> None:
+    def test_an_unknown_file_is_404(self) -> None:
         """Answer 404 to any other path, however it is spelled."""
         for name in (
             "x.js",
@@ -70,7 +70,7 @@ class ServedTests(SynchronousTestCase):
         self.node.context.access.tokens = parse_tokens("write some-token-of-tests-1\nread some-token-of-tests-2")
         assert [self.node.get(path).status for path in ("/", "/page/main.js", "/v1/live")] == [200, 200, 401]
 
-    def test_nothing_is_held_before_somebody_looks(self) -> None:
+    def test_files_are_loaded_on_the_first_request(self) -> None:
         """Read the files at the first request."""
         routes = PageRoutes()
         assert routes._files is None

@@ -122,7 +122,7 @@ class StreamTests(LiveTestCase):
         wire = self.node.dial(LIVE)
         assert sorted(dict(events(unchunked(wire.take_bytes().partition(b"\r\n\r\n")[2])))) == sorted(KINDS)
 
-    def test_a_change_is_told(self) -> None:
+    def test_a_change_is_sent(self) -> None:
         """Send the new state, and the history with what changed."""
         wire = self.look()
         self.settle(PAUSE_S)
@@ -135,7 +135,7 @@ class StreamTests(LiveTestCase):
             {"path": ".", "old": "42", "new": '{"a":1152921504606846976}'}
         ]
 
-    def test_changes_that_follow_each_other_are_told_seldom(self) -> None:
+    def test_rapid_changes_are_coalesced(self) -> None:
         """Send some events a second, the last change among them."""
         wire = self.look()
         for value in range(100):
@@ -146,7 +146,7 @@ class StreamTests(LiveTestCase):
         assert 2 <= len(states) <= 5
         assert states[-1]["text"] == "99"
 
-    def test_what_has_not_changed_is_not_told(self) -> None:
+    def test_an_unchanged_topic_is_not_resent(self) -> None:
         """Send nothing but comments, which show that the node is up."""
         self.node.membership.query_result = Deferred()
         wire = self.look()
@@ -157,7 +157,7 @@ class StreamTests(LiveTestCase):
         content = unchunked(wire.take_bytes())
         assert (content.count(HEARTBEAT) >= 3, content.replace(HEARTBEAT, b"")) == (True, b"")
 
-    def test_members_and_happenings_are_told(self) -> None:
+    def test_members_and_events_are_sent(self) -> None:
         """Send members and events as the engine reports them."""
         wire = self.look()
         self.settle(PAUSE_S)
@@ -192,7 +192,7 @@ class StreamTests(LiveTestCase):
             since = node.context.wall_clock() - 300.0
             assert [each["since"] for each in told["members"]] == [None, round(since), None, None, None]
 
-    def test_an_agent_that_is_away_is_told(self) -> None:
+    def test_an_unavailable_agent_is_reported(self) -> None:
         """Say so instead of how the members are, which is not known then."""
         wire = self.look()
         self.node.membership.engine_trouble = "The Serf agent is away."
@@ -209,7 +209,7 @@ class StreamTests(LiveTestCase):
             wire = self.node.dial(LIVE[:-2] + b"Authorization: Bearer " + token + b"\r\n\r\n")
             assert self.of_kind_after_head(wire, "access") == [access]
 
-    def test_a_reason_that_becomes_known_later_is_told(self) -> None:
+    def test_a_reason_that_arrives_later_is_sent(self) -> None:
         """Send the same state again, with its author."""
         wire = self.look()
         state = self.change(7)
@@ -220,7 +220,7 @@ class StreamTests(LiveTestCase):
         found = dict(self.heard(wire))
         assert (found["state"]["author"], found["history"]["states"][0]["author"]) == ("ann", "ann")
 
-    def test_a_new_start_is_told_if_there_was_a_value_before(self) -> None:
+    def test_a_restart_is_reported_if_there_was_a_value_before(self) -> None:
         """Say for some minutes that this node was started."""
         started = State(Generation(3), 7, "n1", WALL_TIME_S - 3600)
         for state, more in ((started, "This host restarted 10 s ago."), (None, "")):
@@ -232,7 +232,7 @@ class StreamTests(LiveTestCase):
             self.settle()
             assert self.of_kind_after_head(wire, "hosts")[0]["headline"]["more"] == more
 
-    def test_the_end_of_learning_and_trouble_of_the_disk_are_events(self) -> None:
+    def test_becoming_ready_and_disk_problems_are_events(self) -> None:
         """Keep the time of these events, whether a page is open or not."""
         journal = FailingJournal()
         self.node = WebNode(journal, clock=self.clock)
@@ -331,7 +331,7 @@ class BoundTests(LiveTestCase):
         assert node.site.traffic.watchers == 0
         assert logged_errors(self) == []
 
-    def test_nothing_is_done_while_nobody_looks(self) -> None:
+    def test_nothing_is_done_while_no_page_is_open(self) -> None:
         """Ask nothing and make no delayed call before the first page, or after the last."""
         calls = len(self.clock.getDelayedCalls())
         self.change()
@@ -368,7 +368,7 @@ class BoundTests(LiveTestCase):
         assert state["size"] == VALUE_SENT_SIZE_MAX + 2
         assert "text" not in state
 
-    def test_of_many_members_those_in_trouble_are_listed_first(self) -> None:
+    def test_unhealthy_members_are_listed_first(self) -> None:
         """Count all members, and encode a bounded number of them in each turn."""
         members = [make_member(f"m{number:04}") for number in range(1000)]
         members[700] = make_member("m0700", status=Status.FAILED)
@@ -446,7 +446,7 @@ class HoldingTests(LiveTestCase):
         self.settle(PAUSE_S)
         assert self.of_kind(wire, "history")[-1]["states"][0]["spread_s"] == pytest.approx(0.25, abs=0.01)
 
-    def test_who_lacks_it_is_shown_and_asked_again(self) -> None:
+    def test_a_host_that_is_behind_is_shown_and_polled_again(self) -> None:
         """Ask again after a pause. Show null for a member that does not answer."""
         wire = self.look()
         self.change(7, "n1")

@@ -39,7 +39,7 @@ class RolloutTests(LiveTestCase):
         rollout = {"on": ["n1", "n2"], "text": '{"release":"v1.3"}', "differences": CHANGED, "differences_count": 1}
         assert state["rollout"] == rollout
 
-    def test_of_large_values_only_the_differences_are_told(self) -> None:
+    def test_only_the_diff_of_a_large_value_is_sent(self) -> None:
         large: dict[str, Value] = {"a": "x" * VALUE_SENT_SIZE_MAX}
         state = self.told({**NEXT, **large}, staged(OLD, Stage(("n1",), {**NEXT, **large})))["state"]
         assert "text" not in state

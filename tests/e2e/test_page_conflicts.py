@@ -32,7 +32,7 @@ async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser)
     assert pushed.status == 200, pushed.text
     browser.open(node.url)
     await browser.says("lost", 'Lost: release: "v1.5"')
-    assert 'by ann. At the same time bob changed it to "v1.4".' in browser.text("lost")
+    assert 'by ann. Concurrently, bob changed it to "v1.4".' in browser.text("lost")
     await browser.says("headline", "A concurrent write overwrote a change to .release.")
     assert violations(browser) == []
     browser.driver.find_element("css selector", "#lost button").send_keys(Keys.ENTER)
@@ -43,5 +43,5 @@ async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser)
     await browser.says("by", "Changed")
     await browser.says("value", "v1.5")
     assert not browser.shown("lost")
-    assert (await node.value())["message"] == "back to the change by ann (for 1 h)"
+    assert (await node.value())["message"] == "restore the change by ann (for 1 h)"
     assert browser.console_errors() == []

@@ -16,7 +16,7 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 @pytest.mark.parametrize("name", sorted(path.stem for path in FOLDERS.glob("*.json")))
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_data_folder_of_an_earlier_version_is_whole(house: House, name: str) -> None:
+async def test_a_data_directory_of_an_earlier_version_opens_intact(house: House, name: str) -> None:
     """Find the value, history, TTLs and keys that the earlier node had, and join the members that it knew."""
     told = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
     folder = shutil.copytree(FOLDERS / name, house.folder / "n1")

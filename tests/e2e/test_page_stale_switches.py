@@ -25,7 +25,7 @@ async def is_durable(node: Node, generation: object) -> bool:
 
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
-async def test_a_switch_that_was_left_off_is_named(house: House, browser: Browser) -> None:
+async def test_a_stale_switch_is_listed(house: House, browser: Browser) -> None:
     """Until somebody turns it on."""
     node = await house.node("n1").start()
     begun = time.time() - 5 * DAY_S
@@ -50,7 +50,7 @@ async def test_a_switch_that_was_left_off_is_named(house: House, browser: Browse
     told = await run(sys.executable, "-m", "onevalue", "status", "--url", node.url)
     assert "(4 days ago) by ann on n2: INC-412. To turn it on: onevalue set .checkout=true\n" in told, told
     browser.open(node.url)
-    await browser.says("left-off", "checkout was turned off 4 days ago by ann, and not on again: INC-412.")
+    await browser.says("left-off", "checkout was turned off 4 days ago by ann and is still off: INC-412.")
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"checkout": True})
     await browser.says("value", "true")

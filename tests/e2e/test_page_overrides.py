@@ -11,7 +11,7 @@ __all__ = ["pytestmark"]
 
 
 @ensure_deferred
-async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> None:
+async def test_the_page_lists_overrides(house: House, browser: Browser) -> None:
     """Until it expires. Undo on the page recreates it."""
     node = await house.node("n1").start()
     await node.call("PUT", "/v1/value", json={"debug": False, "log": {"level": 1}})
@@ -19,7 +19,7 @@ async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> N
     await browser.says("value", "level")
     assert not browser.shown("temporary")
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
-    await browser.says("temporary", "debug goes back to false at")
+    await browser.says("temporary", "debug reverts to false at")
     told = browser.text("temporary")
     assert "in 60 min, as ann wanted." in told, told
     assert "log.level goes back to 1 at" in told, told
@@ -30,7 +30,7 @@ async def test_the_page_says_what_goes_back(house: House, browser: Browser) -> N
     await browser.says("diff", "The override of debug will expire in 60 min.")
     await write(browser)
     await browser.says("by", "undo of")
-    await browser.says("temporary", "debug goes back to false at")
+    await browser.says("temporary", "debug reverts to false at")
     wish(browser, '{"debug": false, "log": {"level": 2}}')
     await browser.says("diff", "The override of debug will end.")
     assert "log.level" not in browser.text("diff")

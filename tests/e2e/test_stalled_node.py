@@ -21,7 +21,7 @@ async def suspects(node: Node, name: str) -> bool:
 
 
 @ensure_deferred
-async def test_a_node_that_stood_still_calls_nobody_failed(house: House) -> None:
+async def test_a_stalled_node_declares_no_member_failed(house: House) -> None:
     """It suspected one that has refuted while it slept for longer than the suspicion was to last."""
     settings = [f"--setting={name}={value}" for name, value in TIMING.items()]
     nodes = await house.cluster(5, options=["--debug-interval", "0", *settings])

@@ -45,7 +45,7 @@ TOM_WINS = """
 
 
 @ensure_deferred
-async def test_a_member_that_nobody_touched_stays(house: House, browser: Browser) -> None:
+async def test_an_untouched_key_is_preserved(house: House, browser: Browser) -> None:
     """One person adds a member in front of it, while another changes the one before."""
     node = await house.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100, "payments": True})
@@ -54,7 +54,7 @@ async def test_a_member_that_nobody_touched_stays(house: House, browser: Browser
     browser.press("e")
     replace(browser, '"limit"', '"debug": false,\n  "limit"')
     await node.call("PUT", "/v1/value?author=tom", json={"checkout": False, "limit": 100, "payments": True})
-    await browser.says("writing-news", "changed by tom meanwhile. Both changes are kept.")
+    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept.")
     await write(browser)
     await browser.says("value", "debug")
     assert (await node.value())["value"] == {"checkout": False, "debug": False, "limit": 100, "payments": True}
@@ -70,7 +70,7 @@ async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(house: Ho
     await browser.says("value", "limit")
     browser.press("e", Keys.CONTROL + "a", '{"checkout": true, "limit": ')
     await node.call("PUT", "/v1/value?author=tom", json={"checkout": False, "limit": 100})
-    await browser.says("writing-news", "changed by tom meanwhile.")
+    await browser.says("writing-news", "changed by tom in the meantime.")
     browser.press("200}")
     browser.tab_to("writing-go")
     browser.press(Keys.ENTER)
@@ -80,7 +80,7 @@ async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(house: Ho
 
 
 @ensure_deferred
-async def test_who_writes_at_the_same_moment_as_another_is_told_who_has_won(house: House, browser: Browser) -> None:
+async def test_an_overwritten_write_names_the_winner(house: House, browser: Browser) -> None:
     """The dialogue stays open, and shows what a second write would change."""
     node = await house.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
@@ -90,8 +90,8 @@ async def test_who_writes_at_the_same_moment_as_another_is_told_who_has_won(hous
     replace(browser, '"a": 1', '"a": 2')
     browser.script(TOM_WINS)
     await write(browser)
-    await browser.says("writing-problem", "Your write does not hold: tom wrote at the same moment")
-    await browser.says("writing-news", "changed by tom meanwhile. Both changes are kept.")
+    await browser.says("writing-problem", "overwritten by a concurrent write by tom")
+    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept.")
     assert browser.text("diff") == '  {\n-   "a": 1,\n+   "a": 2,\n    "b": 5\n  }'
     await write(browser)
     await browser.says("value", '"a": 2')
@@ -116,9 +116,9 @@ async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(house: Hous
     replace(browser, '"a": 1', '"a": 2')
     browser.script(VALUE_FAILS)
     await node.call("PUT", "/v1/value?author=tom", json={**LARGE, "a": 1, "b": 5})
-    await browser.says("writing-problem", "The node does not answer.")
+    await browser.says("writing-problem", "The node is not responding.")
     browser.script("fetch = node")
-    await browser.says("writing-news", "changed by tom meanwhile. Both changes are kept.")
+    await browser.says("writing-news", "changed by tom in the meantime. Both changes are kept.")
     assert not browser.shown("writing-problem")
     await write(browser)
     await browser.says("history", "a: 1 → 2")
@@ -138,12 +138,12 @@ async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(h
     browser.press("e")
     replace(browser, '"a": 1', '"a": 250')
     await write(browser)
-    await browser.says("writing-go", "Write it all the same")
+    await browser.says("writing-go", "Save anyway")
     await node.call("PUT", "/v1/value?author=tom", json={"a": 1, "b": 5})
     await browser.says("writing-news", "Both changes are kept.")
-    assert browser.text("writing-go") == "Write it"
+    assert browser.text("writing-go") == "Save"
     await write(browser)
-    await browser.says("writing-go", "Write it all the same")
+    await browser.says("writing-go", "Save anyway")
     assert (await node.value())["value"] == {"a": 1, "b": 5}
     assert browser.console_errors() == []
 
@@ -156,7 +156,7 @@ async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(house: H
     await browser.says("value", "42")
     browser.script(VALUE_FAILS)
     await node.call("PUT", "/v1/value", json=LARGE)
-    await browser.says("value", "It could not be fetched: the node does not answer. Trying again.")
+    await browser.says("value", "Cannot load the value: the node is not responding. Retrying.")
     browser.script("fetch = node")
     await browser.says("value", "k000")
     assert browser.console_errors() == []
@@ -200,17 +200,17 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(house: House, bro
         browser.script("const now = Date.now; Date.now = () => now() + 3_600_000")
         browser.script(TURN, False)
         await browser.says("headline", "Waiting for n1.")
-        await browser.says("more", "All below is as it was 60 min ago.")
+        await browser.says("more", "The data below is 60 min old.")
         await node.kill()
         await browser.says("headline", "Disconnected from n1.")
-        await browser.says("more", "All below is as it was 60 min ago.")
+        await browser.says("more", "The data below is 60 min old.")
     finally:
         browser.close_tabs()
     assert browser.console_errors() == []
 
 
 @ensure_deferred
-async def test_who_writes_a_flag_with_a_mistake_hears_of_it(house: House, browser: Browser) -> None:
+async def test_saving_an_invalid_flag_shows_a_warning(house: House, browser: Browser) -> None:
     """It is written. The dialogue stays open, with the text to mend."""
     node = await house.node("n1", options=["--ofrep"]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
@@ -220,9 +220,9 @@ async def test_who_writes_a_flag_with_a_mistake_hears_of_it(house: House, browse
     browser.press("e")
     replace(browser, "ENABLED", "enabled")
     await write(browser)
-    await browser.says("writing-problem", "It was written, but programs cannot use flag sale: state must be ENABLED")
+    await browser.says("writing-problem", "Saved, but programs cannot use flag sale: state must be ENABLED")
     await browser.says("value", "enabled")
-    assert (browser.text("writing-go"), browser.text("writing-news")) == ("See what changes", "")
+    assert (browser.text("writing-go"), browser.text("writing-news")) == ("Review changes", "")
     replace(browser, "enabled", "ENABLED")
     await write(browser)
     await browser.says("value", "ENABLED")
@@ -232,7 +232,7 @@ async def test_who_writes_a_flag_with_a_mistake_hears_of_it(house: House, browse
 
 
 @ensure_deferred
-async def test_a_host_that_came_back_as_a_stranger_stands_first(house: House, browser: Browser) -> None:
+async def test_a_host_that_returns_with_another_key_is_listed_first(house: House, browser: Browser) -> None:
     """As a member it has only left."""
     two = await house.node("n2").start()
     one = await house.node("n1", join=[two]).start()
@@ -247,7 +247,7 @@ async def test_a_host_that_came_back_as_a_stranger_stands_first(house: House, br
 
 
 @ensure_deferred
-async def test_a_host_in_trouble_stands_first_with_its_reason(house: House, browser: Browser) -> None:
+async def test_an_unhealthy_host_is_listed_first_with_its_reason(house: House, browser: Browser) -> None:
     """On the page of another host, which says what mends it. So does a host that never came."""
     missing = free_address()
     one = await house.node("n1", join=[missing]).start()
@@ -258,12 +258,12 @@ async def test_a_host_in_trouble_stands_first_with_its_reason(house: House, brow
     browser.open(one.url)
     await browser.says("hosts", f"{missing}")
     await browser.says("hosts", "has not joined")
-    await browser.says("mends", f"check whether {missing} is running and reachable, or remove it from --join")
+    await browser.says("remedies", f"check whether {missing} is running and reachable, or remove it from --join")
     shutil.rmtree(folder)
     await one.call("PUT", "/v1/value", json={"a": 1})  # a number would not fit the value folders
     await browser.says("headline", "The value file of n2 is stale:", 20)
-    await browser.says("mends", "see `onevalue status` on n2")
-    await browser.says("hosts", "has trouble")
+    await browser.says("remedies", "see `onevalue status` on n2")
+    await browser.says("hosts", "unhealthy")
     names = browser.script(
         "return [...document.querySelectorAll('#hosts li b, #hosts li a')].map((e) => e.textContent)"
     )
