@@ -63,9 +63,11 @@ def check_state(value: Any, known: Sequence[Write]) -> None:
             owned = set[Path]().union(*map(_owned, stages))
             written = [path for each in known if not start.knew(each) for path in (*each.changes, *each.leaves)]
             is_converted = any(each.is_two_level for each in known if not start.knew(each))
+            # An expiry lists no changes, but it too ends a rollout if it reverts the document to a non-object.
+            was_replaced = any(not isinstance(each.value, dict) for each in known if not start.knew(each))
             if (
                 isinstance(value, dict)
-                and not is_converted
+                and not (is_converted or was_replaced)
                 and () not in written
                 and not any(overlaps(path, owned) for path in written)
             ):

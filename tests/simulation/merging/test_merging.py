@@ -253,3 +253,9 @@ def test_random_schedules_break_no_promise(first):
 def test_an_injected_bug_is_found(bug):
     """Otherwise the schedules would prove nothing."""
     assert find(bug, range(SEEDS)) is not None
+
+
+@pytest.mark.parametrize("seed", [823965597, 11277133])
+def test_rare_legal_schedules_are_not_violations(seed):
+    """An override equal to the permanent value, and an expiry that reverts a document with a rollout to a scalar."""
+    assert play(seed) is None
