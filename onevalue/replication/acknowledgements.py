@@ -79,7 +79,7 @@ class PendingAcks:
 
         Args:
             state: the state that this node wrote.
-            needed: how many nodes must have it, including this one; at least 1.
+            needed: how many nodes must acknowledge it, including this one; at least 1.
             names: the members that count; None for all.
             until: the deadline.
             current: this node's current state.

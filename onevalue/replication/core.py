@@ -275,7 +275,7 @@ class Replicator:
 
         Args:
             state: the state that was written.
-            needed: how many nodes must have it, including this one. `by_all` overrides it.
+            needed: how many nodes must acknowledge it, including this one. `by_all` overrides it.
             by_all: wait for every current OneValue member.
             until: the deadline.
             done: called once with the result. It must not raise.

@@ -194,8 +194,8 @@ class LiveTopics:
         fields = {
             **facts_of(state),
             **serialize_stage(state, whole=small),
-            "lost": serialize_conflicts(state, as_texts=True),
-            "temporary": serialize_overrides(state, self._context.countdown, as_texts=True),
+            "lost": serialize_conflicts(state, as_strings=True),
+            "temporary": serialize_overrides(state, self._context.countdown, as_strings=True),
             "left_off": await self._left_off.serialize(),
         }
         return {**fields, "text": state.without_stage.text.decode()} if small else fields

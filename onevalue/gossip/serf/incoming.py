@@ -136,8 +136,8 @@ class Intake:
     def _gossip_leaving(self, member: SerfMember | None) -> None:
         """Gossip the leave intent about another member whose status is leaving.
 
-        DEPARTURE (leave-told): Serf does not gossip an intent that was buffered or came by push/pull. But a member that
-        was force-left while unreachable must receive the intent to refute it, or it stays "leaving" here.
+        DEPARTURE (leave-notice): Serf does not gossip an intent that was buffered or came by push/pull. But a member
+        that was force-left while unreachable must receive the intent to refute it, or it stays "leaving" here.
         """
         if member is not None and member.status is Status.LEAVING and member.name != self._common.name:
             self._common.broadcasts.add_intent(encode_serf(LeaveIntent(member.status_ltime, member.name)))

@@ -72,7 +72,7 @@ class Healing:
     def _remind(self, now: float) -> None:
         """Send each member that was already leaving at the last `_reap` its own leave intent, so that it can refute it.
 
-        DEPARTURE (leave-told): in Serf, a member that missed the intent is listed as leaving until it fails.
+        DEPARTURE (leave-notice): in Serf, a member that missed the intent is listed as leaving until it fails.
         """
         before = self._leaving
         members = self._others(self._common.roster.with_status(Status.LEAVING))[:REMINDERS_MAX]

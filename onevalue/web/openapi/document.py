@@ -52,7 +52,7 @@ class OpenApiRoutes:
         app.route("/v1/openapi.json", methods=["GET"])(self.describe)
 
     def describe(self, request: IRequest) -> bytes:
-        """Respond with the description, or 304 if the client has it."""
+        """Respond with the description, or 304 if the ETag matches."""
         body, tag = self._description
         return b"" if client_has(request, tag) else respond_json_bytes(request, body)
 
@@ -115,7 +115,7 @@ def operation(
     responses = {status: ref(f"{'Problem' if under_v1 else 'Text'}{status}", "responses") for status in statuses}
     responses |= {200: {**done, **etag}, **(others or {})}
     if etag and reads:
-        responses |= {304: {"description": "the client has it", **etag}, 412: ref("Problem412", "responses")}
+        responses |= {304: {"description": "not modified", **etag}, 412: ref("Problem412", "responses")}
     described: Part = {"operationId": name, "summary": summary}
     described["parameters"] = [_parameter(each) for each in (*re.findall(r"{(\w+)}", path), *parameters)]
     if body is not None:

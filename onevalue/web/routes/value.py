@@ -69,7 +69,7 @@ class ValueRoutes:
         app.route("/v1/value.json", methods=["GET"])(self.read_bare_value)
 
     def read_value(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
-        """Respond with the state, or 304 if the client has it. With `wait`, this is a long poll."""
+        """Respond with the state, or 304 if the ETag matches. With `wait`, this is a long poll."""
         if request.args:
             return Deferred.fromCoroutine(self._read_with_options(request))
         return self._read_now(request)
@@ -144,7 +144,7 @@ class ValueRoutes:
         return not context.expects_others and all(m.status is Status.LEFT for m in others)
 
     def read_bare_value(self, request: IRequest) -> bytes:
-        """Respond with the bare value, for programs that load their settings from a URL, or 304 if the client has it.
+        """Respond with the bare value, for programs that load their settings from a URL, or 304 if the ETag matches.
 
         With `pointer`, respond with that key only; its ETag then changes only when the key does.
         """

@@ -14,15 +14,15 @@ def serialize_changes(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
     return [{"path": path_text(path), **serialize_stamp(stamp)} for path, stamp in sorted(changes.items())]
 
 
-def serialize_conflicts(state: State, *, as_texts: bool = False) -> list[dict[str, object]]:
+def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[str, object]]:
     """Return the changes that concurrent writes overwrote, newest first.
 
     `value` is omitted if the change was a deletion or the value is too long, and `stands` if the key no longer exists.
-    With `as_texts` both are JSON-encoded strings, because a browser would round large integers.
+    With `as_strings` both are JSON-encoded strings, because a browser would round large integers.
     """
 
     def decoded(text: bytes | None) -> object:
-        return None if text is None else text.decode() if as_texts else json.loads(text)
+        return None if text is None else text.decode() if as_strings else json.loads(text)
 
     return [
         {

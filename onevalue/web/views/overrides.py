@@ -15,10 +15,10 @@ TIMER_CHANGES_MAX = 64
 """Keys that a response lists in `timers`."""
 
 
-def serialize_overrides(state: State, countdown: Countdown, *, as_texts: bool = False) -> list[dict[str, object]]:
+def serialize_overrides(state: State, countdown: Countdown, *, as_strings: bool = False) -> list[dict[str, object]]:
     """Return the pending overrides, the next to expire first.
 
-    `back` is missing if the key will be removed. With `as_texts` it is a string: a browser rounds large integers.
+    `back` is missing if the key will be removed. With `as_strings` it is a string: a browser rounds large integers.
     """
     if not context_of(state).timers:
         return []
@@ -28,7 +28,7 @@ def serialize_overrides(state: State, countdown: Countdown, *, as_texts: bool = 
             "names": list(path),
             "until": round(countdown.until(override.timer), 1),
             "for_s": override.for_s,
-            **({"back": text.decode() if as_texts else json.loads(text)} if text else {}),
+            **({"back": text.decode() if as_strings else json.loads(text)} if text else {}),
             "author": override.stamp.author,
             "origin": override.stamp.host,
         }

@@ -5,11 +5,12 @@ import { ask } from "./requests.js";
 import { clock, duration } from "./words.js";
 
 const ROWS_MAX = 16;
+const IN_SYNC = "has it"; // the name of this condition in the API
 // These are listed first. Other hosts keep their position while a change replicates.
 const URGENT = ["down", "absent", "failed", "suspect", "leaving"];
 const OTHERS = URGENT.length + 1;
 const WORDS = {
-  "has it": "in sync",
+  [IN_SYNC]: "in sync",
   absent: "missing",
   suspect: "not responding",
   behind: "behind",
@@ -58,7 +59,7 @@ export class HostsView {
   mark(host) {
     const { name, condition } = host;
     const before = this.conditions.get(name);
-    const arrived = condition === "has it" && before !== undefined && before !== condition;
+    const arrived = condition === IN_SYNC && before !== undefined && before !== condition;
     return element("i", { class: `mark ${markOf(host)}${arrived ? " arrived" : ""}` });
   }
 
@@ -91,7 +92,7 @@ export class HostsView {
 
   /** On a single node, show how to add a second one. */
   next(members, name) {
-    const alone = members.length === 1 && members[0].name === name && members[0].condition === "has it";
+    const alone = members.length === 1 && members[0].name === name && members[0].condition === IN_SYNC;
     byId("next-host").hidden = !alone;
     if (!alone) return;
     const { address } = members[0];
@@ -129,6 +130,6 @@ function statusOf(host, now) {
   if (markOf(host) === "failed") return host.trouble ? "unhealthy" : "program failed";
   if (condition === "down") return since === null ? "down" : `down since ${clock(since, now)}`;
   let word = WORDS[condition] ?? condition;
-  if (condition === "has it" && host.in_stage !== undefined) word = host.in_stage ? "new value" : "old value";
-  return rtt !== null && rtt > SLOW_S && condition === "has it" ? `${word} · ${duration(rtt)}` : word;
+  if (condition === IN_SYNC && host.in_stage !== undefined) word = host.in_stage ? "new value" : "old value";
+  return rtt !== null && rtt > SLOW_S && condition === IN_SYNC ? `${word} · ${duration(rtt)}` : word;
 }

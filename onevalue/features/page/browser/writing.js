@@ -313,7 +313,7 @@ export class Writing {
     if (opened === this.opened) this.working(false);
   }
 
-  /** Close, unless a concurrent write has won. `render` compares with that one when the stream has it. */
+  /** Close, unless a concurrent write has won. `render` compares with that one when it arrives. */
   written({ tag, superseded_by: winner, warnings }) {
     if (winner === undefined || winner.tag === tag) {
       if (warnings === undefined) this.dialog.close();
