@@ -104,7 +104,7 @@ def _without_operator(value: Value, path: Path) -> Path:
 
 
 def _applied(operator: str, old: object, new: Value) -> str | None:
-    """Return the JSON result of `+=` or `-=` on a number, or of `+=` on a list; otherwise None."""
+    """Evaluate `+=` or `-=` on a number, or `+=` on a list, and return the result as JSON; None for other operands."""
     if operator == "+" and isinstance(old, list):
         return json_text([*old, new])
     if operator in {"+", "-"} and _is_number(old) and _is_number(new):
@@ -131,7 +131,7 @@ def _misspelt(value: Value, path: Path, typed: str) -> str:
 
 
 def _closest(value: Value, path: Path) -> tuple[Path, Path] | None:
-    """Correct the first unknown name in `path`. Return the corrected path, and the original up to that name."""
+    """Correct the first unknown name in `path`. Return the corrected path, and the typed path up to that name."""
     from difflib import get_close_matches  # noqa: PLC0415  # new keys are rare
 
     for count, name in enumerate(path):

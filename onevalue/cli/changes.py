@@ -67,7 +67,7 @@ def changes_by(state: State, before: State | None, others: Mapping[Path, str] | 
 
 
 def others_in(reading: Reading) -> dict[Path, str]:
-    """Return attributions for the keys of a history entry that someone other than its author changed."""
+    """Return who changed each key of a history entry, for the keys that the entry's own author did not change."""
     found = {}
     for each in reading.document.get("changes") or ():
         origin = printable(str(each.get("origin") or "an unknown host"))

@@ -107,7 +107,7 @@ def edit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def _rebased(write: Write, base: Reading, error: ConditionFailedError) -> tuple[Write, Reading]:
-    """Reapply a change to the state that made the write fail. Return the new write and that state."""
+    """After a failed compare-and-swap, reapply the edit to the newer state. Return the new write and that state."""
     newer = reading_of(error.document.get("current"))
     value = overlay(newer.value, diff_of(base.value, write.makes))
     return replacement(value, newer, write.message, force=write.force), newer

@@ -11,7 +11,7 @@ from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import RemoteProtocolError
 
 SETTLE_TIME_S = 1.0
-"""How long hosts get to confirm that they are in sync. A dead host that is not yet detected uses all of it."""
+"""How long to wait for hosts to confirm that they are in sync. An undetected dead host makes the wait this long."""
 
 QUICK_SETTLE_TIME_S = 0.3
 """A shorter wait, for commands in which the report is only supplementary."""

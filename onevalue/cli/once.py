@@ -22,7 +22,7 @@ from onevalue.common.errors import ClientError
 from onevalue.common.voters import TASK_KEEP_MAX_S
 
 PRIVILEGE_WRAPPERS = ("sudo", "doas")
-"""Rejected as task names: the rest of the command would run without their privileges."""
+"""Programs that are rejected as task names, because the rest of the command would then run unprivileged."""
 
 WRAPPERS = (
     *("sh", "bash", "dash", "zsh", "python", "python3", "node", "ruby", "perl", "php", "java"),

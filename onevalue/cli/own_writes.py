@@ -38,7 +38,7 @@ LINE_SHOWN_MAX = 200
 
 DECIDED_POLLS_MAX = 20
 DECIDED_PAUSE_S = 0.05
-"""Polling for a strict write, whose event can arrive before its history entry."""
+"""The pause between polls for a consensus write, whose event can arrive before its history entry."""
 
 Key = tuple[str, float]
 """Tag and time of a write. The tag alone can repeat after a cluster reset."""
@@ -87,7 +87,7 @@ class LocalWrite:
         return "\n".join(shortened(line, LINE_SHOWN_MAX) for line in found)
 
     def _old_and_new(self) -> tuple[Value, Value]:
-        """Return the old and new values, excluding other hosts' changes, which those hosts report."""
+        """Return the old and new values without other hosts' changes, because those hosts report their own."""
         new = self.reading.state.newest
         old = None if self.before is None else self.before.newest
         for path in others_in(self.reading):
@@ -194,7 +194,7 @@ class OwnWrites:
         return entries
 
     def _newest(self) -> Sequence[Reading]:
-        """Return the newest entries, back to one that was already seen."""
+        """Fetch the newest history entries, going back until one that has already been seen."""
         limit = LIMIT_MIN
         while True:
             entries = self._read(limit)

@@ -25,10 +25,10 @@ POLL_INTERVAL_S = 0.02
 """Interval between checks for a signal or for the command's exit."""
 
 SCAN_INTERVAL_S = 0.2
-"""A longer interval while only descendants remain, because each check lists all processes."""
+"""The polling interval while only descendants remain. It is longer because each check lists all processes."""
 
 GROUP_DELAY_MAX_S = 0.2
-"""How long the sentinel may take to die of a signal that was sent to the whole process group."""
+"""How long to wait for the sentinel process to exit, which shows that a signal went to the whole process group."""
 
 PR_SET_CHILD_SUBREAPER = 36
 
@@ -39,10 +39,10 @@ def signals(*names: str) -> list[signal.Signals]:
 
 
 TERMINATING = signals("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM")
-"""Forwarded to the command and its descendants."""
+"""Termination signals, which are forwarded to the command and its descendants."""
 
 USER_DEFINED = signals("SIGUSR1", "SIGUSR2")
-"""Forwarded to the command alone."""
+"""User-defined signals, which are forwarded to the command but not to its descendants."""
 
 
 class Entry(NamedTuple):
@@ -220,7 +220,7 @@ def _spawn(command: Sequence[str]) -> "subprocess.Popen[bytes]":
 
 
 def _sentinel() -> "subprocess.Popen[bytes] | None":
-    """Start a process that exits on any signal to our process group, to distinguish those from direct signals."""
+    """Start a sentinel process in our process group. If it dies, a signal was sent to the group, not only to us."""
     with suppress(OSError):
         script = "trap exit HUP INT QUIT TERM USR1 USR2; read line"
         quiet = subprocess.DEVNULL

@@ -20,7 +20,7 @@ _OPERATOR = re.compile(
     re.VERBOSE,
 )
 _SUSPICIOUS = re.compile(r"&&|[;|<>`\n]|\$[\w{(]\w*")
-"""Probably meant for a shell, but also valid in an argument, such as a regular expression."""
+"""Characters that are probably meant for a shell, but are also valid in an argument such as a regular expression."""
 
 
 def split_command(option: str, command: str, err: TextIO) -> list[str]:

@@ -27,7 +27,7 @@ STALE_SWITCHES_SHOWN_MAX = 3
 """Stale switches to list. The rest are counted."""
 
 DEPARTED_SHOWN_MAX = 5
-"""Hosts to list as down, and as having left. The rest are counted."""
+"""The maximum number of down hosts to list, and of departed hosts. The rest are only counted."""
 
 LABEL_WIDTH = 9
 

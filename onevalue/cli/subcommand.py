@@ -150,7 +150,7 @@ def seconds(text: str) -> float:
 
 
 def path_in(text: str) -> FilePath:
-    """Parse a file path, expanding the ~ that shells leave in `--ca-file=~/ca.pem` and `@~/value.json`."""
+    """Parse a file path, expanding `~`. Shells do not expand it in `--ca-file=~/ca.pem` or `@~/value.json`."""
     try:
         return FilePath(text).expanduser()
     except RuntimeError:  # unknown user

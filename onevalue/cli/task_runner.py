@@ -33,7 +33,7 @@ CANNOT_RUN = 126
 """Exit status of shells when a program cannot be executed."""
 
 SIGNAL_BASE = 128
-"""Shells report death by a signal as this plus the signal's number."""
+"""A shell reports a process killed by a signal with this exit status plus the signal's number."""
 
 
 class TaskRunner:
@@ -153,7 +153,7 @@ class TaskRunner:
 
 
 def die_of_sigint() -> None:
-    """Exit by SIGINT. A calling shell only breaks out of a loop then, not on exit status 130."""
+    """Terminate by SIGINT. That makes a calling shell break out of a loop, whereas exit status 130 does not."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.raise_signal(signal.SIGINT)
 

@@ -125,7 +125,7 @@ def _proposal(nodes: Nodes, wanted: str | None) -> Document:
 
 
 def _alternatives(problem: Document) -> str:
-    """Suggest alternatives to a failed undo: revert the keys unchanged since, or restore an earlier value."""
+    """Suggest alternatives to a failed undo: revert only the keys still unchanged, or restore an older value."""
     keys = problem.get("parts") or {}
     assignments = (shlex.quote(f"{path}={json_text(value)}") for path, value in keys.items())
     rest = (

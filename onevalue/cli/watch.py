@@ -254,7 +254,7 @@ class _ResetDetector:
         self._warned = False
 
     def check(self, follower: StateFollower) -> None:
-        """Check a node that was behind, after its next message. If it was only lagging, it has caught up by then."""
+        """Warn if a node is still at a lower generation after its next message; a lagging node would have caught up."""
         if follower.behind is None or follower.reading is None or self._warned:
             return
         self._warned = True

@@ -32,10 +32,10 @@ from onevalue.store.crdt.registers import leaves
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX
 
 SILENCE_MAX_S = 2.0
-"""After this long without contact with a peer, even scripts wait to learn whether their write spreads."""
+"""If the node has had no peer contact for this long, even non-interactive writes wait to check replication."""
 
 ATTEMPTS_MAX = 10
-"""Attempts at a confirmed write while others are changing unrelated keys."""
+"""How often to try a write that the user has confirmed, while concurrent writes change unrelated keys."""
 
 
 def add_message_option(parser: argparse.ArgumentParser) -> None:

@@ -17,13 +17,13 @@ SILENCE_MAX_S = 45.0
 """Idle timeout of a stream. Nodes send a heartbeat every 15 s."""
 
 RETRY_MIN_S = 0.25
-"""Maximum delay after the first failure."""
+"""The maximum reconnection delay after the first failure."""
 
 PAUSE_MAX_S = 2.0
 """Maximum delay after repeated failures. It bounds how long a program misses a change once its node is back."""
 
 RETRY_MAX_S = 15.0
-"""Maximum delay that a node can request."""
+"""The longest reconnection delay that a node can request."""
 
 EVENT_SIZE_MAX = 8 * 1024 * 1024
 """Maximum size of a line, and of an event's data, in bytes."""

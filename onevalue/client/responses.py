@@ -83,19 +83,19 @@ class Reading:
 
 
 class HostIdentity:
-    """The host whose view of the value a program reads: that of the first node to respond.
+    """Remembers which host the client reads as: the first node that responded.
 
-    This keeps the value stable across failovers during a rollout.
+    During a rollout, hosts see different values. Keeping one identity keeps the value stable across failovers.
 
     Attributes:
-        host: its name; "" before the first response.
+        host: that host's name; "" before the first response.
     """
 
     def __init__(self) -> None:
         self.host = ""
 
     def read(self, reading: Reading) -> Reading:
-        """Return a reading as programs on this host see it."""
+        """Return the state as programs on this host see it, which depends on the host during a rollout."""
         node = reading.document.get("node")  # older nodes omit it
         if not self.host and isinstance(node, str):
             self.host = node

@@ -16,7 +16,7 @@ from onevalue.common.types import Rng
 EVENTS = "/v1/watch"
 
 AFTER_FILES = "/v1/watch?files=true"
-"""The stream for programs that read the value files: events wait for those. Older nodes ignore the parameter."""
+"""The route whose events are sent only after the value files are updated. Older nodes ignore the parameter."""
 
 
 class Streams(Protocol):

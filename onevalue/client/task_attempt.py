@@ -23,7 +23,7 @@ LIVE_INTERVAL_S = 5.0
 """Interval between a run's heartbeats."""
 
 LIVE_RETRY_S = 1.0
-"""The interval after a heartbeat has failed."""
+"""The interval before the next heartbeat, after one has failed."""
 
 SILENCE_MAX_S = 30.0
 """Time without a heartbeat after which the running host is presumed dead."""
@@ -32,7 +32,7 @@ PATIENCE_S = 60.0
 """Time without a response after which a call gives up."""
 
 WITHDRAW_PATIENCE_S = 5.0
-"""The same limit for a call that is withdrawing its claim after a signal."""
+"""Time without a response after which a call gives up withdrawing its claim, after a signal."""
 
 QUIET_S = 3.0
 """Time without a response after which a notice is printed."""

@@ -47,7 +47,7 @@ class Embedded(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Parts(Context):
-    """The components of one node: those that the HTTP routes use, plus these."""
+    """All components of one node: those in `Context`, which the HTTP routes use, and the ones declared here."""
 
     membership: IEngine
     broadcaster: Broadcaster

@@ -146,7 +146,7 @@ class CopiedDirectory:
         return reply
 
     def settle(self, store: Store) -> None:
-        """Make the decision, once the node's initial sync is over."""
+        """Decide whether to adopt the copied state, once the node's initial sync is over."""
         self._is_undecided = False
         if self.awaits_voters:
             return
@@ -157,7 +157,7 @@ class CopiedDirectory:
             self.conclude(store, "the other nodes share its history" if is_overruled else "no other node has a value")
 
     def conclude(self, store: Store, why: str | None) -> None:
-        """Adopt the directory's state for the reason `why`, or leave it in the history if that is None."""
+        """Adopt the directory's state and log `why`. If `why` is None, keep that state only in the history."""
         self._is_undecided = False
         if why is None:
             decision = "other nodes have a value; the directory's {value} (generation {generation}) is kept as history"

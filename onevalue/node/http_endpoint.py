@@ -33,8 +33,8 @@ def read_http(text: str) -> HttpAddress:
     For a bare port, the host is "", which means the gossip host.
 
     Raises:
-        ValueError: the text, or its certificate or key, is unusable. The message is a predicate whose subject is the
-            text.
+        ValueError: the text, or its certificate or key, is unusable. The caller puts the text in front of the
+            message.
     """
     if text.isdecimal():
         port = port_number(text)
@@ -122,7 +122,7 @@ def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpAddress:
     """Return the address of a socket inherited from systemd.
 
     Raises:
-        ValueError: the socket cannot serve HTTP. The message is a predicate, as in `read_http`.
+        ValueError: the socket cannot serve HTTP. The caller puts the description in front of the message.
     """
     try:
         number = os.dup(endpoint.fileno)

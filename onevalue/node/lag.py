@@ -8,7 +8,7 @@ from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.services import RepeatingService
 
 PROBE_INTERVAL_S = 0.5
-"""A stall this long is always detected, and a shorter one with proportional probability."""
+"""The probe interval. A stall this long is always detected, and a shorter one with proportional probability."""
 
 STALL_MIN_S = 0.25
 """Lag that counts as a stall and is logged: half the probe timeout on a LAN."""

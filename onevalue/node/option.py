@@ -1,7 +1,7 @@
 """Option declarations, and parsers for option values.
 
-A parser returns the value or raises ValueError. The message is a predicate whose subject is the input: "is not an
-integer from 1 to 64".
+A parser returns the value or raises ValueError. The caller puts the input in front of the message, so messages read
+like "is not an integer from 1 to 64".
 """
 
 import re

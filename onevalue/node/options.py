@@ -36,7 +36,7 @@ _LINK = re.compile(r"\[([^][]*)\]\([^)]*\)")
 
 
 class Options(usage.Options):
-    """One node of a distributed one-value database."""
+    """Run a node, which keeps one JSON document identical on all hosts."""
 
     synopsis = "[options]"
     longdesc = (

@@ -24,7 +24,7 @@ CHECK_INTERVAL_S = 2.0
 """Interval between checks. Each takes about 30 microseconds and sends nothing, unless it must resolve a name."""
 
 ROUTES_MAX = 8
-"""Maximum number of members, and of join addresses, to which a check looks up a route."""
+"""The maximum number of members, and of join addresses, whose routes are looked up in one check."""
 
 
 def own_address(config: NodeConfig, reactor: Reactor, engine: IEngine) -> Sequence["OwnAddress"]:

@@ -20,7 +20,7 @@ from onevalue.common.types import Reactor
 SWITCH_INTERVAL_S = 0.0005
 """How long a CPU-bound thread may hold the GIL. Python's default is ten times as long.
 
-The reactor can wait this long after each system call, which happens several times per packet.
+The reactor may have to wait this long for the GIL after each system call, several times per packet.
 """
 
 SINCE_BOOT: Callable[[], float] = (

@@ -16,7 +16,7 @@ from twisted.python.failure import Failure
 from onevalue.node.assembly import Parts
 
 STOP_TIME_MAX_S = 1.0
-"""Time that a service may take to stop beyond its own budget, after which shutdown continues without it."""
+"""The grace period for a service to stop, on top of its own `stop_time_s`. Shutdown then continues without it."""
 
 REMEDIES = {
     errno.EADDRINUSE: (

@@ -107,7 +107,7 @@ def peer_targets(join: Sequence[str], peers: Sequence[Peer]) -> dict[str, Addres
 
 
 def lost_members(peers: Sequence[Peer]) -> list[SerfMember]:
-    """Return the last run's peers as lost members, skipping any with an invalid address."""
+    """Return the previous run's peers as members to reconnect to, skipping any with an invalid address."""
     found = []
     for peer in peers:
         with suppress(ValueError):

@@ -15,7 +15,7 @@ def check_path(text: str) -> Path:
     """Return the absolute path for `text`, if a file exists or can be created there.
 
     Raises:
-        ValueError: the path is unusable. The message is a predicate whose subject is the path.
+        ValueError: the path is unusable. The caller puts the path in front of the message.
     """
     with _explaining_os_errors():
         path = _absolute_path(text)

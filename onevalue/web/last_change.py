@@ -17,7 +17,7 @@ class LastChange:
 
     @property
     def tag(self) -> str:
-        """The tag of that state."""
+        """The tag of the first state that had the current value."""
         return self._state.tag
 
     def _on_change(self, change: Change) -> None:

@@ -230,7 +230,7 @@ class Routes(Klein):
             methods = kwargs.get("methods", METHODS)
             for rule in self.url_map.iter_rules():
                 if rule.rule == url and not (rule.methods or METHODS).isdisjoint(methods):
-                    raise ValueError(f"two handlers answer {url}: {rule.endpoint!r} and {name!r}")
+                    raise ValueError(f"two handlers are registered for {url}: {rule.endpoint!r} and {name!r}")
             if self._handlers.setdefault(name, handler) != handler:
                 raise ValueError(f"two handlers are called {name!r}: give the one of {url} an `endpoint` of its own")
             return register(handler)

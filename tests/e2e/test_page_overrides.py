@@ -22,7 +22,7 @@ async def test_the_page_lists_overrides(house: House, browser: Browser) -> None:
     await browser.says("temporary", "debug reverts to false at")
     told = browser.text("temporary")
     assert "in 60 min, as ann wanted." in told, told
-    assert "log.level goes back to 1 at" in told, told
+    assert "log.level reverts to 1 at" in told, told
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent
     await browser.says("by", "n1")

@@ -2,4 +2,4 @@
 
 from twisted.application.service import ServiceMaker
 
-onevalue = ServiceMaker("OneValue", "onevalue.daemon", "A node of a distributed one-value database.", "onevalue")
+onevalue = ServiceMaker("OneValue", "onevalue.daemon", "Replicate one JSON document to all hosts.", "onevalue")

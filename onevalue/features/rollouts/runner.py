@@ -277,8 +277,8 @@ class RunningRollout:
             return self._report_ending(reading_of(error.document.get("current")))
         except (ClientError, RemoteProtocolError) as error:
             raise CommandError(
-                f"{why}. The old value may not be restored on all hosts: {error}\n"
-                f"Check `onevalue status`. `{BACK}` ends a rollout, and `onevalue undo` any other write"
+                f"{why}. Some hosts may still have the new value: {error}\n"
+                f"Check `onevalue status`. `{BACK}` ends a rollout, and `onevalue undo` reverts other writes"
             ) from None
         with suppress(OSError):  # the terminal may be closed
             self._print(f"Rolled back on all hosts: {why}")

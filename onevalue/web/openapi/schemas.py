@@ -36,7 +36,7 @@ def ref(name: str, kind: str = "schemas") -> Part:
 
 
 def number(low: float, high: float | None = None, kind: str = "integer", **more: object) -> Part:
-    """Return the schema of numbers from `low` to `high`. Here and below, `more` are further keywords of the schema."""
+    """Return the schema of a number from `low` to `high`. Keyword arguments are added to the schema."""
     return {"type": kind, "minimum": low, **({} if high is None else {"maximum": high}), **more}
 
 
@@ -68,7 +68,7 @@ def fields(required: Part, optional: Part) -> Part:
 
 
 def both(one: Part, properties: Part, optional: Part | None = None) -> Part:
-    """Return the schema of `one` with further properties."""
+    """Return a schema that extends the given one with more properties."""
     return {"allOf": [one, record(properties, optional)]}
 
 

@@ -141,7 +141,7 @@ class RouteTests(SynchronousTestCase):
         app.route("/a", methods=["GET"])(_handler_called("get"))
         app.route("/a", methods=["PUT"])(_handler_called("put"))
         for methods in ({"methods": ["POST", "GET"]}, {}):
-            with pytest.raises(ValueError, match="two handlers answer /a: 'get' and 'other'"):
+            with pytest.raises(ValueError, match="two handlers are registered for /a: 'get' and 'other'"):
                 app.route("/a", **methods)(_handler_called("other"))
 
 

@@ -153,7 +153,7 @@ class ByTagTests(DisturbedCase):
         with patch.object(writes, "OUTCOME_TIME_MAX_S", 0.0):
             status, err = self.roll_out()
         assert status == 1
-        assert "The old value may not be restored on all hosts" in err
+        assert "Some hosts may still have the new value" in err
         assert "onevalue rollout --back" in err
 
     def test_a_refused_stage_leaves_nothing_to_roll_back(self) -> None:

@@ -131,7 +131,7 @@ class ByIdTests(DisturbedCase):
         self.held = 1000
         with patch.object(writes_by_id, "OUTCOME_TIME_MAX_S", 0.0):
             status, err = self.roll_out()
-        assert (status, "The old value may not be restored on all hosts" in err) == (1, True)
+        assert (status, "Some hosts may still have the new value" in err) == (1, True)
 
     def test_a_node_that_has_newer_writes_but_not_yet_the_stage_does_not_end_the_rollout(self) -> None:
         first, second = self.node, WebNode(state=self.node.store.current)
