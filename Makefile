@@ -7,12 +7,12 @@ ARGS ?=
 WORKERS ?= 3
 SEEDS ?= 200
 
-# Each process would compile all modules again, and tests start hundreds.
+# Keep bytecode caching on: tests start hundreds of processes, and each would recompile all modules.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: run demo drills test test-all test-extended unit lint format promises bench figures picture pictures simulate fuzz package deb packages clean
 
-# The value stays in this clone: what somebody tries here must not become the first value of his fleet.
+# Keep the data in this clone, so that an experiment cannot become the initial value of a real fleet.
 run: export XDG_STATE_HOME = $(CURDIR)/demo
 run: $(VENV)/installed ## start one node in the foreground: http://127.0.0.1:8080
 	$(BIN)/onevalue run $(ARGS)
@@ -26,9 +26,9 @@ drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" o
 test: $(VENV)/installed-test ## unit and smoke tests, in about two minutes; ARGS=--cov adds coverage
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "not slow and not extended" $(ARGS)
 
-# These tests mostly wait, so more of them run at once. Those that need a missing program, such as a browser, skip.
+# These tests mostly wait, so they get more workers. Tests that need a missing program, such as a browser, are skipped.
 test-all: WORKERS = 6
-test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, browsers, and last those that measure
+test-all: $(VENV)/installed-test ## the slow tests: simulations, failures, browsers, and finally timing measurements
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m "slow and not alone and not extended" $(ARGS)
 	$(BIN)/python -m pytest -m "alone and not extended" tests/e2e $(ARGS)
 
@@ -38,7 +38,7 @@ test-extended: $(VENV)/installed-lint $(VENV)/installed-test ## what CI omits: m
 	$(BIN)/python tools/check_package.py --all
 
 unit: TESTS = tests.unit
-unit: $(VENV)/installed-test ## the unit tests by trial
+unit: $(VENV)/installed-test ## run the unit tests with trial
 	$(BIN)/python -m twisted.trial --temp-directory=_trial_temp $(TESTS)
 
 lint: $(VENV)/installed-lint $(VENV)/installed-test ## style, types
@@ -50,7 +50,7 @@ format: $(VENV)/installed-lint
 	$(BIN)/ruff format .
 	$(BIN)/ruff check --fix .
 
-promises: $(VENV)/installed-test ## record what programs may rely on from now on (docs/promises.md)
+promises: $(VENV)/installed-test ## record the current public interface as promised (docs/promises.md)
 	RECORD=yes $(BIN)/python -m pytest tests/e2e/test_promises.py
 
 figures: $(VENV)/installed-plot ## figures of docs/simulation.md; ARGS="spread detect" for some of them; takes an hour
@@ -65,7 +65,7 @@ simulate: $(VENV)/installed-test ## a campaign of SEEDS fresh seeds, then inject
 	$(BIN)/python -m tests.simulation.strict --seeds $(SEEDS)
 	$(BIN)/python -m tests.simulation.once --seeds $(SEEDS) --rounds 1
 
-fuzz: $(VENV)/installed-test $(VENV)/installed-fuzz ## what comes from the network, a minute each; ARGS="--seconds 300 node"
+fuzz: $(VENV)/installed-test $(VENV)/installed-fuzz ## fuzz the network parsers for a minute each; ARGS="--seconds 300 node"
 	$(BIN)/python -m tests.fuzz $(ARGS)
 
 picture: $(VENV)/installed-test ## the animation in README.md, from real nodes; needs chromium and chromium-driver
@@ -81,7 +81,7 @@ package: $(VENV)/installed-lint ## build sdist and wheel, install, and upgrade a
 deb: $(VENV)/installed-lint ## build the package for Debian 12, build/onevalue_VERSION_ARCHITECTURE.deb
 	$(BIN)/python tools/build_debian.py
 
-packages: $(VENV)/installed-lint ## the same, and try it, and the image; root, debootstrap, systemd-container, buildah
+packages: $(VENV)/installed-lint ## build and test the Debian package and the image; needs root, debootstrap, systemd-container, buildah
 	$(BIN)/python tools/check_debian.py
 	$(BIN)/python tools/check_image.py
 

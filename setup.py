@@ -1,4 +1,4 @@
-"""Metadata, dependencies and packages of OneValue; settings of the checks live in pyproject.toml."""
+"""Metadata, dependencies and packages of OneValue; tool settings are in pyproject.toml."""
 
 import runpy
 import shutil
@@ -13,15 +13,15 @@ VERSION: str = VERSIONS["version_of"](HERE)
 
 
 class BuildPackage(build_py):
-    """Build the package, and record its version there: where it is installed, git cannot tell it."""
+    """Build the package and record its version in it, because an installed copy cannot ask git."""
 
     def run(self) -> None:
-        """Copy the modules, and write the record beside them. See `Command.run`."""
+        """Copy the modules, and write the version file next to them. See `Command.run`."""
         if not self.editable_mode:  # setuptools never cleans build/lib, so wheels would keep deleted modules
             for package in ("onevalue", "twisted"):
                 shutil.rmtree(Path(self.build_lib) / package, ignore_errors=True)
         super().run()
-        if not self.editable_mode:  # a clone that is installed as it is changes with each commit
+        if not self.editable_mode:  # the version of an editable install changes with each commit
             (Path(self.build_lib) / "onevalue" / VERSIONS["RECORD"]).write_text(f"{VERSION}\n", encoding="ascii")
 
 
@@ -43,20 +43,20 @@ setup(
     install_requires=[
         "twisted[tls]>=24.11,<27",  # web/server/ uses private names: run the tests before you raise the bound
         "pyopenssl>=24",
-        "service-identity>=23.1",  # whether a certificate is for an address
+        "service-identity>=23.1",  # certificate host name verification
         "klein>=24.8",
         "treq>=24.9",
-        "hyperlink>=21",  # the URLs that treq takes
-        "werkzeug>=3",  # the errors of Klein's routes
+        "hyperlink>=21",  # URL type used by treq
+        "werkzeug>=3",  # routing errors raised by Klein
         "zope-interface>=6.2",  # Twisted's interfaces
         "msgpack>=1.0.5",
         "cryptography>=42",
         "prometheus-client>=0.20",
-        "google-re2>=1.1",  # tags of queries: Python's own re can be stalled for ever by one pattern
-        "shtab>=1.14",  # `onevalue completion`; one file of Python without dependencies, loaded by that verb alone
+        "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
+        "shtab>=1.14",  # `onevalue completion`; a single file without dependencies, imported only by that command
     ],
     extras_require={
-        # The rules of feature flags, for --ofrep. Another major version may give a flag to other users.
+        # Feature flag rules, for --ofrep. Another major version may assign users to different variants.
         "flags": ["openfeature-flagd-core>=2,<3"],
         "schema": ["jsonschema-rs>=0.60"],  # for --schema
         "test": [
@@ -68,23 +68,23 @@ setup(
             "hypothesis>=6.100",
             "matplotlib>=3.8",
             "schemathesis>=4.32",
-            "jsonschema-rs>=0.60",  # which it is built upon; and as for schema
+            "jsonschema-rs>=0.60",  # required by the above, and by the schema extra
             "pyyaml>=6",
             "selenium>=4.20",  # the live page in a real browser
-            "axe-core-python>=0.1",  # rules of accessibility: it has axe-core's script in it
+            "axe-core-python>=0.1",  # accessibility checks; bundles the axe-core script
             "openfeature-provider-flagd>=0.6",  # feature flags from the file of --value-file
-            "openfeature-provider-ofrep>=0.3",  # the same by --ofrep
-            "openfeature-flagd-core>=2,<3",  # as for flags
-            "django>=5",  # the examples of docs/python-client.md, likewise the next
+            "openfeature-provider-ofrep>=0.3",  # feature flags through --ofrep
+            "openfeature-flagd-core>=2,<3",  # same as the flags extra
+            "django>=5",  # this and the next: examples in docs/python-client.md
             "fastapi>=0.110",
             "flask>=3",
-            "httpx>=0.27",  # FastAPI's client for tests
+            "httpx>=0.27",  # FastAPI's test client
             "redis>=8.2",  # clients of --redis
             "txredisapi>=1.6",  # likewise
         ],
         "lint": ["build", "mypy>=1.11", "mypy-zope>=1.0.7", "ruff>=0.6", "types-pyyaml", "types-setuptools"],
         "fuzz": ["atheris>=3.0"],
-        "plot": ["matplotlib>=3.8"],  # the pictures of `onevalue simulate`
+        "plot": ["matplotlib>=3.8"],  # plots of `onevalue simulate`
     },
     classifiers=[
         "Framework :: Twisted",

@@ -1,18 +1,18 @@
-# A small image of OneValue. In a clone of the repository:
+# A small OneValue image. In a clone of the repository:
 #
 #   git archive HEAD | docker build -f deploy/Dockerfile -t onevalue -
 #   docker run --rm --network host onevalue
 #
-# Every option of `onevalue run` is a variable, or an argument behind the name of the image: docs/kubernetes.md has
-# examples. `docker build -f deploy/Dockerfile -t onevalue .` builds what is in the folder; then `onevalue version` does not
-# know the commit.
+# Pass options of `onevalue run` as environment variables or as arguments after the image name; docs/kubernetes.md has
+# examples. `docker build -f deploy/Dockerfile -t onevalue .` builds the working directory instead, but then `onevalue
+# version` cannot report the commit.
 
 ARG PYTHON=3.11
 
 FROM python:${PYTHON}-slim AS build
 WORKDIR /src
 COPY . .
-# At the end Twisted's list of plugins, which the node's user could not write.
+# The last command creates Twisted's plugin cache, which the node's user cannot write.
 RUN python -m venv --without-pip /opt/onevalue \
     && pip --python /opt/onevalue/bin/python install --quiet --no-cache-dir '.[flags,schema]' \
     && /opt/onevalue/bin/twistd --help > /dev/null
@@ -21,21 +21,21 @@ FROM python:${PYTHON}-slim
 RUN useradd --uid 7946 --user-group --no-create-home --home-dir /data --shell /usr/sbin/nologin onevalue \
     && install -d -o onevalue -g onevalue -m 0700 /data
 COPY --from=build /opt/onevalue /opt/onevalue
-# Where the threads of a node stand that is ended by SIGABRT is worth to know.
+# PYTHONFAULTHANDLER logs the stack of each thread on SIGABRT.
 ENV PATH=/opt/onevalue/bin:$PATH \
     ONEVALUE_DATA_DIR=/data \
     ONEVALUE_DEBUG_INTERVAL=0 \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONFAULTHANDLER=1 \
     PYTHONUNBUFFERED=1
-# By number: for Kubernetes a name might be that of root.
+# Numeric, because Kubernetes cannot verify that a user name is not root.
 USER 7946:7946
 WORKDIR /data
 VOLUME ["/data"]
 EXPOSE 7946/tcp 7946/udp 8080/tcp
-# /healthz is open also where there are tokens. With another ONEVALUE_HTTP it needs another address. Docker may give the
-# container a proxy for HTTP, which does not know this address.
+# /healthz needs no token. Change the address if you change ONEVALUE_HTTP. The check bypasses any HTTP proxy that Docker
+# configures, which could not reach this address.
 HEALTHCHECK --interval=30s --timeout=5s --start-period=30s \
     CMD ["python", "-c", "from urllib.request import *; build_opener(ProxyHandler({})).open('http://127.0.0.1:8080/healthz', timeout=3)"]
-# SIGTERM, as `docker stop` sends it, has the node leave its cluster: within 7 s, and Docker waits for 10.
+# On SIGTERM from `docker stop`, the node leaves its cluster within 7 s. Docker waits for 10 s.
 ENTRYPOINT ["twistd", "--nodaemon", "--pidfile=", "onevalue"]

@@ -1,6 +1,6 @@
 # OneValue on each node of a Kubernetes cluster, 1.26 or newer. docs/kubernetes.md says how to install and use it.
 
-# Where programs read and write the value: http://onevalue:8080 is always the pod on their own node.
+# For applications: http://onevalue:8080 always routes to the pod on their own node.
 apiVersion: v1
 kind: Service
 metadata:
@@ -9,10 +9,10 @@ metadata:
 spec:
   selector: {app: onevalue}
   internalTrafficPolicy: Local
-  publishNotReadyAddresses: true # a pod that takes no writes, as its disk is full, still answers reads
+  publishNotReadyAddresses: true # a pod that rejects writes because its disk is full still serves reads
   ports: [{name: http, port: 8080}]
 ---
-# Where the pods find each other: this name has the addresses of all of them.
+# For peer discovery: this name resolves to the addresses of all pods.
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,7 +21,7 @@ metadata:
 spec:
   selector: {app: onevalue}
   clusterIP: None
-  publishNotReadyAddresses: true # they are ready only when they have found each other
+  publishNotReadyAddresses: true # pods become ready only after finding each other
   ports:
     - {name: gossip-tcp, port: 7946}
     - {name: gossip-udp, port: 7946, protocol: UDP}
@@ -54,14 +54,14 @@ spec:
       terminationGracePeriodSeconds: 30 # a graceful leave takes at most 7 s, closing the journal a few more
       nodeSelector: {kubernetes.io/os: linux}
       priorityClassName: onevalue
-      tolerations: [{operator: Exists}] # programs may run on each node
+      tolerations: [{operator: Exists}] # applications may run on any node
       securityContext:
         runAsNonRoot: true
-        fsGroup: 7946 # may read the secret
+        fsGroup: 7946 # grants read access to the secret
         seLinuxOptions: {type: spc_t} # where SELinux is enforcing, the default type cannot write to a hostPath
         seccompProfile: {type: RuntimeDefault}
       initContainers:
-        - name: folder # Kubernetes makes it for root
+        - name: folder # Kubernetes creates the directory owned by root
           image: onevalue
           imagePullPolicy: IfNotPresent
           command: [chown, "7946:7946", /var/lib/onevalue]
@@ -88,9 +88,9 @@ spec:
             - {name: http, containerPort: 8080}
             - {name: gossip-tcp, containerPort: 7946}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
-          # It answers as long as the process is well, whatever happens to the others, to the network or to the disk.
+          # Depends only on the process, not on peers, the network or the disk.
           livenessProbe: {httpGet: {path: /healthz, port: http}, timeoutSeconds: 5, failureThreshold: 6}
-          # An update goes on to the next node when this one takes writes.
+          # A rolling update proceeds to the next node once this one accepts writes.
           readinessProbe: {httpGet: {path: /readyz, port: http}, timeoutSeconds: 5, periodSeconds: 5}
           resources:
             requests: {cpu: 20m, memory: 100Mi}
@@ -102,7 +102,7 @@ spec:
             - {name: folder, mountPath: /var/lib/onevalue}
             - {name: secret, mountPath: /etc/onevalue, readOnly: true}
       volumes:
-        - name: folder # each host keeps its copy, whatever happens to the pod
+        - name: folder # each host keeps its replica across pod restarts
           hostPath: {path: /var/lib/onevalue, type: DirectoryOrCreate}
         - name: secret
           secret: {secretName: onevalue, defaultMode: 0400}

@@ -1,1 +1,1 @@
-"""Programs for those who work on OneValue."""
+"""Development tools for OneValue."""

@@ -1,7 +1,7 @@
-"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for Debian 12 with its Python 3.11.
+"""Build the Debian package, build/onevalue_VERSION_ARCHITECTURE.deb, for Debian 12 and Python 3.11.
 
-It packs an environment with dpkg-deb. debhelper and dh-virtualenv would need more files, and write maintainer scripts
-that nobody here reads. The package has libraries of its own, since Debian's are older than OneValue needs.
+It packs a virtual environment with dpkg-deb; debhelper and dh-virtualenv would need more files and generate maintainer
+scripts that nobody reviews. The package bundles its libraries because Debian's are too old.
 """
 
 import os
@@ -13,10 +13,10 @@ from pathlib import Path
 CLONE = Path(__file__).parents[1]
 PYTHON = "/usr/bin/python3"
 HOME = "opt/onevalue"
-"""Where people have made an environment by hand: their units and links go on to work."""
+"""The same path as in manual installations, so that their units and symlinks keep working."""
 
 SETTINGS = "etc/default/onevalue"
-"""Once its text changes, dpkg asks everybody who has edited it, and unattended upgrades wait for the answer."""
+"""A conffile. If its text changes, dpkg prompts everyone who has edited it, which blocks unattended upgrades."""
 
 CONTROL = """\
 Package: onevalue
@@ -34,7 +34,7 @@ Description: one JSON value, the same on every host of a fleet
 
 
 def output(*command: str | Path) -> str:
-    """Return what a command prints. End this program if it fails, or is missing."""
+    """Run a command and return its output. Exit if it fails or is missing."""
     try:
         done = subprocess.run(command, cwd=CLONE, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     except FileNotFoundError:
@@ -45,7 +45,7 @@ def output(*command: str | Path) -> str:
 
 
 def make_environment(root: Path, wheel: Path) -> None:
-    """Install the wheel and what it needs below a root, so that it works once that is /."""
+    """Install the wheel and its dependencies under `root`, with paths that are valid once `root` is /."""
     environment = root / HOME
     python = environment / "bin" / "python"
     output(PYTHON, "-m", "venv", "--without-pip", environment)
@@ -55,14 +55,14 @@ def make_environment(root: Path, wheel: Path) -> None:
         if not file.is_symlink():
             file.write_text(file.read_text().replace(f"{root}/", "/"))
     for record in environment.glob("lib/*/site-packages/*/direct_url.json"):
-        record.unlink()  # where the wheel was
-    # What Python and Twisted would write at the first start, when the service may not.
+        record.unlink()  # contains the build path
+    # Create the bytecode and Twisted's plugin cache now, because the service cannot write them.
     output(python, "-m", "compileall", "-q", "-s", root, "-p", "/", environment / "lib")
     output(python, environment / "bin" / "twistd", "--help")
 
 
 def put(root: Path, path: str, text: str, mode: int = 0o644) -> None:
-    """Write a file below a root."""
+    """Write a file under `root`."""
     file = root / path
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text)
@@ -74,12 +74,12 @@ def main() -> None:
     python = output(PYTHON, "--version").strip()
     if not python.startswith("Python 3.11."):
         sys.exit(f"{PYTHON} is {python}. The package is for Debian 12 and its Python 3.11: build it there")
-    os.umask(0o022)  # the service is a user of its own, and reads what is here
-    with tempfile.TemporaryDirectory() as folder:
-        root = Path(folder) / "root"
+    os.umask(0o022)  # the service runs as another user and must be able to read these files
+    with tempfile.TemporaryDirectory() as directory:
+        root = Path(directory) / "root"
         root.mkdir()
-        output(sys.executable, "-m", "build", "--outdir", folder, ".")
-        (wheel,) = Path(folder).glob("*.whl")
+        output(sys.executable, "-m", "build", "--outdir", directory, ".")
+        (wheel,) = Path(directory).glob("*.whl")
         make_environment(root, wheel)
         for unit in ("onevalue.service", "onevalue.socket"):
             put(root, f"lib/systemd/system/{unit}", (CLONE / "deploy" / unit).read_text())

@@ -1,8 +1,8 @@
-"""`make packages`: the Debian package on a bare Debian 12 that runs its own systemd, and has no network.
+"""`make packages`: test the Debian package on a minimal Debian 12 with its own systemd and no network.
 
-On a new host it gives a node that other hosts cannot reach. Up, down, removed and purged, the value stays. A host where
-OneValue was installed by hand goes on with its value and settings. A reload never leaves a changed file unapplied
-without failing. The documented APT repository, unattended upgrade and rollback work.
+A fresh installation listens only on loopback. The value survives upgrade, downgrade, removal and purge. A manual
+installation keeps its value and settings. A reload either applies every changed file or fails. The documented APT
+repository, unattended upgrade and rollback work.
 """
 
 import json
@@ -20,12 +20,12 @@ from build_debian import CLONE, output, put
 
 BUILD = CLONE / "build" / "debian"
 BARE = BUILD / "bare"
-"""The root that each check copies. To have a newer one, remove it."""
+"""The root file system that each check copies. Delete it to bootstrap a newer one."""
 
 SPAWN = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network"]
 WAIT_TIME_MAX_S = 60.0
-UNIT_BEFORE = "992de76:dist/onevalue.service"
-"""What people have copied who installed by hand."""
+PREVIOUS_UNIT = "992de76:dist/onevalue.service"
+"""The unit that manual installations use."""
 
 MAIN_PID = ("systemctl", "show", "--property=MainPID", "onevalue")
 DROP_IN = """\
@@ -36,7 +36,7 @@ Environment=ONEVALUE_RPC=127.0.0.1 ONEVALUE_RPC_AUTH_FILE=%d/rpc ONEVALUE_SCHEMA
 
 DATA = "var/lib/private/onevalue"
 SETTINGS = "etc/default/onevalue"
-LEFT = (
+KEPT_AFTER_REMOVAL = (
     DATA,
     "var/lib/onevalue",
     SETTINGS,
@@ -45,9 +45,9 @@ LEFT = (
     "etc/systemd/system/",
     "var/lib/systemd/",
 )
-"""What may be new after a removal: data, settings, secrets, and whether the service is enabled."""
+"""Paths that may remain after a removal: data, settings, secrets, and whether the service is enabled."""
 
-PASSING = (
+TRANSIENT = (
     "run/",
     "tmp/",
     "dev/",
@@ -63,25 +63,25 @@ PASSING = (
 
 
 def expect(found: object, expected: object, what: str) -> None:
-    """End this program if these differ."""
+    """Exit with an error unless `found` equals `expected`."""
     if found != expected:
-        sys.exit(f"{what}: {found!r}, not {expected!r}")
+        sys.exit(f"{what}: got {found!r}, expected {expected!r}")
 
 
 class Host:
-    """A Debian that runs."""
+    """A booted Debian container."""
 
     def __init__(self, root: Path, pid: int) -> None:
         self.root = root
         self._pid = pid
 
     def run(self, *command: str) -> str:
-        """Return what a command prints there. End this program if it fails."""
+        """Run a command in the container and return its output. Exit if it fails."""
         enter = ["nsenter", f"--target={self._pid}", "--all", "--root", "--wdns=/"]
         return output(*enter, "env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin", "HOME=/root", *command)
 
     def succeeds(self, *command: str) -> bool:
-        """Return whether a command exits with status 0 there."""
+        """Return whether a command exits with status 0 in the container."""
         return self.run("sh", "-c", '"$@" >/dev/null 2>&1; echo $?', "sh", *command) == "0\n"
 
     def log(self) -> str:
@@ -89,36 +89,36 @@ class Host:
         return self.run("journalctl", "--unit=onevalue", "--output=cat")
 
     def install(self, package: Path) -> None:
-        """Install a package, with nobody there who answers questions, and wait until its node is ready."""
+        """Install a package non-interactively, and wait until its node is ready."""
         shutil.copy(package, self.root / "root")
         self.run("apt-get", "install", "--yes", "--allow-downgrades", f"/root/{package.name}")
-        self.is_node_of(package)
+        self.expect_version(package)
 
-    def is_node_of(self, package: Path) -> None:
-        """Wait until the node is ready, and check that it runs the code of this package."""
+    def expect_version(self, package: Path) -> None:
+        """Wait until the node is ready, and check that it runs the version of `package`."""
         until(lambda: self.run("sh", "-c", "systemctl is-active onevalue || true") == "active\n", "the service starts")
-        expect(self.status()["version"], version_of(package), "the node runs")
+        expect(self.status()["version"], version_of(package), "version of the node")
 
     def status(self) -> dict[str, Any]:
-        """Return what the node says of itself."""
+        """Return the node's status."""
         return json.loads(self.run("onevalue", "status", "--json"))
 
-    def listens(self) -> set[str]:
-        """Return the addresses at which something listens, as /proc has them."""
+    def listening_addresses(self) -> set[str]:
+        """Return the listening addresses, in the format of /proc/net."""
         lines = [
             line.split()
             for table in ("tcp", "udp", "tcp6", "udp6")
             for line in Path(f"/proc/{self._pid}/net/{table}").read_text().splitlines()[1:]
         ]
-        return {address for _, address, _, state, *_ in lines if state in {"0A", "07"}}  # TCP that listens, and UDP
+        return {address for _, address, _, state, *_ in lines if state in {"0A", "07"}}  # listening TCP, and UDP
 
 
 def until(check: Callable[[], bool], what: str) -> None:
-    """Wait for a check to hold; end this program if it does not."""
+    """Poll until `check` is true. Exit on timeout."""
     deadline = time.monotonic() + WAIT_TIME_MAX_S
     while not check():
         if time.monotonic() > deadline:
-            sys.exit(f"in vain: {what}")
+            sys.exit(f"timed out waiting until {what}")
         time.sleep(0.2)
 
 
@@ -142,7 +142,7 @@ def bare_copy(name: str) -> Path:
 
 @contextmanager
 def booted(root: Path) -> Iterator[Host]:
-    """Start the systemd of a root, and stop it."""
+    """Boot a root file system, and shut it down afterwards."""
     with (BUILD / f"{root.name}.log").open("wb") as log:
         spawn = subprocess.Popen(
             [*SPAWN, "--console=pipe", "--boot", f"--directory={root}"],
@@ -152,51 +152,59 @@ def booted(root: Path) -> Iterator[Host]:
         )
     children = Path(f"/proc/{spawn.pid}/task/{spawn.pid}/children")
 
-    def takes_commands() -> bool:
+    def systemd_is_ready() -> bool:
         return any(Path(f"/proc/{pid}/root/run/systemd/private").exists() for pid in children.read_text().split())
 
     try:
-        until(takes_commands, "systemd starts")
+        until(systemd_is_ready, "systemd starts")
         yield Host(root, int(children.read_text()))
     finally:
-        spawn.terminate()  # has systemd stop its services
+        spawn.terminate()  # makes systemd stop its services
         spawn.wait()
 
 
-def check_new_host(before: Path, today: Path) -> None:
-    """Install where no systemd runs, start, upgrade, go back, remove and purge."""
+def check_new_host(before: Path, current: Path) -> None:
+    """Install without a running systemd, then boot, upgrade, downgrade, remove and purge."""
     root = bare_copy("new")
     shutil.copy(before, root / "root")
     files = files_of(root)
     output(*SPAWN, f"--directory={root}", "dpkg", "--install", f"/root/{before.name}")
     with booted(root) as host:
-        host.is_node_of(before)
-        expect({address.partition(":")[0] for address in host.listens()}, {"0100007F"}, "a new node listens at")
+        host.expect_version(before)
+        expect(
+            {address.partition(":")[0] for address in host.listening_addresses()},
+            {"0100007F"},
+            "listening addresses of a new node",
+        )
         page = (
             "from urllib.request import urlopen; print('<title>' in urlopen('http://127.0.0.1:8080/').read().decode())"
         )
-        expect(host.run("python3", "-c", page), "True\n", "the live page is there")
+        expect(host.run("python3", "-c", page), "True\n", "the live page is served")
         host.run("onevalue", "set", '"as it was"')
-        for package in (today, before, today):
+        for package in (current, before, current):
             host.install(package)
-            expect(host.run("onevalue", "get"), '"as it was"\n', f"after a change to {package.name}, the value")
+            expect(host.run("onevalue", "get"), '"as it was"\n', f"value after installing {package.name}")
         log = host.log()
-        expect([line for line in log.splitlines() if "plugin cache" in line or "State: " in line], [], "the log has")
+        expect(
+            [line for line in log.splitlines() if "plugin cache" in line or "State: " in line], [], "unwanted log lines"
+        )
 
         host.run("onevalue", "init")
         host.run("systemctl", "restart", "onevalue")
         token = "--token-file=/etc/onevalue.tokens"
         expect(host.succeeds("onevalue", "set", "1"), False, "a write without a token succeeds")
         host.run("onevalue", "set", '"closed"', token)
-        expect(host.status()["exposure"], [], "with a key and tokens, open is")
+        expect(host.status()["exposure"], [], "exposure with a key and tokens")
 
         host.run("dpkg", "--remove", "onevalue")
-        left = [path for path in files_of(root) - files if not path.startswith(LEFT)]
-        expect(left, [], "a removal leaves")
-        host.install(today)
-        expect(host.run("onevalue", "get"), '"closed"\n', "installed again, a node holds")
+        left = [path for path in files_of(root) - files if not path.startswith(KEPT_AFTER_REMOVAL)]
+        expect(left, [], "files left after removal")
+        host.install(current)
+        expect(host.run("onevalue", "get"), '"closed"\n', "value after reinstalling")
         host.run("dpkg", "--purge", "onevalue")
-        expect([(root / path).exists() for path in (SETTINGS, DATA)], [False, True], "a purge leaves settings, data")
+        expect(
+            [(root / path).exists() for path in (SETTINGS, DATA)], [False, True], "settings and data exist after purge"
+        )
 
 
 def check_reload(package: Path) -> None:
@@ -210,7 +218,7 @@ def check_reload(package: Path) -> None:
         for attempt in ("first", "second"):
             expect(host.succeeds("systemctl", "reload", "onevalue"), False, f"the {attempt} reload of /{path} succeeds")
         until(lambda: len(advice.findall(host.log())) > before, f"the journal says to restart for /{path}")
-        expect(host.run(*MAIN_PID), pid, "after a failed reload, the node's pid is")
+        expect(host.run(*MAIN_PID), pid, "pid after a failed reload")
         host.run("systemctl", "restart", "onevalue")
         host.run("systemctl", "reload", "onevalue")
 
@@ -235,7 +243,7 @@ def check_reload(package: Path) -> None:
         put(root, "etc/onevalue.tokens", f"write {kept}\n", 0o600)
         host.run("systemctl", "reload", "onevalue")
         expect([accepts(kept), accepts(leaked)], [True, False], "the kept and the revoked token write")
-        expect(host.run(*MAIN_PID), pid, "after a reload, the node's pid is")
+        expect(host.run(*MAIN_PID), pid, "pid after a reload")
 
         host.run("onevalue", "init")
         expect_restart("etc/onevalue.key")
@@ -249,7 +257,7 @@ def documented_blocks(page: str, heading: str) -> list[str]:
     return re.findall(r"(?:^ {4}.*\n)+", section, re.MULTILINE)
 
 
-def check_repository(before: Path, today: Path) -> None:
+def check_repository(before: Path, current: Path) -> None:
     """Follow the documentation: publish a repository, upgrade from it unattended, and roll back."""
     root = bare_copy("repository")
     install = ("apt-get", "install", "--yes", "--no-install-recommends", "apt-utils", "gnupg", "unattended-upgrades")
@@ -266,61 +274,61 @@ def check_repository(before: Path, today: Path) -> None:
             host.run("bash", "-eo", "pipefail", "-c", f"cd /srv/onevalue\n{script}")
 
         host.run("systemd-run", "python3", "-m", "http.server", "--bind=127.0.0.1", "--directory=/srv", "80")
-        until(lambda: "0100007F:0050" in host.listens(), "the web server listens")
+        until(lambda: "0100007F:0050" in host.listening_addresses(), "the web server listens")
         shutil.copy(before, root / "srv/onevalue")
         shell(create_key + publish + subscribe)
-        host.is_node_of(before)
+        host.expect_version(before)
         enabled = host.run("apt-config", "dump", "--format=%v", "APT::Periodic::Unattended-Upgrade")
-        expect(enabled, "1", "the daily upgrade is set to")
+        expect(enabled, "1", "daily upgrade setting")
 
-        shutil.copy(today, root / "srv/onevalue")
+        shutil.copy(current, root / "srv/onevalue")
         shell(f"{publish}apt-get update && unattended-upgrade")
-        host.is_node_of(today)
+        host.expect_version(current)
 
         shell(roll_back.replace("VERSION", version_of(before)).replace("apt ", "apt --yes "))
-        host.is_node_of(before)
+        host.expect_version(before)
         host.run("unattended-upgrade")
-        host.is_node_of(before)
+        host.expect_version(before)
 
 
 def files_of(root: Path) -> set[str]:
-    """Return all files and folders of a root, without those that pass."""
+    """Return all files and directories under `root`, except transient ones."""
     found = output("find", root, "-mindepth", "1", "-printf", "%P\\n").splitlines()
-    return {path for path in found if not f"{path}/".startswith(PASSING)}
+    return {path for path in found if not f"{path}/".startswith(TRANSIENT)}
 
 
-def check_host_by_hand(before: Path, today: Path) -> None:
-    """Install where somebody has followed the page of earlier releases: its environment, unit, link and settings."""
+def check_manual_installation(before: Path, current: Path) -> None:
+    """Install over a manual installation of an earlier release, with its environment, unit, symlink and settings."""
     root = bare_copy("by-hand")
     output("dpkg-deb", "--extract", before, root / "tmp/before")
     shutil.move(root / "tmp/before/opt/onevalue", root / "opt/onevalue")
     (root / "usr/local/bin/onevalue").symlink_to("/opt/onevalue/bin/onevalue")
-    (root / "etc/systemd/system/onevalue.service").write_text(output("git", "show", UNIT_BEFORE))
+    (root / "etc/systemd/system/onevalue.service").write_text(output("git", "show", PREVIOUS_UNIT))
     (root / SETTINGS).write_text("ONEVALUE_NAME=by-hand\n")
     with booted(root) as host:
         host.run("systemctl", "enable", "--now", "onevalue")
         host.run("onevalue", "set", '"by hand"')
-        host.install(today)
-        expect(host.run("onevalue", "get"), '"by hand"\n', "the package found the value")
-        expect(host.status()["name"], "by-hand", "the package found the settings")
+        host.install(current)
+        expect(host.run("onevalue", "get"), '"by hand"\n', "value of the manual installation")
+        expect(host.status()["name"], "by-hand", "settings of the manual installation")
 
 
 def main() -> None:
-    """Build the package, and the one before it, and check them."""
-    # The last change but one of how packages are built: that commit can build one. A shallow clone may lack it.
+    """Build the current package and an earlier one, and check them."""
+    # The second most recent commit that changed the build script can build a package. A shallow clone may lack it.
     earlier = output("git", "rev-list", "-1", "--skip=1", "HEAD", "--", "tools/build_debian.py").strip() or "HEAD"
     source = BUILD / "before"
     shutil.rmtree(source, ignore_errors=True)
     output("git", "clone", "--quiet", "--no-checkout", CLONE, source)
     output("git", "-C", source, "checkout", "--quiet", earlier)
-    before, today = (
+    before, current = (
         clone / output(sys.executable, clone / "tools/build_debian.py").strip() for clone in (source, CLONE)
     )
-    check_new_host(before, today)
-    check_host_by_hand(before, today)
-    check_reload(today)
-    check_repository(before, today)
-    print(f"{today.relative_to(CLONE)} works on a bare Debian, from {before.name} and back, and after a start by hand")
+    check_new_host(before, current)
+    check_manual_installation(before, current)
+    check_reload(current)
+    check_repository(before, current)
+    print(f"{current.relative_to(CLONE)} passed: fresh install, upgrade from {before.name}, rollback, manual install")
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
-"""`make package`: each way to install OneValue gives a node with its page, the plugin of Twisted, and the command.
+"""`make package`: check that every installation method provides the node, its page, the Twisted plugin and the command.
 
 It builds the sdist, builds the wheel from that, and installs the wheel. With `--all` it also installs from the sdist,
-from git and with pipx, as the docs describe. Options that need more packages must work after following the node's
+from git and with pipx, as the docs describe. Options that need extra packages must work after following the node's
 installation hint.
 """
 
@@ -20,19 +20,19 @@ from pathlib import Path
 from urllib.request import Request, urlopen
 
 CLONE = Path(__file__).parents[1]
-ANSWER_TIME_MAX_S = 20.0
+START_TIME_MAX_S = 20.0
 PROGRAM = "import onevalue, onevalue.aio; print(onevalue.watch().value)"
 
-FILES_OF_THE_SDIST = (
+SDIST_FILES = (
     *("LICENSE", "Makefile", "tools/demo.py", "docs/systemd.md"),
     *("deploy/Dockerfile", "deploy/kubernetes.yaml", "deploy/onevalue.service", "deploy/onevalue.socket"),
 )
-"""What is not installed, and people want all the same."""
+"""Files that are not installed but that users need."""
 
 
-def run(python: Path, *words: str, cwd: Path = CLONE, environ: dict[str, str] | None = None) -> str:
-    """Run a program that is installed beside this Python, and return what it prints. End this program if it fails."""
-    command = [str(python.with_name(words[0])), *words[1:]]
+def run(python: Path, *args: str, cwd: Path = CLONE, environ: dict[str, str] | None = None) -> str:
+    """Run a program from the environment of `python` and return its output. Exit if it fails."""
+    command = [str(python.with_name(args[0])), *args[1:]]
     environ = {**os.environ, **(environ or {})}
     done = subprocess.run(command, cwd=cwd, env=environ, capture_output=True, text=True, check=False)
     if done.returncode:
@@ -41,31 +41,31 @@ def run(python: Path, *words: str, cwd: Path = CLONE, environ: dict[str, str] | 
 
 
 def check_files(wheel: Path, sdist: Path) -> None:
-    """All files of the live page are in both, and the sdist has what people look for in it."""
+    """Check that both archives contain the live page, and that the sdist contains its extra files."""
     page = [path.relative_to(CLONE).as_posix() for path in sorted((CLONE / "onevalue/features/page/browser").iterdir())]
     with zipfile.ZipFile(wheel) as packed, tarfile.open(sdist) as source:
-        there = [packed.namelist(), [name.partition("/")[2] for name in source.getnames()]]
-    missing = [file for file in page if any(file not in names for names in there)]
-    missing += [file for file in FILES_OF_THE_SDIST if file not in there[1]]
+        contents = [packed.namelist(), [name.partition("/")[2] for name in source.getnames()]]
+    missing = [file for file in page if any(file not in names for names in contents)]
+    missing += [file for file in SDIST_FILES if file not in contents[1]]
     if missing or not page:
-        sys.exit(f"wheel or sdist lack {', '.join(missing)}")
+        sys.exit(f"missing from the wheel or sdist: {', '.join(missing)}")
 
 
-def check_node(python: Path, folder: Path, *options: str, client: Path | None = None) -> None:
-    """Start a node, and ask it: it holds 42, and has the live page; with --ofrep it answers for flags.
+def check_node(python: Path, directory: Path, *options: str, client: Path | None = None) -> None:
+    """Start a node, and check that it serves 42, the live page and, with --ofrep, flags.
 
     Args:
-        python: of the environment with the node.
-        folder: the current one of all programs.
-        options: of the node.
-        client: the Python that asks; None for the same.
+        python: the interpreter of the node's environment.
+        directory: the working directory of all programs.
+        options: the node's options.
+        client: the interpreter for the Python client; None means `python`.
     """
     host = f"127.{random.randrange(1, 250)}.{random.randrange(1, 250)}.{random.randrange(1, 250)}"
     url = f"http://{host}:8080"
     command = ["twistd", "--nodaemon", "--pidfile=", "onevalue", "--no-journal", "--advertise", host, *options]
-    node = subprocess.Popen([python.with_name(command[0]), *command[1:]], cwd=folder, stdout=subprocess.DEVNULL)
+    node = subprocess.Popen([python.with_name(command[0]), *command[1:]], cwd=directory, stdout=subprocess.DEVNULL)
     try:
-        deadline = time.monotonic() + ANSWER_TIME_MAX_S
+        deadline = time.monotonic() + START_TIME_MAX_S
         while True:
             try:
                 urlopen(f"{url}/page/main.js", timeout=1).close()
@@ -76,85 +76,85 @@ def check_node(python: Path, folder: Path, *options: str, client: Path | None = 
                 time.sleep(0.1)
         if "--ofrep" in options:
             urlopen(Request(f"{url}/ofrep/v1/evaluate/flags", data=b"{}"), timeout=5).close()
-        if (shown := run(python, "onevalue", "get", "--url", url, cwd=folder)) != "42\n":
-            sys.exit(f"a node does not hold 42, or onevalue get does not say so: {shown}")
-        shown = run(client or python, "python", "-c", PROGRAM, cwd=folder, environ={"ONEVALUE_URL": url})
-        if shown != "42\n":
-            sys.exit(f"a program does not get 42: {shown}")
+        if (output := run(python, "onevalue", "get", "--url", url, cwd=directory)) != "42\n":
+            sys.exit(f"onevalue get did not print 42: {output}")
+        output = run(client or python, "python", "-c", PROGRAM, cwd=directory, environ={"ONEVALUE_URL": url})
+        if output != "42\n":
+            sys.exit(f"the Python client did not read 42: {output}")
     finally:
         node.terminate()
         node.wait()
 
 
-def check(python: Path, folder: Path, version: str) -> None:
-    """Check what is installed beside this Python; end the program if something is missing."""
+def check(python: Path, directory: Path, version: str) -> None:
+    """Check the installation in the environment of `python`. Exit if something is missing."""
     for tool in ("twistd", "twist"):
-        if "--advertise" not in (shown := run(python, tool, "onevalue", "--help", cwd=folder)):
-            sys.exit(f"{tool} onevalue --help does not explain the node:\n{shown}")
-    if f"OneValue {version}, Twisted " not in (shown := run(python, "twistd", "onevalue", "--version", cwd=folder)):
-        sys.exit(f"twistd onevalue --version does not say {version}:\n{shown}")
-    if (shown := run(python, "onevalue", "--version", cwd=folder)).split() != ["onevalue", version]:
-        sys.exit(f"onevalue --version does not say {version}:\n{shown}")
-    check_node(python, folder)
-    figures = run(python, "onevalue", "simulate", "--nodes", "3", "--duration", "6", "--json", cwd=folder)
+        if "--advertise" not in (output := run(python, tool, "onevalue", "--help", cwd=directory)):
+            sys.exit(f"{tool} onevalue --help does not list the node's options:\n{output}")
+    if f"OneValue {version}, Twisted " not in (output := run(python, "twistd", "onevalue", "--version", cwd=directory)):
+        sys.exit(f"twistd onevalue --version does not print {version}:\n{output}")
+    if (output := run(python, "onevalue", "--version", cwd=directory)).split() != ["onevalue", version]:
+        sys.exit(f"onevalue --version does not print {version}:\n{output}")
+    check_node(python, directory)
+    figures = run(python, "onevalue", "simulate", "--nodes", "3", "--duration", "6", "--json", cwd=directory)
     if json.loads(figures)["spread_s"]["last"] is None:
-        sys.exit(f"onevalue simulate shows no write that spreads:\n{figures}")
+        sys.exit(f"onevalue simulate did not replicate its write:\n{figures}")
 
 
-def follow_hint(python: Path, folder: Path, *options: str) -> None:
-    """Start a node that lacks packages, and run the command that it names."""
+def follow_hint(python: Path, directory: Path, *options: str) -> None:
+    """Start a node that lacks packages, and run the install command that it suggests."""
     command = [python.with_name("onevalue"), "run", *options]
-    said = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False).stderr
-    hint = re.search(rf"{re.escape(str(python.parent))}/\S+ -m pip install .*'", said)
+    stderr = subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False).stderr
+    hint = re.search(rf"{re.escape(str(python.parent))}/\S+ -m pip install .*'", stderr)
     if hint is None:
-        sys.exit(f"onevalue run {' '.join(options)} does not say how to install what it needs:\n{said}")
-    subprocess.run(hint[0], shell=True, cwd=folder, capture_output=True, check=True)
+        sys.exit(f"onevalue run {' '.join(options)} does not say how to install what it needs:\n{stderr}")
+    subprocess.run(hint[0], shell=True, cwd=directory, capture_output=True, check=True)
 
 
-def install_by_pipx(python: Path, folder: Path) -> Path:
-    """Install OneValue, then also what flags need, as their page says; return its Python."""
+def install_by_pipx(python: Path, directory: Path) -> Path:
+    """Install OneValue with pipx, add the flags extra as documented, and return the interpreter."""
     run(python, "pip", "install", "--quiet", "pipx")
-    environ = {"PIPX_HOME": str(folder / "pipx"), "PIPX_BIN_DIR": str(folder / "pipx-bin")}
+    environ = {"PIPX_HOME": str(directory / "pipx"), "PIPX_BIN_DIR": str(directory / "pipx-bin")}
     page = (CLONE / "docs" / "feature-flags.md").read_text(encoding="utf-8")
     for command in ("pipx install .", *re.findall(r"`(pipx install [^`]*)`", page)):
         run(python, *command.replace("'", "").split(), environ=environ)
-    return folder / "pipx" / "venvs" / "onevalue" / "bin" / "python"
+    return directory / "pipx" / "venvs" / "onevalue" / "bin" / "python"
 
 
 def main() -> None:
-    """Build wheel and sdist, and install in each way."""
+    """Build the wheel and the sdist, and test each installation method."""
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        build = [sys.executable, "-m", "build", "--outdir", str(folder), "."]  # the wheel from what is in the sdist
+        directory = Path(name)
+        build = [sys.executable, "-m", "build", "--outdir", str(directory), "."]  # builds the wheel from the sdist
         subprocess.run(build, cwd=CLONE, check=True, capture_output=True)
-        (wheel,) = folder.glob("*.whl")
-        (sdist,) = folder.glob("*.tar.gz")
+        (wheel,) = directory.glob("*.whl")
+        (sdist,) = directory.glob("*.tar.gz")
         check_files(wheel, sdist)
         version = wheel.name.split("-")[1]
-        (folder / "schema.json").write_text("{}", encoding="ascii")
-        all_options = ("--ofrep", "--schema", str(folder / "schema.json"))
+        (directory / "schema.json").write_text("{}", encoding="ascii")
+        all_options = ("--ofrep", "--schema", str(directory / "schema.json"))
 
-        venv.create(folder / "clean", with_pip=True)
-        python = folder / "clean" / "bin" / "python"
+        venv.create(directory / "clean", with_pip=True)
+        python = directory / "clean" / "bin" / "python"
         run(python, "pip", "install", "--quiet", str(wheel))
-        check(python, folder, version)
-        follow_hint(python, folder, *all_options)
-        venv.create(folder / "program")
-        client = folder / "program" / "bin" / "python"
+        check(python, directory, version)
+        follow_hint(python, directory, *all_options)
+        venv.create(directory / "program")
+        client = directory / "program" / "bin" / "python"
         # Without dependencies, as docs/python-client.md says.
         run(python, "pip", "--python", str(client), "install", "--quiet", "--no-deps", str(wheel))
-        check_node(python, folder, *all_options, client=client)
+        check_node(python, directory, *all_options, client=client)
         print(f"{version} works as a wheel built from the sdist, also with flags and a schema")
         if "--all" not in sys.argv[1:]:
             return
 
         for source in (str(sdist), f"git+file://{CLONE}"):
             run(python, "pip", "install", "--quiet", "--force-reinstall", "--no-deps", source)
-            check(python, folder, version)
+            check(python, directory, version)
 
-        python = install_by_pipx(python, folder)
-        check(python, folder, version)
-        check_node(python, folder, *all_options)
+        python = install_by_pipx(python, directory)
+        check(python, directory, version)
+        check_node(python, directory, *all_options)
         print(f"{version} works from the sdist, from git and with pipx")
 
 

@@ -1,6 +1,6 @@
-"""`make package`: upgrade the release before as docs/upgrading.md says. It then runs today's code with its old value.
+"""`make package`: upgrade the previous release as docs/upgrading.md describes, and check its version and value.
 
-The documented rollback restores the old version. The new wheel alone upgrades too, as older scripts install it.
+The documented rollback must restore the old version. Installing only the new wheel, as older scripts do, must work too.
 """
 
 import json
@@ -17,7 +17,7 @@ from zipfile import ZipFile
 
 from check_debian import documented_blocks
 
-RELEASE_BEFORE = "992de76"
+PREVIOUS_RELEASE = "992de76"
 CLONE = Path(__file__).parents[1]
 START_TIME_MAX_S = 60.0
 
@@ -28,23 +28,23 @@ def documented(heading: str, environment: Path) -> list[list[str]]:
     return [command.replace("/opt/onevalue", str(environment)).split() for command in found]
 
 
-def run(python: Path, *words: str, cwd: Path) -> str:
-    """Run a program of an environment, and return what it prints; end this program if it fails."""
-    command = [str(python.with_name(words[0])), *words[1:]]
+def run(python: Path, *args: str, cwd: Path) -> str:
+    """Run a program from the environment of `python` and return its output. Exit if it fails."""
+    command = [str(python.with_name(args[0])), *args[1:]]
     done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, check=False)
     if done.returncode:
         sys.exit(f"{' '.join(command)}: {done.stderr or done.stdout}")
     return done.stdout
 
 
-def with_node(python: Path, folder: Path, *words: str) -> tuple[str, str]:
-    """Start a node on the same data folder as before, run `onevalue` with these words, and stop the node.
+def with_node(python: Path, directory: Path, *args: str) -> tuple[str, str]:
+    """Start a node on the existing data directory, run `onevalue` with `args`, and stop the node.
 
-    Return the version that the node tells, and what the command prints.
+    Return the node's version and the command's output.
     """
     host = f"127.{random.randrange(1, 250)}.{random.randrange(1, 250)}.{random.randrange(1, 250)}"
     options = ["--name", "n1", "--data-dir", "data", "--advertise", host]
-    node = subprocess.Popen([python.with_name("onevalue"), "run", *options], cwd=folder, stderr=subprocess.DEVNULL)
+    node = subprocess.Popen([python.with_name("onevalue"), "run", *options], cwd=directory, stderr=subprocess.DEVNULL)
     try:
         deadline = time.monotonic() + START_TIME_MAX_S
         while True:
@@ -55,53 +55,55 @@ def with_node(python: Path, folder: Path, *words: str) -> tuple[str, str]:
                 if node.poll() is not None or time.monotonic() > deadline:
                     raise
                 time.sleep(0.1)
-        with urlopen(f"http://{host}:8080/v1/status", timeout=5) as answer:
-            version = json.load(answer)["version"]
-        return version, run(python, "onevalue", *words, "--url", f"http://{host}:8080", cwd=folder)
+        with urlopen(f"http://{host}:8080/v1/status", timeout=5) as response:
+            version = json.load(response)["version"]
+        return version, run(python, "onevalue", *args, "--url", f"http://{host}:8080", cwd=directory)
     finally:
         node.terminate()
         node.wait()
 
 
 def main() -> None:
-    """Install the release before, write a value, upgrade, and read it."""
+    """Install the previous release, write a value, upgrade, and read it back."""
     with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        source = folder / "before"
+        directory = Path(name)
+        source = directory / "before"
         source.mkdir()
-        archive = subprocess.run(["git", "archive", RELEASE_BEFORE], cwd=CLONE, capture_output=True, check=True).stdout
+        archive = subprocess.run(
+            ["git", "archive", PREVIOUS_RELEASE], cwd=CLONE, capture_output=True, check=True
+        ).stdout
         subprocess.run(["tar", "x"], cwd=source, input=archive, check=True)
-        venv.create(folder / "env", with_pip=True)
-        python = folder / "env" / "bin" / "python"
-        leftover = CLONE / "build/lib/onevalue/deleted_module.py"  # as from a build of another commit
+        venv.create(directory / "env", with_pip=True)
+        python = directory / "env" / "bin" / "python"
+        leftover = CLONE / "build/lib/onevalue/deleted_module.py"  # as if left by a build of another commit
         leftover.parent.mkdir(parents=True, exist_ok=True)
         leftover.touch()
         for what, place in (("before", source), ("today", CLONE)):
-            run(python, "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", str(folder / what), ".", cwd=place)
-        (before,), (today,) = ((folder / what).glob("*.whl") for what in ("before", "today"))
+            run(python, "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", str(directory / what), ".", cwd=place)
+        (before,), (today,) = ((directory / what).glob("*.whl") for what in ("before", "today"))
         with ZipFile(today) as wheel:
             if f"onevalue/{leftover.name}" in wheel.namelist():
                 sys.exit(f"{today.name} contains a module that is only in build/lib")
-        run(python, "pip", "install", "--quiet", str(before), cwd=folder)
-        with_node(python, folder, "set", '"as it was"')
+        run(python, "pip", "install", "--quiet", str(before), cwd=directory)
+        with_node(python, directory, "set", '"as it was"')
 
-        for command in documented("Upgrade", folder / "env"):
+        for command in documented("Upgrade", directory / "env"):
             run(python, *command, cwd=CLONE)
-        found = with_node(python, folder, "get")
+        found = with_node(python, directory, "get")
         expected = (today.name.split("-")[1], '"as it was"\n')
         if found != expected:
-            sys.exit(f"upgraded as docs/upgrading.md says, a node has {found}, not {expected}")
+            sys.exit(f"after the upgrade in docs/upgrading.md, the node has {found}, expected {expected}")
 
         old_version = before.name.split("-")[1]
-        for command in documented("Rollback", folder / "env"):
+        for command in documented("Rollback", directory / "env"):
             run(python, *(word.replace("VERSION", old_version) for word in command), cwd=source)
-        if (found := with_node(python, folder, "get")) != (old_version, expected[1]):
-            sys.exit(f"rolled back to {old_version} as docs/upgrading.md says, a node has {found}")
+        if (found := with_node(python, directory, "get")) != (old_version, expected[1]):
+            sys.exit(f"after the rollback to {old_version} in docs/upgrading.md, the node has {found}")
 
-        run(python, "pip", "install", "--quiet", "--upgrade", str(today), cwd=folder)
-        if (said := run(python, "onevalue", "version", cwd=folder).split()[1]) != expected[0]:
-            sys.exit(f"pip install --upgrade {today.name} leaves version {said}")
-        print(f"{before.name} is upgraded to {expected[0]} and rolled back, with its value")
+        run(python, "pip", "install", "--quiet", "--upgrade", str(today), cwd=directory)
+        if (installed := run(python, "onevalue", "version", cwd=directory).split()[1]) != expected[0]:
+            sys.exit(f"pip install --upgrade {today.name} leaves version {installed}")
+        print(f"{before.name} was upgraded to {expected[0]} and rolled back, and kept its value")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`python tools/figures.py` is `python -m tools.simulation_figures`, which had this name before."""
+"""`python tools/figures.py` is the former name of `python -m tools.simulation_figures`."""
 
 import sys
 from pathlib import Path

@@ -1,6 +1,6 @@
-"""Start a node as Docker and Kubernetes do, ask it, and stop it. tools/check_image.py runs this in the image.
+"""Start a node as Docker and Kubernetes do, query it, and stop it. tools/check_image.py runs this in the image.
 
-The arguments are the entry point and the health check of the image, as JSON.
+The arguments are the image's entry point and health check, as JSON.
 """
 
 import json
@@ -15,31 +15,31 @@ from urllib.request import ProxyHandler, build_opener
 USER = 7946
 START_TIME_MAX_S = 60.0
 FLAG = "http://127.0.0.1:8080/ofrep/v1/evaluate/flags/sale"
-NOBODY = "http://127.0.0.1:9"
+DEAD_PROXY = "http://127.0.0.1:9"
 
 OPTIONS = {
     "ONEVALUE_OFREP": "yes",
     "ONEVALUE_SCHEMA": "/tmp/schema.json",
     "ONEVALUE_KEY_FILE": "/etc/keys",
-    "ONEVALUE_PORT": "tcp://10.96.0.7:8080",  # Kubernetes sets it where a service is called onevalue
-    "http_proxy": NOBODY,  # Docker sets it where its settings name a proxy
+    "ONEVALUE_PORT": "tcp://10.96.0.7:8080",  # Kubernetes sets this if a service is named onevalue
+    "http_proxy": DEAD_PROXY,  # Docker sets this if it is configured with a proxy
 }
 
 
-def ask() -> None:
-    """Write a flag, and read it; fail loudly if an option has no effect."""
+def check_options() -> None:
+    """Write a flag and read it back. Fail if an option has no effect."""
     subprocess.run(["onevalue", "set", '{"sale": true}'], check=True)
-    with build_opener(ProxyHandler({})).open(FLAG, data=b"{}", timeout=5) as answer:
-        assert json.load(answer)["value"] is True, "OFREP does not know the flag"
+    with build_opener(ProxyHandler({})).open(FLAG, data=b"{}", timeout=5) as response:
+        assert json.load(response)["value"] is True, "OFREP does not know the flag"
     refused = subprocess.run(["onevalue", "set", "13"], capture_output=True, check=False)
-    assert refused.returncode, "the schema does not count"
+    assert refused.returncode, "the schema is not enforced"
     assert list(Path("/data").glob("*.sqlite")), "the value is not in the volume"
 
 
 def main() -> None:
-    """Start the node, wait for its health check, ask it, and stop it. Print its version."""
+    """Start the node, wait for its health check, query it, stop it, and print its version."""
     entrypoint, health = map(json.loads, sys.argv[1:])
-    assert os.getuid() == os.getgid() == USER, "the image has another user"
+    assert os.getuid() == os.getgid() == USER, "the image runs as the wrong user"
     Path(OPTIONS["ONEVALUE_SCHEMA"]).write_text('{"not": {"const": 13}}', encoding="ascii")
     environ, log = {**os.environ, **OPTIONS}, Path("/tmp/log")
     with log.open("wb") as output:
@@ -47,13 +47,13 @@ def main() -> None:
     try:
         deadline = time.monotonic() + START_TIME_MAX_S
         while subprocess.run(health, env=environ, capture_output=True, check=False).returncode:
-            assert node.poll() is None, "the node has ended"
-            assert time.monotonic() < deadline, "the health check finds no node"
+            assert node.poll() is None, "the node exited"
+            assert time.monotonic() < deadline, "the health check never passed"
             time.sleep(0.1)
-        ask()
+        check_options()
         node.terminate()
-        assert node.wait(START_TIME_MAX_S) in {0, -signal.SIGTERM}, "the node did not stop as it should"
-        assert "Members: " not in log.read_text(), "the log has lines that tell nothing new"
+        assert node.wait(START_TIME_MAX_S) in {0, -signal.SIGTERM}, "the node did not stop cleanly"
+        assert "Members: " not in log.read_text(), "periodic debug logging is enabled"
     except BaseException:
         sys.stderr.write(log.read_text())
         raise

@@ -1,8 +1,8 @@
-"""`make pictures`: the live page of real nodes in each state that it has a sentence for; light, dark and on a phone.
+"""`make pictures`: screenshot the live page of real nodes in each state, in light, dark and phone layouts.
 
-Example: `make pictures ARGS="single large"` takes only these. They go to /tmp/onevalue-pictures. In `crowd` one process
-plays 200 hosts. `make picture` makes the animation in README.md. Needs Chromium and chromedriver (the Debian packages
-`chromium` and `chromium-driver`).
+`make pictures ARGS="single large"` selects scenes. Screenshots go to /tmp/onevalue-pictures. In `crowd`, one process
+fakes 200 hosts. `make picture` records the animation in README.md. Needs the Debian packages `chromium` and
+`chromium-driver`.
 """
 
 import io
@@ -32,7 +32,7 @@ HOLD_MS = 2500
 FRAME_MS = 120
 WAIT_MAX_S = 60.0
 SETTLE_S = 1.5
-LOOKS = {"light": (1280, False), "dark": (1280, True), "phone": (390, False)}
+LAYOUTS = {"light": (1280, False), "dark": (1280, True), "phone": (390, False)}
 WRITE, READ = "write-token-of-pictures", "read-token-of-pictures"
 SHOP = {"release": "v1.2", "percent": 10, "checkout": True}
 WRITES = (
@@ -49,7 +49,7 @@ LARGE = {
 
 
 def wait_until(check: Callable[[], bool], what: str) -> None:
-    """Wait until the check holds."""
+    """Poll until `check` is true."""
     end = time.monotonic() + WAIT_MAX_S
     while time.monotonic() < end:
         try:
@@ -62,10 +62,10 @@ def wait_until(check: Callable[[], bool], what: str) -> None:
 
 
 class Cluster:
-    """Nodes on addresses of their own, 127.3.0.1 and so on."""
+    """Nodes on separate loopback addresses, starting at 127.3.0.1."""
 
-    def __init__(self, folder: Path, *options: str) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, *options: str) -> None:
+        self.directory = directory
         self.options = options
         self.nodes: dict[int, subprocess.Popen[bytes]] = {}
 
@@ -74,9 +74,9 @@ class Cluster:
         return f"http://127.3.0.{number}:8080/"
 
     def start(self, *numbers: int, join: str = "127.3.0.1,127.3.0.2,127.3.0.3", ready: bool = True) -> None:
-        """Start these nodes, and wait until they are ready, or answer."""
+        """Start these nodes, and wait until they are ready or, if `ready` is false, until they respond."""
         for number in numbers:
-            where = ["--advertise", f"127.3.0.{number}", "--data-dir", str(self.folder / f"web-{number}")]
+            where = ["--advertise", f"127.3.0.{number}", "--data-dir", str(self.directory / f"web-{number}")]
             command = [str(Path(sys.executable).with_name("onevalue")), "run", "--name", f"web-{number}", *where]
             joined = ["--join", join] if join else []
             self.nodes[number] = subprocess.Popen([*command, *joined, *self.options], stderr=subprocess.DEVNULL)
@@ -86,9 +86,11 @@ class Cluster:
 
     def write(self, value: object, author: str = "", message: str = "", number: int = 1) -> None:
         """Write the value at a node."""
-        self.ask("PUT", "v1/value", value, author, message, number)
+        self.request("PUT", "v1/value", value, author, message, number)
 
-    def ask(self, method: str, path: str, body: object, author: str = "", message: str = "", number: int = 1) -> None:
+    def request(
+        self, method: str, path: str, body: object, author: str = "", message: str = "", number: int = 1
+    ) -> None:
         """Send a request with a JSON body to a node."""
         about = urlencode({"author": author, "message": message})
         headers = {"Authorization": f"Bearer {WRITE}", "Content-Type": "application/json"}
@@ -96,35 +98,35 @@ class Cluster:
         urlopen(request, timeout=10).close()
 
     def kill(self, *numbers: int) -> None:
-        """End these nodes as a crash does."""
+        """Kill these nodes with SIGKILL."""
         for number in numbers:
             self.nodes[number].kill()
             self.nodes.pop(number).wait()
 
 
 class Camera:
-    """Takes a picture of the page in each look."""
+    """Takes screenshots of the page in each layout."""
 
     def __init__(self, browser: Browser) -> None:
         self.browser = browser
 
-    def says(self, words: str) -> Callable[[], bool]:
-        """Return a check whether the page has these words."""
+    def shows(self, words: str) -> Callable[[], bool]:
+        """Return a predicate that is true when the page contains `words`."""
         return lambda: words in str(self.browser.script("return document.body.innerText"))
 
     def shoot(self, name: str, url: str, words: str, script: str = "") -> None:
-        """Open the page, wait for these words, run a script, and take the pictures."""
-        for look, (width, dark) in LOOKS.items():
+        """Open the page, wait for `words`, run a script, and take the screenshots."""
+        for look, (width, dark) in LAYOUTS.items():
             self.browser.open(url, width, dark=dark)
-            wait_until(self.says(words), f"{name}: {words}")
+            wait_until(self.shows(words), f"{name}: {words}")
             if script:
                 self.browser.script(script)
             time.sleep(SETTLE_S)
             self._save(f"{name}-{look}")
 
-    def keep(self, name: str) -> None:
-        """Take the pictures of the page that is open, which may not last."""
-        for look, (width, dark) in LOOKS.items():
+    def shoot_current(self, name: str) -> None:
+        """Take screenshots of the open page without reloading it, for transient states."""
+        for look, (width, dark) in LAYOUTS.items():
             self.browser.look(width, dark=dark)
             self._save(f"{name}-{look}")
 
@@ -134,7 +136,7 @@ class Camera:
 
 
 def healthy(cluster: Cluster, camera: Camera) -> None:
-    """All is well; then the dialogues."""
+    """A healthy cluster, then the dialogs."""
     cluster.start(1, 2, 3)
     for value, author, message in WRITES:
         cluster.write(value, author, message)
@@ -147,42 +149,42 @@ def healthy(cluster: Cluster, camera: Camera) -> None:
 
 
 def suspect(cluster: Cluster, camera: Camera) -> None:
-    """One host has just stopped to answer, then it is down, then it is back, then this one is alone."""
+    """A host is suspected, fails and recovers; then this node restarts, is isolated and disconnects."""
     cluster.start(1, 2, 3)
     for value, author, message in WRITES:
         cluster.write(value, author, message)
     camera.browser.open(cluster.url(1))
-    wait_until(camera.says("3 of 3 hosts in sync."), "all is well")
+    wait_until(camera.shows("3 of 3 hosts in sync."), "all is well")
     cluster.nodes[3].send_signal(signal.SIGSTOP)
-    wait_until(camera.says("may be down"), "web-3 is suspected")
-    camera.keep("suspect")
-    wait_until(camera.says("web-3 is down"), "web-3 is down")
+    wait_until(camera.shows("may be down"), "web-3 is suspected")
+    camera.shoot_current("suspect")
+    wait_until(camera.shows("web-3 is down"), "web-3 is down")
     time.sleep(12)
     camera.shoot("down", cluster.url(1), "web-3 has been down")
     cluster.nodes[3].send_signal(signal.SIGCONT)
-    wait_until(camera.says("3 of 3 hosts in sync."), "web-3 is back")
+    wait_until(camera.shows("3 of 3 hosts in sync."), "web-3 is back")
     cluster.kill(1)
     cluster.start(1)
     camera.shoot("restarted", cluster.url(1), "This host restarted")
     cluster.kill(2, 3)
     camera.shoot("isolated", cluster.url(1), "No other member is reachable")
     camera.browser.open(cluster.url(1))
-    wait_until(camera.says("No other member"), "the page is there")
+    wait_until(camera.shows("No other member"), "the page is there")
     cluster.kill(1)
-    wait_until(camera.says("Disconnected"), "the page is disconnected")
+    wait_until(camera.shows("Disconnected"), "the page is disconnected")
     time.sleep(SETTLE_S)
-    camera.keep("disconnected")
+    camera.shoot_current("disconnected")
 
 
 def learning(cluster: Cluster, camera: Camera) -> None:
-    """The node waits for the others; then it is alone."""
+    """The node waits to fetch the value from its peers."""
     cluster.options = ("--join-timeout", "600", *cluster.options)
     cluster.start(1, ready=False)
     camera.shoot("learning", cluster.url(1), "is fetching the value")
 
 
 def single(cluster: Cluster, camera: Camera) -> None:
-    """One node alone, and then its disk is full."""
+    """A single node, then with a full disk."""
     cluster.start(1, join="")
     camera.shoot("single", cluster.url(1), "Single node")
     cluster.write(7, "anna", "before the disk was full")
@@ -196,8 +198,8 @@ def single(cluster: Cluster, camera: Camera) -> None:
 
 
 def tokens(cluster: Cluster, camera: Camera) -> None:
-    """The node asks for a token; then the page has one to read only."""
-    file = cluster.folder / "tokens"
+    """The page prompts for a token, then has a read-only one."""
+    file = cluster.directory / "tokens"
     file.touch(mode=0o600)
     file.write_text(f"write {WRITE} anna\nread {READ}\n", encoding="ascii")
     cluster.options = ("--token-file", str(file), *cluster.options)
@@ -219,13 +221,13 @@ def large(cluster: Cluster, camera: Camera) -> None:
 
 
 def rollout(cluster: Cluster, camera: Camera) -> None:
-    """Two of five hosts have the new value; then a write would end the rollout; then a program has failed."""
+    """A rollout on two of five hosts, a write that would end it, and a failed program."""
     cluster.start(*range(1, 6))
     for value, author, message in WRITES:
         cluster.write(value, author, message)
     new = SHOP | {"release": "v1.4", "percent": 25, "search": {"engine": "new"}}
     for on in (["web-2"], ["web-2", "web-4"]):
-        cluster.ask("PUT", "v1/rollout", {"on": on, "next": new}, "anna", "INC-413: the new search")
+        cluster.request("PUT", "v1/rollout", {"on": on, "next": new}, "anna", "INC-413: the new search")
     camera.shoot("rollout", cluster.url(1), "have the new value")
     camera.shoot("roll-back", cluster.url(1), "have the new value", "document.querySelector('#roll-back').click()")
     edit = """
@@ -238,10 +240,10 @@ def rollout(cluster: Cluster, camera: Camera) -> None:
         });
     """
     camera.shoot("rollout-edit", cluster.url(1), "have the new value", edit)
-    cluster.ask("DELETE", "v1/rollout", None, "anna", "the new search is slow")
+    cluster.request("DELETE", "v1/rollout", None, "anna", "the new search is slow")
     etag = urlopen(f"{cluster.url(3)}v1/value.json", timeout=10).headers["ETag"]
     report = {"etag": etag, "ok": False, "reason": "./apply.sh failed with status 1: no database at 10.20.0.7:5432"}
-    cluster.ask("POST", "v1/applied", report, number=3)
+    cluster.request("POST", "v1/applied", report, number=3)
     camera.shoot("failed", cluster.url(1), "program failed")
 
 
@@ -254,29 +256,29 @@ def fourteen(cluster: Cluster, camera: Camera) -> None:
 
 
 def crowd(cluster: Cluster, camera: Camera) -> None:
-    """Two hundred hosts: their page is real, their members are played."""
+    """Two hundred hosts: a real page with fake members."""
     cluster.nodes[1] = subprocess.Popen([sys.executable, __file__, "--play", "127.3.0.1"])
     wait_until(lambda: urlopen(cluster.url(1), timeout=1).status == 200, "the page is served")
     camera.shoot("crowd", cluster.url(1), "of 200 hosts")
 
 
-def play(host: str) -> None:
+def serve_fake_crowd(host: str) -> None:
     """Serve the page of a node that has 199 other members, of which three are down and one is suspected."""
-    from twisted.internet import reactor  # noqa: PLC0415  # only here
+    from twisted.internet import reactor  # noqa: PLC0415  # only this scene needs it
 
     from onevalue.common.members import Status  # noqa: PLC0415  # as above
     from tests.support import web_node  # noqa: PLC0415  # as above
     from tests.support.fakes import make_member  # noqa: PLC0415  # as above
 
     class Time:
-        """The reactor as a clock that tests could advance."""
+        """The reactor, with the `advance` method of a test clock."""
 
         advance = staticmethod(lambda _: None)
 
         def __getattr__(self, name: str) -> object:
             return getattr(reactor, name)
 
-    web_node.WALL_TIME_S = web_node.STARTED_S  # the time of the reactor is that of the wall
+    web_node.WALL_TIME_S = web_node.STARTED_S  # the real reactor already returns wall time
     node = web_node.WebNode(clock=Time(), cluster_name="production")
     node.spread.holds = lambda _: True
     members = {f"web-{n}": make_member(f"web-{n}", http="http:8080") for n in range(1, 200)}
@@ -290,7 +292,7 @@ def play(host: str) -> None:
 
 
 class Film:
-    """Frames of the page, and for how many milliseconds each is shown."""
+    """Frames of an animation, and the duration of each in milliseconds."""
 
     def __init__(self, browser: Browser) -> None:
         self.browser = browser
@@ -298,7 +300,7 @@ class Film:
         self.times: list[int] = []
 
     def shoot(self, hold_ms: int) -> None:
-        """Add a frame; if the page looks as before, show the last one longer."""
+        """Add a frame, or extend the previous one if the page is unchanged."""
         frame = Image.open(io.BytesIO(self.browser.driver.get_screenshot_as_png())).convert("RGB")
         if self.frames and frame.tobytes() == self.frames[-1].tobytes():
             self.times[-1] += hold_ms
@@ -322,8 +324,8 @@ def film(cluster: Cluster, camera: Camera) -> None:
     camera.browser.open(cluster.url(1))
     size = {"width": FILM_SIZE[0], "height": FILM_SIZE[1], "deviceScaleFactor": 1, "mobile": False}
     driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
-    driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": []})  # things move
-    wait_until(camera.says("3 of 3 hosts in sync."), "the page knows three hosts")
+    driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": []})  # enable animations
+    wait_until(camera.shows("3 of 3 hosts in sync."), "the page knows three hosts")
     time.sleep(3)
     frames = Film(camera.browser)
     frames.shoot(HOLD_MS)
@@ -332,7 +334,7 @@ def film(cluster: Cluster, camera: Camera) -> None:
         frames.shoot(FRAME_MS)
     frames.shoot(HOLD_MS)
     cluster.kill(3)
-    wait_until(camera.says("2 of 3 hosts in sync. web-3"), "the page misses web-3")
+    wait_until(camera.shows("2 of 3 hosts in sync. web-3"), "the page misses web-3")
     time.sleep(SETTLE_S)
     frames.shoot(2 * HOLD_MS)
     frames.save(FILM)
@@ -340,9 +342,9 @@ def film(cluster: Cluster, camera: Camera) -> None:
 
 
 @contextmanager
-def camera_in(folder: Path) -> Iterator[Camera]:
-    """Return a camera whose browser ends with the block."""
-    browser = Browser(folder)
+def camera_in(directory: Path) -> Iterator[Camera]:
+    """Yield a camera, and close its browser afterwards."""
+    browser = Browser(directory)
     try:
         yield Camera(browser)
     finally:
@@ -353,13 +355,13 @@ SCENES = (healthy, suspect, learning, single, tokens, large, rollout, fourteen, 
 
 
 def main() -> None:
-    """Take the pictures of all scenes, or of those that are named."""
+    """Capture the named scenes, or all of them."""
     wanted = [scene for scene in (film, *SCENES) if scene.__name__ in sys.argv[1:]] or SCENES
     OUT.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory() as folder, camera_in(Path(folder) / "browser") as camera:
+    with tempfile.TemporaryDirectory() as directory, camera_in(Path(directory) / "browser") as camera:
         for scene in wanted:
-            cluster = Cluster(Path(folder) / scene.__name__, "--cluster-name", "production")
-            cluster.folder.mkdir()
+            cluster = Cluster(Path(directory) / scene.__name__, "--cluster-name", "production")
+            cluster.directory.mkdir()
             try:
                 scene(cluster, camera)
             finally:
@@ -368,7 +370,7 @@ def main() -> None:
 
 if __name__ == "__main__":
     if sys.argv[1:2] == ["--play"]:
-        play(sys.argv[2])
+        serve_fake_crowd(sys.argv[2])
     else:
         os.environ.setdefault("PYTHONPATH", str(Path(__file__).parents[1]))
         main()

@@ -1,5 +1,5 @@
-"""Make the figures of docs/simulation.md: `make figures`, or `python -m tools.simulation_figures`.
+"""Generate the figures of docs/simulation.md: `make figures`, or `python -m tools.simulation_figures`.
 
-Each section is a file with its grid of points, its plans, tables and picture. `runs` runs the points and keeps the
-results; `showing` makes tables and curves.
+Each section is a module with its parameter grid, plans, tables and plot. `runs` simulates the points and stores the
+results; `rendering` has helpers for tables and plots.
 """

@@ -1,11 +1,7 @@
-"""`make figures`: what docs/simulation.md shows of spread, detection, false alarms, traffic and growth.
+"""`make figures`: measure replication, failure detection, false positives, traffic and scaling for docs/simulation.md.
 
-Runs grids of plans, each in a process of its own, and writes what came out as docs/simulation/NAME.json, as pictures
-beside it, and as tables into the page. It owns which points are run and where the tables go; the sections are
-`figuring`'s.
-
-`--draw` shows again what is in the JSON, without a run; `--keep` runs only what is not there yet; `--seeds 3` takes at
-most three seeds for each point; `--quick` takes one seed, few points and short runs, and throws away what it shows.
+Runs each simulation in its own process. Results go to docs/simulation/NAME.json, plots next to them, and tables into
+the page.
 """
 
 import argparse
@@ -21,7 +17,7 @@ from tools.simulation_figures import detect, growth, spread, stalls, traffic
 from tools.simulation_figures.runs import Point, Section, load, run, save, seeds_of
 
 ROOT = Path(__file__).resolve().parents[2]
-FOLDER = ROOT / "docs" / "simulation"
+DIRECTORY = ROOT / "docs" / "simulation"
 PAGE = ROOT / "docs" / "simulation.md"
 
 SECTIONS = {each.SECTION.title: each.SECTION for each in (spread, detect, stalls, traffic, growth)}
@@ -29,10 +25,10 @@ SECTIONS = {each.SECTION.title: each.SECTION for each in (spread, detect, stalls
 QUICK_NODES_MAX = 32
 QUICK_S = 20.0
 QUICK_EVERY = 4
-"""Of these sizes and this length at most, and of so many points one: to see that the tool works, and for no figures."""
+"""Limits of --quick, which is only a smoke test: cluster size, duration, and one in this many points."""
 
 
-def put(page: Path, name: str, text: str) -> None:
+def update_page(page: Path, name: str, text: str) -> None:
     """Replace the figures of a section in the page, or add them at its end.
 
     They begin with the line "Machine: ..." above the picture of the section, and end before "What it shows".
@@ -43,17 +39,17 @@ def put(page: Path, name: str, text: str) -> None:
     page.write_text(new if found else f"{old}{text.strip()}\n\n")
 
 
-def show(name: str, section: Section, folder: Path, page: Path) -> None:
-    """Make the picture and the tables from the JSON."""
-    path = folder / f"{name}.json"
+def render(name: str, section: Section, directory: Path, page: Path) -> None:
+    """Render the plot and the tables from the JSON."""
+    path = directory / f"{name}.json"
     results = load(path, section)
-    section.draw(results, folder / f"{name}.png")
+    section.draw(results, directory / f"{name}.png")
     ran = f"Machine: {json.loads(path.read_text())['machine']}. Seeds: {seeds_of(results, results)} for each point.\n"
-    put(page, name, f"{ran}\n![{section.title}](simulation/{name}.png)\n\n{section.tables(results)}")
+    update_page(page, name, f"{ran}\n![{section.title}](simulation/{name}.png)\n\n{section.tables(results)}")
 
 
 def points_of(section: Section, options: argparse.Namespace) -> list[tuple[Point, int]]:
-    """Read which points of a section to run, and with how many seeds."""
+    """Return the points of a section that the options select, each with its number of seeds."""
     points = [(point, min(seeds, options.seeds)) for point, seeds in section.grid()]
     if options.quick:
         small = [(point, 1) for point, _ in points if point.nodes <= QUICK_NODES_MAX]
@@ -64,35 +60,37 @@ def points_of(section: Section, options: argparse.Namespace) -> list[tuple[Point
 
 
 def main() -> None:
-    """Run, keep, show."""
+    """Run the simulations, save the results and render them."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("sections", nargs="*", metavar="section", help=f"of {', '.join(SECTIONS)} (all)")
-    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="processes at once (all cores)")
-    parser.add_argument("--seeds", type=int, default=sys.maxsize, help="at most so many for each point")
-    parser.add_argument("--nodes-max", type=int, default=sys.maxsize, help="no larger clusters")
-    parser.add_argument("--loss-max", type=float, default=1.0, help="no more loss")
+    parser.add_argument("sections", nargs="*", metavar="section", help=f"any of {', '.join(SECTIONS)} (default: all)")
+    parser.add_argument("--jobs", type=int, default=os.cpu_count(), help="parallel processes (default: all cores)")
+    parser.add_argument("--seeds", type=int, default=sys.maxsize, help="maximum number of seeds per point")
+    parser.add_argument("--nodes-max", type=int, default=sys.maxsize, help="skip larger clusters")
+    parser.add_argument("--loss-max", type=float, default=1.0, help="skip points with higher packet loss")
     parser.add_argument(
-        "--page", type=Path, default=PAGE, metavar="FILE", help="where the tables go (docs/simulation.md)"
+        "--page", type=Path, default=PAGE, metavar="FILE", help="page to update (default: docs/simulation.md)"
     )
-    parser.add_argument("--keep", action="store_true", help="what is in the JSON is not run again")
-    parser.add_argument("--draw", action="store_true", help="nothing is run; what is in the JSON is shown again")
-    parser.add_argument("--quick", action="store_true", help="see above")
+    parser.add_argument("--keep", action="store_true", help="run only what is missing from the JSON")
+    parser.add_argument("--draw", action="store_true", help="redraw from the JSON without running anything")
+    parser.add_argument(
+        "--quick", action="store_true", help="smoke test: one seed, few points, short runs, nothing saved"
+    )
     options = parser.parse_args()
     unknown = set(options.sections) - set(SECTIONS)
     if unknown:
         parser.error(f"no such section: {', '.join(sorted(unknown))}")
-    with tempfile.TemporaryDirectory() as thrown_away:
-        folder = Path(thrown_away) if options.quick else FOLDER
-        page = folder / "page.md" if options.quick else options.page
-        folder.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as scratch:
+        directory = Path(scratch) if options.quick else DIRECTORY
+        page = directory / "page.md" if options.quick else options.page
+        directory.mkdir(parents=True, exist_ok=True)
         for name in options.sections or SECTIONS:
-            section, path = SECTIONS[name], folder / f"{name}.json"
+            section, path = SECTIONS[name], directory / f"{name}.json"
             results = load(path, section) if (options.keep or options.draw) and path.exists() else {}
             if not options.draw:
                 longest_s = QUICK_S if options.quick else math.inf
                 for _ in run(section, points_of(section, options), options.jobs, results, longest_s):
                     save(path, section, results)
-            show(name, section, folder, page)
+            render(name, section, directory, page)
         if options.quick:
             print(page.read_text())
 

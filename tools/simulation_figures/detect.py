@@ -1,15 +1,15 @@
-"""From a crash until the first and the last of the other nodes call the member failed."""
+"""Failure detection time: from a crash until the first and the last of the other nodes declare the member failed."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 from onevalue.simulation.planning import Plan
 from tools.simulation_figures.lifeguard import MODES, settings
+from tools.simulation_figures.rendering import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture
 from tools.simulation_figures.runs import Point, Results, Section, median, values, worst
-from tools.simulation_figures.showing import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture
 
 REAL_SERF_S = {8: 6.0, 16: 7.1, 32: 9.1}
-"""Real Serf agents on one machine: from kill -9 until the last of the others knew; seconds by number of agents."""
+"""Measured with real Serf agents on one machine: seconds from kill -9 until all others detected it, by cluster size."""
 
 DETECT_NODES = {3: 15, 8: 15, 16: 15, 32: 15, 100: 5, 320: 3}
 DETECT_LOSSES = (0.05, 0.1, 0.2, 0.3)
@@ -59,11 +59,11 @@ def detect_draw(results: Results, path: Path) -> None:
     """See Section."""
     figure = picture(9.0, 4.2)
     over_size, over_loss = figure.subplots(1, 2, sharey=True)
-    for kind, told in KINDS.items():
+    for kind, description in KINDS.items():
         for lifeguard in MODES:
             color = OURS if kind == "killed" else OTHER
             style = "-" if lifeguard else "--"
-            label = f"{told}{'' if lifeguard else ', without Lifeguard'}"
+            label = f"{description}{'' if lifeguard else ', without Lifeguard'}"
             points = [Point(kind, nodes, 0.0, lifeguard) for nodes in DETECT_NODES]
             lasts = [median(values(results, p, "last_s")) if p in results else None for p in points]
             curve(over_size, points, lasts, color=color, linestyle=style, label=label)

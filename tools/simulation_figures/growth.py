@@ -1,4 +1,4 @@
-"""What simulating takes, by the size of the cluster."""
+"""Time and memory of the simulator, by cluster size."""
 
 import math
 import textwrap
@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from onevalue.simulation.planning import Plan
+from tools.simulation_figures.rendering import OURS, curve, number, over_nodes, picture, table, write_picture, yes
 from tools.simulation_figures.runs import MIB, Point, Results, Section, median, middles, values, worst
-from tools.simulation_figures.showing import OURS, curve, number, over_nodes, picture, table, write_picture, yes
 
 GROWTH = ("wall_s", "cpu_s", "steps", "peak_mib")
 GUESS_NODES = 10_000
@@ -27,7 +27,7 @@ def growth_plan(point: Point) -> Plan:
 
 def growth_tables(results: Results) -> str:
     """See Section."""
-    head = ["nodes", "virtual s", "real s", "processor s", "processor s a virtual s", "steps", "steps a processor s"]
+    head = ["nodes", "virtual s", "real s", "CPU s", "CPU s per virtual s", "steps", "steps per CPU s"]
     head += ["peak memory, MiB"]
     rows = []
     for point in sorted(results, key=lambda point: point.nodes):
@@ -39,10 +39,10 @@ def growth_tables(results: Results) -> str:
 
 
 def growth_target(results: Results) -> str:
-    """Whether 1000 nodes are fast and small enough."""
+    """Report whether the run with 1000 nodes meets its time and memory target."""
     point = Point("crash", 1000, 0.05, duration_s=60.0)
     if point not in results:
-        return "The target's run, of 1000 nodes, was not made.\n"
+        return "The target was not checked: there is no run with 1000 nodes.\n"
     wall_s, peak = (worst(values(results, point, name)) or math.inf for name in ("wall_s", "peak_mib"))
     holds = wall_s < 300 and peak < 4096
     return (
@@ -52,7 +52,7 @@ def growth_target(results: Results) -> str:
 
 
 def growth_guess(results: Results) -> str:
-    """Estimate time and memory of GUESS_NODES nodes: time by the slope of the two largest, memory by the square."""
+    """Extrapolate to GUESS_NODES nodes from the two largest runs: time by a power law, memory quadratically."""
     points = sorted(results, key=lambda point: point.nodes)[-2:]
     if len(points) < 2:
         return ""
@@ -63,12 +63,12 @@ def growth_guess(results: Results) -> str:
     cost_s = costs[1] * (GUESS_NODES / nodes[1]) ** slope
     each = (peaks[1] - peaks[0]) / (nodes[1] ** 2 - nodes[0] ** 2)
     memory = peaks[1] + each * (GUESS_NODES**2 - nodes[1] ** 2)
-    told = (
+    summary = (
         f"From {nodes[0]} to {nodes[1]} nodes the time of a virtual second grows as N to the {slope:.2f}, and memory "
-        f"by {each * MIB:.0f} bytes for each pair of nodes. {GUESS_NODES} nodes would so take {cost_s:.0f} s for each "
-        f"virtual second and {memory / 1024:.0f} GiB; that is a guess, and was not run."
+        f"by {each * MIB:.0f} bytes for each pair of nodes. {GUESS_NODES} nodes would take {cost_s:.0f} s for each "
+        f"virtual second and {memory / 1024:.0f} GiB; this is an extrapolation."
     )
-    return textwrap.fill(told, 120) + "\n"
+    return textwrap.fill(summary, 120) + "\n"
 
 
 def growth_draw(results: Results, path: Path) -> None:

@@ -1,6 +1,6 @@
-"""Points, each simulated with some seeds, every run in a process of its own; and what came out, kept as JSON.
+"""Simulate each point of a grid with several seeds, one process per run, and store the results as JSON.
 
-It must not know what the points are for, nor how they are shown.
+This module is independent of the sections and of rendering.
 """
 
 import io
@@ -24,25 +24,25 @@ from onevalue.simulation.network import LATENCIES
 from onevalue.simulation.planning import Plan, SimulationResult, reached
 
 LARGE = 3200
-"""Clusters of this size and above are simulated one at a time: their memory grows with the square of their size."""
+"""Clusters of at least this size are simulated one at a time, because memory grows quadratically."""
 
 LAN_LATENCY = LATENCIES["lan"]
 HOP_MS = 1000 * LAN_LATENCY.slow_s
-"""What 99 of 100 packets take at most, from one node to another."""
+"""The 99th percentile of the one-way latency between nodes."""
 
 MIB = 2**20
 
 
 class Point(NamedTuple):
-    """What is simulated with one seed or more.
+    """One combination of parameters.
 
     Attributes:
-        kind: what is compared, by a word of the section's own.
-        lifeguard: all of Lifeguard, or the little of BARE.
-        nodes: how many.
-        loss: share of packets.
-        stall_s: for how long at most some nodes stand still; 0: none does.
-        duration_s: virtual.
+        kind: the variant, as named by the section.
+        lifeguard: whether Lifeguard is fully enabled; otherwise the settings are BARE.
+        nodes: the cluster size.
+        loss: the fraction of packets dropped.
+        stall_s: the longest stall of a node; 0 for none.
+        duration_s: in virtual time.
     """
 
     kind: str
@@ -54,24 +54,24 @@ class Point(NamedTuple):
 
 
 Runs = dict[str, float | None]
-"""The figures of one run by their names; None is what was not observed."""
+"""The measurements of one run, by name. None means not observed."""
 
 Results = dict[Point, dict[int, Runs]]
-"""By seed."""
+"""Measurements by point and seed."""
 
 
 @dataclass(frozen=True)
 class Section:
-    """One subject.
+    """One section of docs/simulation.md.
 
     Attributes:
-        title: in progress.
-        grid: points and how many seeds each has; of small clusters only if so asked.
-        plan: of a point.
-        figures: what is kept of a run.
-        tables: Markdown.
-        draw: the picture.
-        alone: its runs are timed, so nothing else may run.
+        title: shown in progress lines.
+        grid: returns the points, each with its number of seeds.
+        plan: returns the plan for a point.
+        figures: the names of the measurements to keep.
+        tables: renders Markdown.
+        draw: renders the plot.
+        alone: its runs are timed, so they must not run in parallel.
     """
 
     title: str
@@ -84,7 +84,7 @@ class Section:
 
 
 class Task(NamedTuple):
-    """One run; everything that a process must know."""
+    """The input of one worker process."""
 
     point: Point
     plan: Plan
@@ -92,14 +92,14 @@ class Task(NamedTuple):
 
 
 def measure(task: Task) -> tuple[Point, int, Runs]:
-    """One run, in a process that does nothing else."""
+    """Run one simulation. Called in a fresh process."""
     outcome = timed(task.plan, io.StringIO())
     figures = figures_of(outcome)
     return task.point, task.plan.seed, {name: figures[name] for name in task.figures}
 
 
 def figures_of(outcome: SimulationResult) -> Runs:
-    """All that any section keeps: times in ms where the name says so, else in s."""
+    """Return every measurement that a section may keep. Times are in seconds unless the name ends in _ms."""
     others = outcome.plan.nodes - 1
 
     def spread_ms(share: float) -> float | None:
@@ -147,8 +147,8 @@ def run(
             for point, seed, figures in pool.imap_unordered(measure, share):
                 results.setdefault(point, {})[seed] = figures
                 done += 1
-                told = f"{section.title}: {done} of {len(tasks)} runs in {time.monotonic() - began:.0f} s; {point}"
-                print(told, file=sys.stderr, flush=True)
+                progress = f"{section.title}: {done} of {len(tasks)} runs in {time.monotonic() - began:.0f} s; {point}"
+                print(progress, file=sys.stderr, flush=True)
                 yield
 
 
@@ -177,7 +177,7 @@ def load(path: Path, section: Section) -> Results:
 
 
 def machine() -> str:
-    """Return the machine and the date."""
+    """Describe the machine and the date."""
     model = next(
         (line.split(":")[1].strip() for line in Path("/proc/cpuinfo").read_text().splitlines() if "model name" in line),
         platform.machine(),
@@ -190,19 +190,19 @@ def machine() -> str:
 
 
 def median(numbers: Sequence[float | None]) -> float | None:
-    """Where what was not observed counts as later than all else."""
+    """Return the median, counting unobserved values as infinite."""
     middle = statistics.median_high([math.inf if number is None else number for number in numbers])
     return None if math.isinf(middle) else middle
 
 
 def worst(numbers: Sequence[float | None]) -> float | None:
-    """Return the largest; None if one was not observed."""
+    """Return the maximum, or None if any value was not observed."""
     known = [number for number in numbers if number is not None]
     return max(known) if len(known) == len(numbers) else None
 
 
 def values(results: Results, point: Point, name: str) -> list[float | None]:
-    """One figure of all seeds of a point."""
+    """Return one measurement for all seeds of a point."""
     return [figures[name] for figures in results.get(point, {}).values()]
 
 
@@ -217,7 +217,7 @@ def worsts(results: Results, points: Sequence[Point], name: str) -> list[float |
 
 
 def seeds_of(results: Results, points: Iterable[Point]) -> str:
-    """How many seeds these points have, as people say it."""
+    """Format the number of seeds of these points, such as "3" or "3 to 10"."""
     counts = sorted({len(results[point]) for point in points if point in results})
     if not counts:
         return "none"

@@ -1,10 +1,21 @@
-"""How long a write takes until half, 99% and all of the other nodes have it, beside plain gossip and the floor."""
+"""Time until a write reaches half, 99% and all of the other nodes, compared with plain gossip and the lower bound."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 from onevalue.gossip.settings import SpreadSettings
 from onevalue.simulation.planning import Plan
+from tools.simulation_figures.rendering import (
+    OTHER,
+    OURS,
+    curve,
+    number,
+    over_nodes,
+    picture,
+    table,
+    write_picture,
+    yes,
+)
 from tools.simulation_figures.runs import (
     HOP_MS,
     Point,
@@ -15,18 +26,20 @@ from tools.simulation_figures.runs import (
     values,
     worsts,
 )
-from tools.simulation_figures.showing import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture, yes
 
 SPREAD_NODES = {3: 10, 10: 10, 32: 10, 100: 10, 320: 5, 1000: 3, 3200: 3}
 LOSSES = (0.0, 0.01, 0.05, 0.20)
 SPREAD_S = {1000: 6.0, 3200: 6.0}
 PLAIN_NODES_MAX = 1000
 HEAVY_LOSS, HEAVY_SEEDS = 0.20, {1000: 1, 3200: 1}
-"""With so much loss many are suspected all the time, and everybody hears of each: a large cluster takes very long."""
+"""At this loss rate, suspicions are constantly gossiped to all nodes, so large clusters are very slow to simulate."""
 
 
 def spread_point(kind: str, nodes: int, loss: float) -> Point:
-    """Return the duration. The write is at 1/6 of it: 10 s are left, in the largest clusters 5."""
+    """Return a point with its duration.
+
+    The write comes after 1/6 of it, leaving 10 s, or 5 s in the largest clusters.
+    """
     return Point(kind, nodes, loss, duration_s=SPREAD_S.get(nodes, 12.0))
 
 
@@ -48,12 +61,12 @@ def spread_plan(point: Point) -> Plan:
 
 
 def hops(nodes: int) -> int:
-    """How many trips one after another bring a value to all, if none is lost."""
+    """Return the number of hops needed to reach all nodes without loss."""
     return 1 if nodes - 1 <= SpreadSettings().direct_members_max else 2
 
 
 def spread_points(results: Results, kind: str, loss: float) -> list[Point]:
-    """Those that were run, by size."""
+    """Return the points that have results, ordered by size."""
     return sorted(point for point in results if point.kind == kind and point.loss == loss)
 
 
@@ -75,9 +88,9 @@ def spread_cell(results: Results, point: Point) -> str:
 
 
 def spread_targets(results: Results) -> str:
-    """Each target at the worst seed of each size."""
+    """Check each target against the worst seed of each size."""
     rows = []
-    for told, loss, name, most_ms in (
+    for target, loss, name, most_ms in (
         (f"no loss: the last within 2 hops' time ({2 * HOP_MS:.2f} ms)", 0.0, "last_ms", 2 * HOP_MS),
         (f"5% loss: 99% within 3 hops' time ({3 * HOP_MS:.2f} ms)", 0.05, "p99_ms", 3 * HOP_MS),
         ("5% loss: all within 3 s", 0.05, "last_ms", 3000.0),
@@ -89,8 +102,8 @@ def spread_targets(results: Results) -> str:
             if slowest is None or slowest > most_ms
         ]
         sizes = f"{points[0].nodes} to {points[-1].nodes} nodes" if points else "nothing was run"
-        rows.append([told, sizes, yes(holds=bool(points) and not late), "; ".join(late) or "none"])
-    return table(["target, at the worst seed", "looked at", "", "exceptions"], rows)
+        rows.append([target, sizes, yes(holds=bool(points) and not late), "; ".join(late) or "none"])
+    return table(["target, at the worst seed", "checked", "", "exceptions"], rows)
 
 
 def spread_draw(results: Results, path: Path) -> None:

@@ -1,15 +1,15 @@
-"""How often running members are called failed: with loss, and where some of them stand still now and then."""
+"""False positives of the failure detector, under packet loss and with stalling nodes."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 from onevalue.simulation.planning import Plan
 from tools.simulation_figures.lifeguard import MODES, settings
+from tools.simulation_figures.rendering import OTHER, OURS, number, picture, table, write_picture
 from tools.simulation_figures.runs import Point, Results, Section, seeds_of, values
-from tools.simulation_figures.showing import OTHER, OURS, number, picture, table, write_picture
 
 STALLING = 0.1
-"""Share of nodes that stand still now and then, where any do."""
+"""The fraction of nodes that stall, in runs with stalls."""
 
 STALLS_NODES = 32
 STALLS_SEEDS = 3
@@ -42,7 +42,7 @@ def stalls_plan(point: Point) -> Plan:
 
 
 def rate(results: Results, point: Point, name: str) -> float | None:
-    """Incidents in an hour of one node."""
+    """Return the incidents per node and hour."""
     incidents = [each for each in values(results, point, name) if each is not None]
     return 3600 * sum(incidents) / (len(incidents) * point.nodes * point.duration_s) if incidents else None
 
@@ -50,7 +50,7 @@ def rate(results: Results, point: Point, name: str) -> float | None:
 def stalls_tables(results: Results) -> str:
     """See Section."""
     text = ""
-    for kind, told in (("loss", "loss"), ("stalls", "stands still for up to")):
+    for kind, description in (("loss", "loss"), ("stalls", "stalls of up to")):
         rows = []
         for point in sorted(point for point in results if point.kind == kind and point.lifeguard):
             bare = point._replace(lifeguard=False)
@@ -59,7 +59,16 @@ def stalls_tables(results: Results) -> str:
                 ours, without = rate(results, point, name), rate(results, bare, name)
                 row += [number(ours), number(without), f"{without / ours:.1f}" if ours and without is not None else "-"]
             rows.append(row)
-        head = [told, "seeds", "all: with Lifeguard", "without", "ratio", "healthy: with Lifeguard", "without", "ratio"]
+        head = [
+            description,
+            "seeds",
+            "all: with Lifeguard",
+            "without",
+            "ratio",
+            "healthy: with Lifeguard",
+            "without",
+            "ratio",
+        ]
         text += f"\nIncidents per node and hour, {STALLS_NODES} nodes:\n\n{table(head, rows)}"
     return text[1:]
 
@@ -73,10 +82,10 @@ def stalls_draw(results: Results, path: Path) -> None:
         for axes, kind in ((by_loss, "loss"), (by_stall, "stalls")):
             points = sorted(point for point in results if point.kind == kind and point.lifeguard is lifeguard)
             at = [100 * point.loss if kind == "loss" else point.stall_s for point in points]
-            for name, told, style in (("false", "all", "-"), ("false_healthy", "healthy members", "--")):
+            for name, description, style in (("false", "all", "-"), ("false_healthy", "healthy members", "--")):
                 heights = [rate(results, point, name) or 0.0 for point in points]
                 if kind == "stalls" or name == "false":  # with loss alone all members are healthy
-                    label = f"{word} Lifeguard, {told}"
+                    label = f"{word} Lifeguard, {description}"
                     axes.plot(at, heights, marker=".", color=color, linestyle=style, label=label)
     by_loss.set(title="loss alone", xlabel="loss, %", ylabel="called failed though it runs,\nper node and hour")
     by_stall.set(title="a tenth of the nodes stands still at times", xlabel="for up to, s")

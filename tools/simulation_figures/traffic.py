@@ -1,11 +1,11 @@
-"""What a node sends in a second, idle and with one write a second in the cluster."""
+"""Packets and bytes sent per node and second, when idle and with one write per second in the cluster."""
 
 from collections.abc import Iterator
 from pathlib import Path
 
 from onevalue.simulation.planning import Plan
+from tools.simulation_figures.rendering import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture
 from tools.simulation_figures.runs import Point, Results, Section, median, middles, values
-from tools.simulation_figures.showing import OTHER, OURS, curve, number, over_nodes, picture, table, write_picture
 
 SENT = ("packets", "bytes")
 TRAFFIC_S = {3: 120.0, 10: 120.0, 32: 120.0, 100: 60.0, 320: 30.0, 1000: 15.0}
@@ -47,9 +47,9 @@ def traffic_draw(results: Results, path: Path) -> None:
     """See Section."""
     figure = picture(9.0, 3.6)
     for axes, name in zip(figure.subplots(1, 2), SENT, strict=True):
-        for kind, told, color in (("idle", "idle", OURS), ("writes", "one write a second in the cluster", OTHER)):
+        for kind, label, color in (("idle", "idle", OURS), ("writes", "one write a second in the cluster", OTHER)):
             points = sorted(point for point in results if point.kind == kind)
-            curve(axes, points, middles(results, points, name), color=color, label=told)
+            curve(axes, points, middles(results, points, name), color=color, label=label)
         over_nodes(axes, TRAFFIC_S)
         axes.set(title=f"{name} a node sends in a second", ylim=(0, None))
         axes.legend(fontsize="small")

@@ -1,4 +1,4 @@
-"""How figures are shown: tables in Markdown, curves and pictures. It must not know what they are of."""
+"""Helpers for Markdown tables and plots, independent of what is measured."""
 
 import math
 from collections.abc import Iterable, Sequence
@@ -14,17 +14,17 @@ if TYPE_CHECKING:
 
 PICTURE_DPI = 75
 OURS, OTHER = "tab:blue", "tab:orange"
-"""Colours."""
+"""Plot colours."""
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Markdown."""
+    """Format a Markdown table."""
     lines = [" | ".join(head), "|".join("---" for _ in head), *(" | ".join(row) for row in rows)]
     return "".join(f"| {line} |\n".replace("| ---", "|---").replace("--- |", "---|") for line in lines)
 
 
 def number(value: float | None, digits: int = 3) -> str:
-    """With so many digits that matter; what was not observed is a dash."""
+    """Format a number with `digits` significant digits, or None as a dash."""
     if value is None:
         return "-"
     if value == 0:
@@ -34,12 +34,12 @@ def number(value: float | None, digits: int = 3) -> str:
 
 
 def yes(*, holds: bool) -> str:
-    """Whether a target holds."""
+    """Format whether a target is met."""
     return "holds" if holds else "**does not hold**"
 
 
 def curve(axes: "Axes", points: Sequence[Point], heights: Sequence[float | None], **style: Any) -> None:
-    """Over the number of nodes; nothing where nothing was observed."""
+    """Plot `heights` against cluster size, skipping unobserved values."""
     there = [(point.nodes, height) for point, height in zip(points, heights, strict=True) if height is not None]
     if there:
         axes.plot(*zip(*there, strict=True), marker=".", **style)
@@ -56,12 +56,12 @@ def over_nodes(axes: "Axes", nodes: Iterable[int]) -> None:
 
 
 def picture(width: float = 8.0, height: float = 4.0) -> "Figure":
-    """Return an empty picture of this size in inches."""
-    from matplotlib.figure import Figure  # noqa: PLC0415  # the processes that simulate do without it
+    """Return an empty figure of this size in inches."""
+    from matplotlib.figure import Figure  # noqa: PLC0415  # worker processes do not need it
 
     return Figure(figsize=(width, height), layout="constrained")
 
 
 def write_picture(figure: "Figure", path: Path) -> None:
-    """Small enough for the repository."""
+    """Save a figure at a resolution small enough for the repository."""
     figure.savefig(path, dpi=PICTURE_DPI)
