@@ -34,11 +34,11 @@ _KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a string"
 
 
 def flag_warnings(value: Value, *, expected: bool = False, names: Container[str] | None = None) -> list[str]:
-    """Return a clause for each error in a value's flags, up to WARNINGS_MAX.
+    """Return a warning for each error in the document's flag definitions, up to WARNINGS_MAX.
 
     Args:
-        value: the value. If it has no flags in flagd's format, there are no errors.
-        expected: treat every object in `flags` as such a flag.
+        value: the document. If it has no flags in flagd's format, there are no warnings.
+        expected: treat every object in `flags` as a flagd flag, even if none looks like one.
         names: the flags to check; None for all.
     """
     found = list(islice(_warnings(value, names, expected=expected), WARNINGS_MAX + 1))
@@ -78,7 +78,7 @@ def _warnings(value: Value, names: Container[str] | None, *, expected: bool) -> 
 
 
 def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
-    """Return whether a value is meant as a flagd flag. A `state` field alone is too common to decide."""
+    """Return whether a value looks like a flagd flag. A `state` field alone is too common to be enough."""
     if not isinstance(item, dict):
         return False
     state = item.get("state")
@@ -87,7 +87,7 @@ def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
 
 
 def _misplaced(value: dict[str, Value]) -> Iterator[str]:
-    """Yield a warning for each flag outside `flags`."""
+    """Yield a warning for each flag that is defined outside the document's `flags` key."""
     form = '{"flags": {"sale": ...}}'
     if _is_whole_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"

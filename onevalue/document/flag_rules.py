@@ -13,13 +13,13 @@ from onevalue.common.escaping import ellipsized
 from onevalue.document.values import Value, canonical
 
 SHOWN_LENGTH_MAX = 40
-"""Characters of a name or value to show in a message."""
+"""Maximum number of characters of a name or value to show in a message."""
 
 WEIGHTS_MAX = 2**31 - 1
 """Maximum sum of the weights in `fractional`."""
 
 PERCENT = 100
-"""The total that users assume when they write a weight such as 10."""
+"""The sum of weights that users assume when they write a weight such as 10 to mean 10 %."""
 
 _MANY = 1 << 20
 _TESTS = {
@@ -49,10 +49,10 @@ _VERSION = re.compile(r"[vV]?[0-9]+(\.[0-9]+){0,2}([-+][0-9A-Za-z.+-]+)?")
 
 
 class Rules:
-    """Validates the rules of one document.
+    """Validates the targeting rules of one flag document.
 
     Args:
-        shared: the rules in `$evaluators`, which others reference as `{"$ref": NAME}`.
+        shared: the rules in `$evaluators`, which other rules reference as `{"$ref": NAME}`.
     """
 
     def __init__(self, shared: Mapping[str, Value]) -> None:
@@ -80,7 +80,7 @@ class Rules:
         return _fault_of_arguments(name, arguments) or self.fault(arguments)
 
     def outcomes(self, rule: Value) -> frozenset[str]:
-        """Return the variant names that a valid rule can evaluate to, as far as they are literals."""
+        """Return the variant names that a valid rule can evaluate to. Only names written as literals are found."""
         match rule:
             case None:  # the default variant applies
                 return frozenset()
@@ -141,7 +141,7 @@ def _hint(name: str) -> str:
 
 
 def _fault_of_arguments(name: str, found: Sequence[Value]) -> str:
-    """Return an operator-specific error in the arguments, for which flagd would silently return null."""
+    """Return an error message if flagd would silently evaluate this operator and its arguments to null, else ""."""
     match name, [*found]:
         case "fractional", _:
             return _fault_of_buckets(found)

@@ -35,12 +35,12 @@ def switch(flag: Mapping[str, Value], value: Value) -> dict[str, Value]:
 
 
 def switched(flag: Mapping[str, Value], value: Value) -> dict[str, Value]:
-    """Return the whole flag after `switch`."""
+    """Return the whole flag definition, changed so that it always evaluates to `value`."""
     return {name: field for name, field in {**flag, **switch(flag, value)}.items() if field is not None}
 
 
 def _variant_with(variants: Mapping[str, Value], value: Value) -> str | None:
-    """Return the variant with this value, or else with this name, or None."""
+    """Return the name of the variant whose value, or failing that whose name, equals `value`; None if there is none."""
     named = [name for name in variants if name]  # "" cannot be a default variant
     is_boolean = isinstance(value, bool)
     for name in named:

@@ -9,7 +9,7 @@ SPELLINGS: Final = {
     "false": "false",
     **dict.fromkeys(("null", "none", "nil", "undefined", "nan"), "null"),
 }
-"""JSON literals by their lower-case spellings in other languages. As strings, all of these would be truthy."""
+"""Maps other languages' spellings of JSON literals, in lowercase, to the literals. As strings, all would be truthy."""
 
 SWITCHES: Final = {
     **dict.fromkeys(("yes", "y", "t", "on", "enabled", "enable"), "true"),
@@ -32,7 +32,7 @@ _DIGITS_MAX = 18  # that always fit in 64 bits
 
 
 def meanings(word: str) -> tuple[str, ...]:
-    """Return the JSON that a bare word may mean, likeliest first. A string, if plausible, comes last.
+    """Return the JSON values that an unquoted word may stand for, likeliest first. A string, if plausible, comes last.
 
     `False` only means `false`, since the string would be truthy. `on` may mean `true` or the string.
     """
@@ -45,7 +45,7 @@ def meanings(word: str) -> tuple[str, ...]:
 
 
 def _numbers(word: str, text: str) -> tuple[str, ...]:
-    """Return the numbers that a word may mean, and the string if that is plausible."""
+    """Return the numbers that a word may stand for, followed by the word as a string if that is plausible too."""
     if _OTHER_BASE.fullmatch(word):
         return str(int(word, 0)), text
     if found := _THOUSANDS.fullmatch(word):  # 1.000,5 or 1,000.5
@@ -67,7 +67,7 @@ def _numbers(word: str, text: str) -> tuple[str, ...]:
 
 
 def as_written(number: str) -> str | None:
-    """Return how a decimal number is stored if that loses digits (`1.1` for `1.10`), otherwise None."""
+    """Return the stored form of a decimal number if storing it loses digits (`1.1` for `1.10`), otherwise None."""
     if not _DECIMAL.fullmatch(number):
         return None
     written = json.dumps(float(number))

@@ -30,7 +30,7 @@ class PathError(OneValueError):
 
 
 class MergeConflictError(OneValueError):
-    """Both sides of a merge changed the key at `path` differently."""
+    """The two sides of a three-way merge made different changes to the key at `path`."""
 
     def __init__(self, path: Path) -> None:
         super().__init__(f"both sides changed {path_text(path)}")
@@ -67,7 +67,7 @@ def path_text(path: Path) -> str:
 
 
 def command_for(values: Mapping[Path, str], for_s: float = 0.0) -> str:
-    """Return the command that sets keys to the given JSON, with an optional TTL. An empty string removes a key."""
+    """Return the command line that sets keys to the given JSON, with an optional TTL. An empty string removes a key."""
     words = (quote(f"{path_text(path)}={text or 'null'}" if path else text or "null") for path, text in values.items())
     return f"onevalue set {' '.join(words)}" + (f" --for {ceil(for_s)}s" if for_s else "")
 
@@ -126,7 +126,7 @@ def with_key(value: Value, path: Path, item: Value) -> Value:
 
 
 def with_key_from(value: Value, path: Path, other: Value) -> Value:
-    """Return a copy of `value` with the key at `path` taken from `other`, or removed if `other` lacks it."""
+    """Return a copy of `value` with the key at `path` copied from the document `other`, or removed if absent there."""
     item: Value = find(other, path)
     if item is ABSENT:
         return patched(value, patch_at(path, None))
@@ -167,7 +167,7 @@ def merged(base: Value, ours: Value, theirs: Value) -> Value:
     """Three-way merge: return `ours` plus the changes from `base` to `theirs`.
 
     Objects merge field by field, and all other values atomically. To undo a write, use its result as `base`, the
-    current value as `ours` and the value before it as `theirs`.
+    current value as `ours` and the value before the write as `theirs`.
 
     Raises:
         MergeConflictError: both sides changed the same key differently.
@@ -182,7 +182,7 @@ def text_at(path: Path, value: Value) -> bytes | None:
 
 
 def changed_paths(old: Value, new: Value) -> Iterator[Path]:
-    """Yield the paths at which two values differ, treating lists as atomic, as writes do."""
+    """Yield the paths at which two values differ. Lists are compared as a whole, because writes replace them whole."""
     return (path for path, _ in differences(old, new, in_lists=False))
 
 
@@ -213,7 +213,8 @@ def differences(
 ) -> Iterator[tuple[Path, dict[str, Value]]]:
     """Yield the deepest paths that differ, each with its "old" and "new" value where present.
 
-    Inserting a list element does not make the others differ. Without `in_lists`, lists are compared as a whole.
+    Inserting a list element does not mark the later elements as changed. Without `in_lists`, lists are compared as a
+    whole.
     """
     match old, new:
         case _ if old is new:  # a patch leaves most of a large document shared

@@ -15,10 +15,10 @@ from onevalue.common.escaping import blanked, ellipsized, escape_controls
 from onevalue.document.non_json_literals import as_written, meanings
 
 SHOWN_MAX = 76
-"""Characters of a line to show around the error."""
+"""Maximum number of characters of a line to show around the error."""
 
 WORD_SHOWN_MAX = 40
-"""Characters of a word to quote."""
+"""Maximum number of characters of a word to quote in an error."""
 
 MARGIN_MAX = 200
 """Longest line in which a bracket's indentation is considered meaningful."""
@@ -124,12 +124,12 @@ _PUNCTUATION = (
 
 
 def syntax_error(text: str, error: json.JSONDecodeError) -> NoJsonError:
-    """Turn an error of Python's parser into a descriptive one."""
+    """Convert an error from Python's JSON parser into one that names the likely mistake."""
     return _located(text, *_mistake(text, error))
 
 
 def rejected_token(text: str, what: str, *, token: str = "", name: str = "") -> NoJsonError:
-    """Return a located error for a rejected token, such as NaN, or for a duplicate key."""
+    """Return an error with the line number for a rejected token, such as NaN, or for a duplicate key."""
     places = (at for at, each in _repeated_names(text) if each == name)
     if token:
         places = (found.start() for found in _TOKENS.finditer(text) if found[0] == token)
@@ -193,7 +193,7 @@ def _mistake(text: str, error: json.JSONDecodeError) -> _Mistake:
 
 
 def _by_rule(rules: tuple[_Rule, ...], text: str, at: int, before: str, problem: str) -> _Mistake | None:
-    """Return the mistake of the first matching rule."""
+    """Return the mistake described by the first `_Rule` that matches at the error position."""
     for rule in rules:
         found = re.compile(rule.pattern).match(text, at)
         fits = rule.last is None or (before[-1:] and before[-1] in rule.last if rule.last else not before)
@@ -272,7 +272,8 @@ def _wrong_bracket(text: str, at: int, problem: str) -> _Mistake | None:
 def _unclosed(text: str) -> int | None:
     """Return the position of an unmatched bracket, or None.
 
-    A closing bracket that is indented differently from its partner's line suggests that one is missing in between.
+    A closing bracket that is indented differently from the line of its opening bracket suggests a missing bracket in
+    between.
     """
     open_: list[int] = []
     suspect = None

@@ -21,22 +21,22 @@ Value: TypeAlias = "None | bool | int | float | str | list[Value] | dict[str, Va
 
 VALUE_MIN = -(2**63)
 VALUE_MAX = 2**63 - 1
-"""Larger integers are rejected, because most programs would misread them. They must be strings."""
+"""The largest accepted integer. Most programs would misread larger ones, so those must be written as strings."""
 
 VALUE_SIZE_MAX = 128 * 1024
-"""Maximum canonical size of a value from other nodes, in bytes, and so the upper bound of `--value-size-max`."""
+"""Maximum bytes of canonical JSON in a value received from another node. Also the upper bound of `--value-size-max`."""
 
 VALUE_SIZE_DEFAULT = 64 * 1024
 """Default of `--value-size-max`: the maximum canonical size of a value that clients write, in bytes."""
 
 TEXT_SIZE_MAX = 4 * VALUE_SIZE_MAX
-"""Maximum size of a client's JSON input, in bytes, which leaves room for indentation and six-byte escapes."""
+"""Maximum size of a client's JSON input, in bytes. It leaves room for indentation and six-byte escapes."""
 
 VALUE_DEPTH_MAX = 64
 """Maximum nesting depth of arrays and objects."""
 
 NAME_SHOWN_MAX = 40
-"""Characters of a key to quote in an error."""
+"""Maximum number of characters of a key to quote in an error."""
 
 USE_STRING = "write it as a string"
 """Advice for a number that many programs would misread."""
@@ -71,7 +71,7 @@ def object_text(fields: Mapping[str, bytes]) -> bytes:
 
 
 def tag_of(text: bytes) -> str:
-    """Return the tag of a value: the first 16 hex digits of SHA-256 of its canonical JSON."""
+    """Return the hash that identifies a value: the first 16 hex digits of the SHA-256 of its canonical JSON."""
     return hashlib.sha256(text).hexdigest()[:16]
 
 
@@ -93,10 +93,10 @@ def is_integer(value: object) -> TypeGuard[int]:
 
 
 def parse_json(text: bytes, depth_max: int = VALUE_DEPTH_MAX) -> Value:
-    """Parse strict JSON, also in the encodings that Notepad and PowerShell write (see `utf8_of`).
+    """Parse strict JSON. The encodings that Notepad and PowerShell write are accepted too (see `utf8_of`).
 
     Raises:
-        NoJsonError: it is not valid strict JSON. The message gives the line and the error.
+        NoJsonError: the input is not valid strict JSON. The message gives the line and the error.
         RemoteProtocolError: it is nested more than `depth_max` levels deep.
     """
     try:
@@ -116,7 +116,7 @@ def parse_json(text: bytes, depth_max: int = VALUE_DEPTH_MAX) -> Value:
 
 
 def _decoded(text: str) -> Value:
-    """Parse JSON, tolerating the Unicode whitespace that comes from web pages and word processors."""
+    """Parse JSON, tolerating the Unicode whitespace found in text pasted from web pages and word processors."""
     try:
         found: Value = _DECODER.decode(text)
     except (json.JSONDecodeError, _AmbiguousError) as error:
@@ -169,7 +169,7 @@ def require_size(value: Value, size_max: int) -> None:
 
 
 def require_length(text: bytes, size_max: int) -> None:
-    """Like `require_size`, for a value that is already canonical JSON."""
+    """Raise TooLargeError if a value that is already serialized as canonical JSON exceeds the size limit."""
     if len(text) > size_max:
         raise TooLargeError(f"the value is {len(text)} bytes of canonical JSON, over the limit of {size_max} bytes")
 
