@@ -1,8 +1,8 @@
 """Count TTLs down on this host's monotonic clock. Expiry may be late, but never early.
 
-Every figure here is an upper bound on a timer's remaining time: its full length when this host first sees it, the
-remainder saved before a restart, and the remainder that a peer reports. The smallest bound wins, so neither a new host
-nor one that was down prolongs a TTL.
+A timer is the TTL of one write, and its remainder is the time that it has left. A host knows up to three upper bounds
+on a remainder: the full TTL when it first sees the timer, the remainder saved before a restart, and the remainder that
+a peer reports. The smallest bound wins, so a host that joins or restarts does not prolong a TTL.
 """
 
 import hashlib
@@ -21,17 +21,17 @@ Remainders = Mapping[str, float]
 """The remaining seconds of timers, by `timer_id`."""
 
 REMAINDERS_SENT_MAX = 128
-"""Remainders in one sync message, the smallest first. They take at most 4 KiB."""
+"""Maximum number of remaining times in one sync message; the shortest are sent. They take at most 4 KiB."""
 
 ENDED_MAX = 256
-"""Timers that have ended and are still counted, because an undo may recreate them. The oldest are dropped."""
+"""Maximum number of ended timers that keep counting down, in case an undo recreates them. The oldest are dropped."""
 
 
 class Countdown:
-    """The deadlines of the timers in the store's current state.
+    """Tracks the deadline of each TTL timer in the store's current state.
 
     Args:
-        store: has the timers.
+        store: holds the state whose timers are tracked.
         seconds: a monotonic clock.
         wall_clock: seconds since 1970.
         saved: what `encoded` returned before the restart; "" if the journal is new or from an earlier release.
@@ -62,7 +62,7 @@ class Countdown:
         return self._due
 
     def remaining_s(self, timer: Timer) -> float:
-        """Return the seconds until a timer is due, even if it has ended; its full length if this host never saw it."""
+        """Return the seconds until a timer's deadline, even if it ended early; its full TTL if it is unknown here."""
         due = self._due[timer] if timer in self._due else self._others.get(timer_id(timer))
         return timer.for_s if due is None else max(0.0, due - self._seconds())
 
@@ -71,17 +71,17 @@ class Countdown:
         return self._wall_clock() + self.remaining_s(timer)
 
     def remainders(self) -> Remainders:
-        """Return the smallest remainders of pending timers, for a peer."""
+        """Return the remaining seconds of the timers that expire soonest, to send to a peer."""
         soonest = sorted(self._due, key=lambda timer: (self._due[timer], timer))[:REMAINDERS_SENT_MAX]
         return {timer_id(timer): self._rounded_up_s(self._due[timer]) for timer in soonest}
 
     def encoded(self) -> str:
-        """Return all remainders as JSON, for the journal."""
+        """Return the remaining seconds of all timers as JSON, for the journal."""
         deadlines = self._others | {timer_id(timer): due for timer, due in self._due.items()}
         return json.dumps({name: self._rounded_up_s(due) for name, due in deadlines.items()})
 
     def shorten(self, remainders: Remainders) -> None:
-        """Adopt the remainders that are smaller than this host's. Unknown timers are ignored."""
+        """Adopt each given remaining time that is shorter than this host's own. Unknown timers are ignored."""
         now = self._seconds()
         bounds = {timer: now + remainders[name] for timer in self._due if (name := timer_id(timer)) in remainders}
         if earlier := {timer: due for timer, due in bounds.items() if due < self._due[timer]}:
@@ -103,12 +103,12 @@ class Countdown:
 
 
 def timer_id(timer: Timer) -> str:
-    """Return 16 hex digits that identify a timer. The writer's name can be too long to repeat in every message."""
+    """Return 16 hex digits that identify a timer in messages, for which the writer's name could be too long."""
     return hashlib.sha256(f"{timer.generation} {timer.writer} {timer.for_s:.3f}".encode()).hexdigest()[:16]
 
 
 def remainders_from_json(obj: object) -> Remainders:
-    """Validate remainders from a peer or from the journal. Raise RemoteProtocolError if they are malformed."""
+    """Validate timers' remaining times from a peer or the journal. Raise RemoteProtocolError if they are malformed."""
     if not isinstance(obj, dict):
         raise RemoteProtocolError("the remainders of TTLs must be an object")
     return {name: seconds_from_json(seconds) for name, seconds in obj.items()}

@@ -1,6 +1,6 @@
-"""Drafts of clients' writes. This is the only place that rejects a client's value for its size.
+"""Turn the values that clients write into drafts. This is the only place that rejects such a value for its size.
 
-A draft is a state without a generation yet. It caches its canonical JSON, so the value is serialized only once.
+A draft is a state that has no generation yet. It caches its canonical JSON, so the value is serialized only once.
 """
 
 from onevalue.common.types import Generation
@@ -37,14 +37,15 @@ class Drafts:
         return self.of(parse_json(text), force=force)
 
     def of(self, value: "Value | State", *, force: bool = False) -> State:
-        """Return the draft of a value, or a given draft unchanged. Raise TooLargeError if it is too large."""
+        """Return a draft for a value, or an existing draft unchanged. Raise TooLargeError if it is too large."""
         draft = value if isinstance(value, State) else State(Generation(0), value)
         require_length(draft.text, VALUE_SIZE_MAX if force else self.size_max)
         return draft
 
     def of_change(self, value: Value, base: State, *, force: bool = False) -> State:
-        """Return the draft of a value derived from `base`.
+        """Return a draft for a value that was computed from the earlier state `base`.
 
-        If `base` already exceeds the limit, because another node has a higher one, its keys must remain writable here.
+        The size limit is waived if `base` already exceeds it, as when another node allows more, so that keys stay
+        writable.
         """
         return self.of(value, force=force or len(base.without_stage.text) > self.size_max)

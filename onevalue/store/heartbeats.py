@@ -18,14 +18,17 @@ FORGOTTEN_AFTER_S = 900.0
 """A silent watcher may have been killed on purpose, so it is forgotten after this time."""
 
 STUCK_AFTER_S = 120.0
-"""Default for how long a run may take, or runs may fail. It grows to twice the longest successful run."""
+"""Default time that a run may take, or runs may keep failing, before the program counts as stuck.
+
+The limit grows to twice the longest successful run.
+"""
 
 WATCHERS_MAX = 64
-"""Watchers that a node tracks."""
+"""Maximum number of watchers that a node tracks."""
 
 
 class Progress:
-    """The runs of one watcher. `state` may be read from another thread.
+    """Tracks whether the program that a watcher runs is making progress. `state` may be read from another thread.
 
     Args:
         seconds: a monotonic clock.
@@ -53,7 +56,7 @@ class Progress:
 
     @property
     def state(self) -> str:
-        """One of STATES."""
+        """The program's current condition, as one of STATES."""
         now, began_s, failed_s = self._seconds(), self._began_s, self._failed_s
         if began_s is not None and now - began_s > self._limit_s:
             return "hung"
@@ -72,7 +75,7 @@ class _Watcher:
 
 
 class WatcherMonitor:
-    """The watchers of one node.
+    """Tracks the heartbeats of the `onevalue watch` processes that report to this node.
 
     Args:
         seconds: a monotonic clock.
@@ -95,7 +98,7 @@ class WatcherMonitor:
             del self._watchers[next(iter(self._watchers))]
 
     def stuck(self) -> Iterator[tuple[str, str]]:
-        """Yield each stuck program, and whether it is "hung", "failing" or "silent"."""
+        """Yield each stuck program with the reason: "hung", "failing" or "silent"."""
         for each in self._watchers.values():
             silence_s = self._seconds() - each.last_heartbeat_s
             if silence_s <= SILENT_AFTER_S:

@@ -1,4 +1,4 @@
-"""Programs' reports on the value that they read, and descriptions of rollout steps."""
+"""Reports from programs on whether they could apply a value, and descriptions of rollout steps."""
 
 from dataclasses import dataclass
 
@@ -8,20 +8,20 @@ from onevalue.store.stage import is_same_stage
 from onevalue.store.state import State, shortened
 
 REASON_SIZE_MAX = 120
-"""The longest reason that a node keeps, in bytes. It must fit in a query response."""
+"""Maximum bytes that a node keeps of a report's failure reason, which must fit in a query response."""
 
 EVERYWHERE = "on all hosts"
-"""The step that promotes a stage's value to all hosts."""
+"""The description of a rollout's last step, which gives the new value to all hosts."""
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A program's report on a value.
+    """A program's report on whether it could apply a value.
 
     Attributes:
         etag: the value's tag, as in the ETag of /v1/value.json.
         ok: whether the program has applied the value.
-        reason: why not; "" if it has.
+        reason: why applying it failed; "" on success.
         is_anonymous: the node has tokens, and the caller presented no valid one. Not sent to other nodes.
     """
 
@@ -44,12 +44,12 @@ def report_from_json(obj: object) -> Report | None:
 
 
 def fails_on(state: State, host: str, report: Report | None) -> bool:
-    """Return whether a host's report is a failure with the value that its programs read now."""
+    """Return whether a report says that the value which this host's programs currently read has failed."""
     return report is not None and not report.ok and state.on(host).value_tag == report.etag
 
 
 def step_between(old: State | None, new: State) -> str:
-    """Return a write's rollout step: "on 2 hosts", "on all hosts", "taken back", or "" if it is not one."""
+    """Describe a write's rollout step: "on 2 hosts", "on all hosts" or "taken back". Return "" for other writes."""
     before, stage = None if old is None else old.stage, new.stage
     if stage is not None:
         return "" if is_same_stage(before, stage) else f"on {len(stage.on)} host{'s' * (len(stage.on) != 1)}"

@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     _Fault = tuple[Path, ValidationError]  # a path in the value, and its violation
 
 SCHEMA_SIZE_MAX = 1 << 20
-"""In bytes."""
+"""Maximum size of a schema, in bytes."""
 
 FAULT_LENGTH_MAX = 300
 """The longest description of a violation, in characters."""
 
 SHOWN_LENGTH_MAX = 60
-"""The most characters of a value or limit to quote."""
+"""Maximum number of characters of a value or limit to quote in a message."""
 
 _MUST = {
     "type": "be of type {}",
@@ -46,7 +46,7 @@ _MUST = {
     "minProperties": "have at least {} keys",
     "pattern": "match {}",
 }
-"""The requirement of each schema keyword, formatted with its limit."""
+"""For each schema keyword, a template for the message that states its requirement, such as a maximum."""
 
 _DRAFT = "Omit it, or use https://json-schema.org/draft/2020-12/schema"
 
@@ -65,7 +65,7 @@ class Schema:
         path: its file, for messages.
 
     Raises:
-        ValueError: the schema is invalid or unsupported. The message is a predicate, to follow the path.
+        ValueError: the schema is invalid or unsupported. The message is worded to follow the file's path.
         ConfigError: the library is not installed.
 
     Attributes:
@@ -125,8 +125,9 @@ class Schema:
     def _why(self, value: Value) -> str:
         """Describe the violation in an invalid value.
 
-        Among alternatives, report those that match most deeply: if null or an object is allowed, an object with a bad
-        field was meant to be the object. Only one union per level is followed, which bounds the work.
+        If the schema allows alternatives, report those that match most deeply. For example, if null or an object is
+        allowed, an object with a bad field is reported for that field. Only one union per level is followed, which
+        bounds the work.
         """
         fault = self._first_fault("#", value, ())
         if fault is None:
@@ -146,7 +147,7 @@ class Schema:
         return f"{_where(path)} matches none of the schema's alternatives, or too many"
 
     def _first_fault(self, pointer: str, value: Any, path: Path) -> "_Fault | None":
-        """Return the first violation of the subschema at `pointer` by the `value` at `path`, if one is found.
+        """Return the first way in which `value`, found at `path`, violates the subschema at `pointer`, if one is found.
 
         A subschema with an `$id` has no pointer.
         """
@@ -162,8 +163,8 @@ class Schema:
 def _with_opaque_unions(schema: Any) -> Any:
     """Rewrite a schema so that the library stops at the first violation instead of listing those of all alternatives.
 
-    Nested unions have exponentially many. So each union is wrapped in a double `not`, for which the library reports
-    only that it failed. `_alternatives` unwraps it.
+    Nested unions have exponentially many violations, so each union is wrapped in a double `not`, for which the library
+    reports only that it failed. `_alternatives` unwraps it.
     """
     if isinstance(schema, list):
         return [*map(_with_opaque_unions, schema)]
@@ -214,7 +215,7 @@ def _where(path: Path) -> str:
 
 
 def _fault_of_schema(error: "ValidationError") -> str:
-    """Return why the library rejects a schema, as a predicate to follow the path."""
+    """Return why the library rejects a schema, worded to follow the schema file's path in a sentence."""
     path = tuple(map(str, error.instance_path))
     if path[-1:] == ("type",) and error.kind.name == "anyOf":
         from onevalue.document.schema_keywords import explain_invalid_type  # noqa: PLC0415  # rarely needed

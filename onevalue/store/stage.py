@@ -25,16 +25,16 @@ ROLLOUT = "$rollout"
 """The key that describes a rollout. Programs never see it."""
 
 STAGE_PATH: Path = (ROLLOUT,)
-"""The path of the stage in the whole value."""
+"""The path of the rollout stage within the replicated document."""
 
 
 class UnfitRolloutError(OneValueError):
-    """The value cannot be rolled out in stages."""
+    """The value is unsuitable for a staged rollout."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """One stage of a rollout.
+    """One stage of a rollout: the new value, and the hosts that read it so far.
 
     Attributes:
         on: names of the hosts whose programs read `next`.
@@ -50,16 +50,16 @@ class Stage:
 
     @property
     def next_tag(self) -> str:
-        """The tag of `next` (`document.values.tag_of`), by which programs name the value that they have applied."""
+        """The hash of the new value (`document.values.tag_of`). Programs use it to report which value they applied."""
         return tag_of(canonical(dict(self.next)))
 
     @property
     def key(self) -> str:
-        """What all stages of one rollout have in common: the id, or else the tag of `next`."""
+        """The identifier shared by all stages of one rollout: its id, or else the hash of its new value."""
         return self.id or self.next_tag
 
     def identity(self) -> dict[str, Value]:
-        """Serialize the id and the start for `/v1/status` and the page; nothing for a stage without an id."""
+        """Serialize the rollout's id and start for `/v1/status` and the web page. Empty if the rollout has no id."""
         start = self.start
         started: Value = {
             "time": start.time,
@@ -71,7 +71,7 @@ class Stage:
 
 
 def stage_of(value: Value) -> Stage | None:
-    """Return the stage in a value; None if there is no rollout, or if `from` shows that it has ended."""
+    """Return the rollout stage in a document; None if there is none, or if its `from` tag shows that it has ended."""
     if not isinstance(value, dict) or ROLLOUT not in value:
         return None
     match value[ROLLOUT]:
@@ -86,7 +86,7 @@ def stage_of(value: Value) -> Stage | None:
 
 
 def is_same_stage(one: Stage | None, other: Stage | None) -> bool:
-    """Return whether both are one stage of a rollout with an id, perhaps rebased onto different values."""
+    """Return whether two stages are the same step of one rollout with an id, even if rebased onto different values."""
     return one is not None and other is not None and bool(one.id) and (one.id, one.on) == (other.id, other.on)
 
 
@@ -96,14 +96,14 @@ def stage_member_of(value: Value) -> Value:
 
 
 def plain(value: Value) -> Value:
-    """Return the value without its rollout, as hosts outside the stage read it."""
+    """Return the document without its rollout: the value that hosts which are not yet in the rollout read."""
     if not isinstance(value, dict) or ROLLOUT not in value:
         return value
     return {name: member for name, member in value.items() if name != ROLLOUT}
 
 
 def refuse_reserved(value: Value) -> None:
-    """Raise RemoteProtocolError if a client writes a key ROLLOUT that is not a rollout.
+    """Raise RemoteProtocolError if a client's value uses the reserved key `$rollout` for anything but a rollout.
 
     The writer strips this key from every value, so the client's data would be lost.
     """
@@ -116,7 +116,7 @@ def refuse_reserved(value: Value) -> None:
 
 
 def staged(value: Value, stage: Stage) -> Value:
-    """Return a plain value with a stage embedded in it.
+    """Embed a rollout stage in a document that has none, and return the result.
 
     Raises:
         UnfitRolloutError: the value is not an object, uses a reserved key, or is nested too deeply.

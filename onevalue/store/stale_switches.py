@@ -27,7 +27,7 @@ MEANT_S = 30 * 86400.0
 
 
 class TurnedOff(NamedTuple):
-    """What a write turned off.
+    """The keys that one write changed from true to false, and why.
 
     Attributes:
         paths: the keys that were true before it.
@@ -39,9 +39,9 @@ class TurnedOff(NamedTuple):
 
 
 def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
-    """Return the keys that have been false for between LEFT_OFF_S and MEANT_S, by the write that last changed them.
+    """Return the keys that have been false for LEFT_OFF_S to MEANT_S seconds, grouped by the write that last set them.
 
-    Keys under an override, which expires anyway, and keys that a stage is turning on are excluded.
+    Keys under an override, which expires anyway, and keys that a rollout is turning on are excluded.
     """
     context, found = context_of(state), dict[Stamp, list[Path]]()
     overridden = {*(each.path for each in context.temporary), *(each.path for each in context.overrides)}
@@ -54,7 +54,7 @@ def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
 
 
 def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, TurnedOff]:
-    """Return which of these keys each write turned off; none if the history lacks it or its predecessor."""
+    """Return which of these keys each write turned off; none if the history lacks the write or the state before it."""
     generations = ", ".join(str(stamp.generation) for stamp in wanted)
     query = f"SELECT origin, generation, time, id, tag FROM history WHERE generation IN ({generations})"  # noqa: S608  # integers
     found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}
@@ -71,7 +71,7 @@ def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection
 
 
 def _value_before(connection: sqlite3.Connection, number: int) -> Value:
-    """Return the value that precedes this history id; None if it is damaged or missing."""
+    """Return the value just before the history entry with this id; None if it is damaged or missing."""
     query = "SELECT value FROM history WHERE id = (SELECT max(id) FROM history WHERE id < ?)"
     for (text,) in connection.execute(query, (number,)):
         with suppress(ValueError):

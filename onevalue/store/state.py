@@ -1,4 +1,4 @@
-"""A state: a value, its generation, its causal context, and who wrote it, when and why.
+"""The `State` type: one version of the value, with its generation, causal context, author, time and message.
 
 States are totally ordered (docs/crdt.md), and identified by their tag.
 """
@@ -29,19 +29,19 @@ from onevalue.store.stage import Stage, plain, stage_of
 GENERATION_MAX = Generation(2**63 - 1)
 
 ERA_SIZE = 10**12
-"""The generations in an era (a consensus epoch). Every state of a later era sorts above all states of earlier ones.
+"""Number of generations in an era (a consensus epoch). States of a later era sort above all those of earlier eras.
 
 Odd eras are strict: voters decide their writes (docs/strict.md). A cluster without voters stays in era 0.
 """
 
 ORIGIN_LENGTH_MAX = 256
-"""In characters."""
+"""Maximum length of `State.origin`, a node name, in characters."""
 
 AUTHOR_SIZE_MAX = 64
-"""The longest name of the person or program that wrote a state, in bytes."""
+"""Maximum size of the name of the person or program that wrote a state, in bytes."""
 
 MESSAGE_SIZE_MAX = 200
-"""The longest reason for a write, in bytes."""
+"""Maximum size of a write's message, in bytes."""
 
 CONTEXT_NAMES = ("context", "past")
 """See `State.context_name`."""
@@ -75,7 +75,7 @@ class Metadata(TypedDict, total=False):
 
 @dataclass(frozen=True, eq=False)
 class State:
-    """A value and its generation. The other fields are ignored in comparisons.
+    """One version of the replicated value. Comparisons use only the generation and the value.
 
     Attributes:
         generation: the number of writes that led to this state, 0 .. 2**63-1.
@@ -97,7 +97,7 @@ class State:
 
     @cached_property
     def value(self) -> Value:
-        """The value that hosts outside the stage read."""
+        """The value without the rollout in progress, as read by hosts that the rollout has not reached."""
         return plain(self.whole)
 
     @cached_property
@@ -107,20 +107,22 @@ class State:
 
     @property
     def newest(self) -> Value:
-        """The value that hosts in the stage read; `value` if there is no stage."""
+        """The value that the rollout in progress is introducing; the same as `value` if there is no rollout."""
         return self.value if self.stage is None else dict(self.stage.next)
 
     def on(self, host: str) -> "State":
-        """Return the state as programs on a host read it; without a stage, the state itself.
+        """Return the state as programs on the given host read it.
 
-        During a stage, its tag matches no real state. A conditional read-modify-write therefore fails, instead of
-        leaking the new value to all hosts.
+        If no rollout is in progress, that is the state itself.
+
+        During a rollout, the result's tag matches no real state. A conditional read-modify-write therefore fails,
+        instead of leaking the new value to all hosts.
         """
         return replace(self, whole=self.newest) if self.stage and host in self.stage.on else self.without_stage
 
     @property
     def without_stage(self) -> "State":
-        """The state as hosts outside the stage read it."""
+        """The state as read by hosts that the rollout in progress has not reached."""
         return self if self.value is self.whole else replace(self, whole=self.value)
 
     @cached_property
@@ -147,27 +149,27 @@ class State:
 
     @property
     def json_with_context(self) -> bytes:
-        """The same, with the causal context, for other nodes."""
+        """The canonical JSON of the state including its causal context, for sending to other nodes."""
         return object_text(self.json_fields | ({} if self.context is None else {self.context_name: self.context_text}))
 
     @property
     def context_name(self) -> str:
-        """The name of the context's field and table. Release 0.2 only reads `past`, so it ignores a deep context."""
+        """The JSON field and journal table for the causal context. Release 0.2 reads only `past`, not deep contexts."""
         return "context" if self.context is not None and self.context.is_deep else "past"
 
     @property
     def json_fields(self) -> dict[str, bytes]:
-        """The fields of `json`, each serialized."""
+        """The fields of the state's JSON object, each already serialized."""
         return {"value": self.text, **{name: canonical(each) for name, each in self.facts().items()}}
 
     @property
     def era(self) -> int:
-        """The era in which it was written."""
+        """The era (consensus epoch) in which the state was written."""
         return self.generation // ERA_SIZE
 
     @property
     def is_strict(self) -> bool:
-        """Whether voters decided it, in which case only they may decide its successor."""
+        """Whether this state was decided by consensus, in which case the next state must be too."""
         return self.era % 2 == 1
 
     @property
@@ -176,18 +178,18 @@ class State:
         return self.generation % ERA_SIZE
 
     def in_next_strict_era(self) -> "State":
-        """Return the first state of the next strict era, with the same value and write count."""
+        """Return the first state of the next epoch that uses consensus, with the same value and write count."""
         begin = (self.era + 1 + self.era % 2) * ERA_SIZE
         return self.changed(generation=Generation(begin + self.count), context=None)
 
     def in_next_open_era(self) -> "State":
-        """Return the first state of the next open era, for a cluster that drops its voters."""
+        """Return the first state of the next epoch without consensus, for a cluster that drops its voters."""
         begin = (self.era + 2 - self.era % 2) * ERA_SIZE
         return self.changed(generation=Generation(begin + self.count), context=None)
 
     @property
     def is_merged(self) -> bool:
-        """Whether it results from a merge. If so, `origin`, `time` and `author` describe its newest change."""
+        """Whether this state results from a merge. If so, `origin`, `time` and `author` describe its newest change."""
         context = self.context
         return (
             context is not None
@@ -197,7 +199,7 @@ class State:
 
     @property
     def is_integer(self) -> bool:
-        """Whether the original program could hold the value too."""
+        """Whether the value is an integer, the only type that the original OneValue program supports."""
         return is_integer(self.whole)
 
     @cached_property
@@ -217,7 +219,7 @@ class State:
 
     @cached_property
     def value_tag(self) -> str:
-        """The tag of the value alone."""
+        """The hash of the value alone, without the generation."""
         return tag_of(self.text)
 
     def __eq__(self, other: object) -> bool:
@@ -233,7 +235,7 @@ class State:
         return self.order <= other.order
 
     def changed(self, **changes: Unpack[Metadata]) -> "State":
-        """Return a copy with other metadata. It shares the serialized value and its hash."""
+        """Return a copy with the given metadata replaced. The copy reuses the cached JSON and hash of the value."""
         state, cached = replace(self, **changes), vars(self)
         vars(state).update({name: cached[name] for name in _VALUE_PROPERTIES if name in cached}, text=self.text)
         return state
@@ -260,14 +262,14 @@ class State:
 
 
 def with_context(state: State) -> State:
-    """Return a state that has a context. One without counts as containing all writes up to its generation."""
+    """Return the state with a causal context. If it has none, assume that it has all writes up to its generation."""
     if state.context is not None or state.is_strict:
         return state
     return state.changed(context=CausalContext(versions_floor=state.generation, stamps_floor=state.generation))
 
 
 def context_of(state: State) -> CausalContext:
-    """Return the context that `with_context` gives a state; an empty one in a strict cluster."""
+    """Return a state's causal context, or the default from `with_context`. In a strict cluster the context is empty."""
     context = with_context(state).context
     return CausalContext() if context is None else context
 

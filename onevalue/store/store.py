@@ -22,13 +22,13 @@ class Source(Enum):
     """A client wrote it here."""
 
     NOTIFY = "notify"
-    """Another node pushed it over HTTP, in its anti-entropy round or as the original program does."""
+    """Another node pushed it over HTTP, either during anti-entropy or because it runs the original OneValue program."""
 
     EVENT = "event"
     """It arrived by gossip."""
 
     ANTI_ENTROPY = "anti-entropy"
-    """It was the response in this node's anti-entropy round."""
+    """A peer sent it in response to this node's anti-entropy request."""
 
     VOTE = "vote"
     """Voters decided it, and this node was the proposer or one of the voters."""
@@ -42,7 +42,7 @@ class Source(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A change of `Store.current`.
+    """A change of the store's current state, as passed to observers.
 
     Attributes:
         new: always greater than `old`.
@@ -76,11 +76,11 @@ class Condition:
 
     @classmethod
     def of(cls, tag: str) -> Self:
-        """Require the state with this tag."""
+        """Return a condition that only the state with this tag satisfies."""
         return cls((tag,))
 
     def refusal(self, state: State) -> str | None:
-        """Return why a write must not replace `state`, as a clause; None if it may."""
+        """Return why this condition forbids replacing `state`, as part of a sentence; None if the condition holds."""
         if self.no_state:
             return "there is always a value"
         if self.match is not None and state.tag not in self.match:
@@ -96,8 +96,8 @@ class Store:
 
     Args:
         initial: the journal's state, or the configured value at generation 0.
-        host: this node's name, as a stage would list it.
-        start: a short id of this run of the node. A node that lost its disk may reuse a generation.
+        host: this node's name, as it appears in a rollout's host list.
+        start: a short id of this run of the node, needed because a node that lost its disk may reuse a generation.
         on_error: receives the exception of a failing observer.
 
     Attributes:
@@ -115,18 +115,18 @@ class Store:
 
     @property
     def current(self) -> State:
-        """The newest state, the same on all nodes. `here` is for programs that read the value."""
+        """The newest state, on which all nodes converge. To serve the value to programs, use `here` instead."""
         return self._current
 
     @property
     def here(self) -> State:
-        """The state as programs on this host read it. It differs from `current` only while that has a stage."""
+        """The state as programs on this host read it. It differs from `current` only during a rollout."""
         return self._here
 
     def observe(self, observer: Observer) -> Callable[[], None]:
         """Call `observer` at each change of `current`, in order. Return a function that unsubscribes it.
 
-        An observer must not write or merge before it returns.
+        An observer must not write or merge synchronously.
         """
         return self._changed.connect(observer)
 
@@ -135,14 +135,14 @@ class Store:
         self._explained.connect(observer)
 
     def observe_merges(self, observer: Callable[[State, State], None]) -> None:
-        """Call `observer` with `current` and the other state before every merge, even one that changes nothing."""
+        """Call `observer` with the current and the incoming state before every merge, even one that changes nothing."""
         self._merging.connect(observer)
 
     def merge(self, state: State, source: Source) -> bool:
         """Merge a state into `current`, and return whether `current` advanced.
 
         Nodes must converge in any delivery order, so there is no limit here on how far the generation may jump.
-        replication/admission.py has one for pushed states.
+        replication/admission.py limits the jump for pushed states.
         """
         old = self._current
         self._merging.send(old, state)
@@ -155,7 +155,7 @@ class Store:
         return True
 
     def _explain(self, new: State, state: State) -> None:
-        """Complete the current state with its causal context, and the author and message that an event omitted."""
+        """Fill in the current state's causal context, and the author and message that its gossip event omitted."""
         current = self._current
         new = current.changed(context=new.context)
         # Identical concurrent writes have one tag, so only origin and time show that this is the same write.
@@ -171,5 +171,5 @@ class Store:
 
 
 def writer_of(host: str, start: str) -> str:
-    """Return the id of one run of a node, for causal contexts."""
+    """Return the writer id that identifies one run of a node in causal contexts."""
     return f"{host}~{start}" if start else host

@@ -1,4 +1,4 @@
-"""Describe what a write did to TTLs, for its response."""
+"""Describe which TTLs a write started or ended, for the response to the client."""
 
 from typing import NamedTuple
 
@@ -13,10 +13,10 @@ class TimerChange(NamedTuple):
     """What happened to the TTL of one key.
 
     Attributes:
-        path: of the key.
+        path: the key's path.
         old: the TTL that the write ended, if any.
         new: the TTL that the write started, if any.
-        keeps_value: the key reads as before.
+        keeps_value: the key's visible value did not change.
     """
 
     path: Path

@@ -1,4 +1,4 @@
-"""Validate a client's write against the state before it, and produce the next state. The writer commits that."""
+"""Validate a client's write against the preceding state, and produce the next state for the writer to commit."""
 
 from dataclasses import replace
 
@@ -14,14 +14,17 @@ from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.timer_changes import timer_changes
 
 KEY_SHOWN_MAX = 64
-"""Bytes of a key in the message of a write."""
+"""Maximum number of bytes of a key to quote in a write's message."""
 
 IGNORED = "(schema ignored)"
-"""The end of the message of a state that was written although the schema refuses its value."""
+"""The suffix added to a write's message if its value was forced past the schema."""
 
 
 def schema_checked(draft: State, schema: Schema | None, *, force: bool) -> State:
-    """Return a draft if the schema allows it. Otherwise raise SchemaError or, with `force`, note it in the message."""
+    """Return the draft if it satisfies the schema.
+
+    If not, raise SchemaError or, with `force`, note the violation in the message of the draft.
+    """
     if schema is None or (refusal := schema.refusal(draft.whole)) is None:
         return draft
     if not force:
@@ -30,7 +33,7 @@ def schema_checked(draft: State, schema: Schema | None, *, force: bool) -> State
 
 
 def with_rollout(base: State, draft: State, intent: Intent, size_max: int, schema: Schema | None) -> State:
-    """Return a draft with the running rollout rebased onto it, or with a note if size or schema end that."""
+    """Rebase the running rollout onto a draft. If the size limit or schema ends the rollout, say so in the message."""
 
     def fits_schema(value: Value) -> bool:
         return schema is None or schema.refusal(value) is None
@@ -44,9 +47,9 @@ def with_checked_context(base: State, draft: State, writer: str, intent: Intent,
 
     Args:
         base: the state before the write.
-        draft: with its generation and time.
+        draft: the new state, whose generation and time are already set.
         writer: see Stamp.
-        intent: of the write.
+        intent: the write's named keys, TTL and other details.
         deepen: convert a two-level context, unless the write is an expiry, which was computed from that context.
         force: accept a flag that is only valid while an override lasts.
 

@@ -1,4 +1,4 @@
-"""Group commit: writes wait until the disk is free, and all that wait share one transaction."""
+"""Group commit: writes queue up while the disk is busy, and are then committed together in one transaction."""
 
 from collections import deque
 from collections.abc import Callable
@@ -27,13 +27,13 @@ from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
 
 WAITING_WRITES_MAX = 4096
-"""Writes that may wait for the disk."""
+"""Maximum number of writes waiting for the disk."""
 
 WAITING_SIZE_MAX = 8 * 1024 * 1024
-"""Bytes of canonical JSON of all waiting writes. In memory, nested arrays take over twenty times as much."""
+"""Maximum bytes of canonical JSON in all waiting writes. In memory, nested arrays take over twenty times as much."""
 
 VALIDATION_TIME_MAX_S = 0.005
-"""Seconds after which no further write joins a commit: changing a large value is slow, and reads wait meanwhile."""
+"""Time limit for adding writes to one commit. Validating changes to a large value is slow, and blocks reads."""
 
 ACKNOWLEDGED = "acknowledged"
 
@@ -53,10 +53,10 @@ class WaitingWrite:
     """A client's write in the queue.
 
     Attributes:
-        make: returns the draft that replaces a state. Only the draft's value is used.
+        make: takes the preceding state, and returns the draft that replaces it. Only the draft's value is used.
         condition: a requirement on that state.
         author: who writes.
-        message: why.
+        message: the reason for the write.
         force: write even if the schema refuses the value.
         size: bytes that count towards WAITING_SIZE_MAX.
         intent: its named keys and TTL.
@@ -87,7 +87,7 @@ class WriteQueue:
         journal: makes states durable.
         clock: returns the reactor's seconds.
         soon: calls a function in the next reactor turn, so that all writes of one turn share a commit.
-        validate: returns the state that a write makes of the one before, or raises why it is refused.
+        validate: applies a write to the preceding state and returns the result, or raises if the write is refused.
 
     Attributes:
         results: number of writes since the start, by result: ACKNOWLEDGED or one of RESULTS.
@@ -131,7 +131,7 @@ class WriteQueue:
         return self._idle.wait() if self._busy else succeed(None)
 
     def fail(self, write: WaitingWrite, error: Exception) -> None:
-        """Refuse a write, unless an earlier attempt is already on disk."""
+        """Fail a write with this error. If an earlier attempt is already on disk, acknowledge that attempt instead."""
         if write.made is not None:
             self._acknowledge(write, write.made)
             return
@@ -178,7 +178,7 @@ class WriteQueue:
             self._idle.fire(None)
 
     def _next_batch(self) -> list[tuple[WaitingWrite, State | Exception]]:
-        """Validate waiting writes in order, each against the state that the one before produces."""
+        """Validate the waiting writes in order, each against the state that the previous write produces."""
         batch: list[tuple[WaitingWrite, State | Exception]] = []
         newest, until = self._store.current, self._clock() + VALIDATION_TIME_MAX_S
         while self._writes and not (batch and self._clock() > until):
@@ -191,7 +191,7 @@ class WriteQueue:
         return batch
 
     def _finish(self, write: WaitingWrite, outcome: State | Exception, failure: JournalError | None) -> None:
-        """Report a write's result, or retry a change that an older release's whole value has overwritten."""
+        """Report a write's result, or retry the write if a node of an older release has overwritten the whole value."""
         if isinstance(outcome, Exception):
             # After a failed commit, the state that the write was validated against never existed.
             self.fail(write, outcome if failure is None else NotDurableError(str(failure)))

@@ -40,7 +40,7 @@ from onevalue.store.validation import schema_checked, with_checked_context, with
 from onevalue.store.write_queue import ACKNOWLEDGED, RESULTS, WaitingWrite, WriteQueue
 
 CHANGE_ATTEMPTS_MAX = 5
-"""Attempts at a change that concurrent writes on other nodes keep superseding."""
+"""Maximum attempts at a read-modify-write that concurrent writes on other nodes keep superseding."""
 
 
 class Voters(Protocol):
@@ -54,7 +54,7 @@ class Voters(Protocol):
         """Have the voters decide a write, and return its state. Raise WriteRefusedError if it fails."""
 
     async def change(self, make: Callable[[State], State], condition: Condition | None) -> State:
-        """Do the same with the draft that `make` derives from the cluster's newest state."""
+        """Have the voters decide the draft that `make` derives from the cluster's newest state. Return its state."""
 
 
 class Replication(Protocol):
@@ -71,7 +71,7 @@ class Replication(Protocol):
         """Whether this node refuses writes because it has not yet learned the cluster's state."""
 
     def retry_after_s(self, now: float) -> float:
-        """Return how long learning may still take."""
+        """Return how many more seconds this node may need to learn the cluster's state."""
 
 
 class Writer:
@@ -91,7 +91,7 @@ class Writer:
         blocked: returns a further reason to refuse all writes, or None.
         merges_by_key: returns whether all known members can merge a deep context.
         results: see `WriteQueue`.
-        timer_changes: what each own write did to TTLs, if anything, for as long as someone holds its state.
+        timer_changes: the TTLs that each local write started or ended, kept for as long as its state is referenced.
         drafts: checks the size of values. A caller that has parsed a client's JSON passes its draft to `write`.
         schema: validates clients' values; None allows all. Other nodes' states are not validated, or nodes would never
             converge.
@@ -135,9 +135,10 @@ class Writer:
         force: bool = False,
         for_s: float = 0.0,
     ) -> Deferred[State]:
-        """Write a value, or the draft of one; the result fires with its state when that is durable and visible.
+        """Write a value or a draft. The Deferred fires with the new state once it is durable and visible.
 
-        A stage in the value is ignored. A running rollout is rebased onto the value, or ends (rebasing.py).
+        A rollout stage embedded in the value is ignored. A running rollout is rebased onto the value, or ends
+        (rebasing.py).
 
         The result fails with a WriteRefusedError if the write was refused. Then no node will ever see the write. One
         exception is InDoubtError: the disk failed during the commit, and a crash may bring the write back.
@@ -179,7 +180,8 @@ class Writer:
     ) -> State:
         """Write `compute(newest value)`, and return the state when it is durable and visible.
 
-        The leaves in `named` count as written even if they do not change. `compute` gets the value without a stage.
+        The leaves in `named` count as written even if they do not change. `compute` receives the value without any
+        rollout stage.
 
         Local writes are serialized, so none overwrites another. If a greater state arrives from another node during the
         commit, the value is recomputed, up to CHANGE_ATTEMPTS_MAX times.
@@ -197,7 +199,7 @@ class Writer:
         return await self.derive(make, condition, author, message, force=force, intent=Intent(named, for_s))
 
     async def expire(self, timer: Timer, *, author: str = "", message: str = "") -> State:
-        """Remove the override that has this timer, as `change` does. It loses against all concurrent writes.
+        """Write the removal of this timer's override, retrying as `change` does. Any concurrent write wins against it.
 
         Raises:
             WriteRefusedError: as for `change`; ConflictError if the override has ended already.
@@ -211,7 +213,9 @@ class Writer:
         return await self.derive(make, None, author, message, force=True, intent=Intent(expires=timer))
 
     async def dismiss(self, path: Path, *, author: str, message: str) -> State:
-        """Dismiss the conflicts at or below `path` with a write of the unchanged value. Return the state before it.
+        """Dismiss the conflicts at or below `path` by rewriting the unchanged value.
+
+        Return the state before that write.
 
         Raises:
             WriteRefusedError: as for `write`; ConflictError during a rollout without an id, which any write ends.
@@ -265,7 +269,7 @@ class Writer:
         return state
 
     async def _vote(self, voters: Voters, draft: State, condition: Condition | None) -> State:
-        """Have the voters decide a whole value. If rebasing a rollout loses every race, the write ends it."""
+        """Have the voters decide a whole-value write. A running rollout ends if every rebase attempt conflicts."""
         if (stage := self._store.current.stage) is not None and stage.id:
             with suppress(ConflictError):
                 return await voters.change(lambda base: self._with_rollout(base, draft, PERMANENT), condition)
@@ -275,7 +279,7 @@ class Writer:
         return with_rollout(base, draft, intent, self.drafts.size_max, self.schema)
 
     def _with_metadata(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
-        """Add this node's metadata to a draft. Raise as `schema_checked`."""
+        """Add the origin, time, author and message to a draft, and validate it with `schema_checked`."""
         origin, time = self._replicator.name, self._wall_clock()
         draft = draft.changed(
             generation=Generation(generation), origin=origin, time=time, author=author, message=message

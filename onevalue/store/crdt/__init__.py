@@ -1,1 +1,1 @@
-"""The document as a state-based CRDT. Start with `causal.py` and `merging.py`. Pure."""
+"""The document as a state-based CRDT, without I/O. Start with `causal.py` and `merging.py`."""

@@ -1,4 +1,4 @@
-"""Attribute the changes between states to writes, for the history, the log, the page and undo."""
+"""Work out which write caused each change between two states. The history, the log, the web page and undo use this."""
 
 import json
 from collections.abc import Iterable
@@ -21,14 +21,14 @@ from onevalue.store.state import State, context_of
 
 
 class ResolvedConflict(NamedTuple):
-    """A conflict, and what won.
+    """A change that a concurrent write overwrote, together with the value that won.
 
     Attributes:
         lost: the overwritten change.
         stands: the canonical JSON of the key's current value; b"" if there is none.
-        by: the write that set it.
-        repair: the JSON to set, by path, to restore the change. Empty if its value is unknown, or if that would replace
-            a whole document of keys.
+        by: the write that set the current value.
+        repair: the JSON to set, by path, to restore the change. Empty if the lost value is unknown, or if restoring it
+            would replace the whole document and all its keys.
     """
 
     lost: Conflict
@@ -55,7 +55,7 @@ def last_write(state: State, path: Path) -> Stamp:
 
 
 def credits_between(old: State, new: State) -> dict[Path, Stamp]:
-    """Return who changed each register that differs between two states. An object stands for all its keys.
+    """Return who changed each register that differs between two states. A changed object is listed without its keys.
 
     A key that only reverted after an override is not listed: nobody wrote it.
     """
@@ -72,9 +72,9 @@ def credits_between(old: State, new: State) -> dict[Path, Stamp]:
 
 
 def changes_of_others(before: State | None, state: State) -> dict[Path, Stamp]:
-    """Return the writes between two states by path, except the write that produced the later one.
+    """Return the stamps, by path, of the writes between two states, except the write that produced the later state.
 
-    There are such writes if a node has missed an event, or if two sides were merged.
+    Such writes exist if a node has missed a gossip event, or if concurrent states were merged.
     """
     if before is None or before.context is None or state.context is None:
         return {}
@@ -90,7 +90,7 @@ def changes_of_others(before: State | None, state: State) -> dict[Path, Stamp]:
 
 
 def as_news(before: State | None, state: State) -> State:
-    """Return a state as a node that held `before` records it: a merge is credited to the newest write it brings."""
+    """Return a state as the history should list it. A merge is attributed to the newest write that `before` lacks."""
     if before is None or not state.is_merged:
         return state
     if news := changes_of_others(before, state):
@@ -117,7 +117,7 @@ def credited_to_newest(merged: State, *sides: State) -> State:
 
 
 def is_credited_to(state: State, stamp: Stamp) -> bool:
-    """Return whether origin, time, author and message of a state are those of the write with this stamp."""
+    """Return whether a state's origin, time, author and message are those of the write with this stamp."""
     if not state.is_merged:
         return _has_produced(stamp, state)
     # A merge that was read from the journal may be credited to an older write (`as_news`).
@@ -135,7 +135,7 @@ def _repair(state: State, conflict: Conflict) -> Patch:
 
 
 def _override_stamps(context: CausalContext, other: CausalContext) -> dict[Path, Stamp]:
-    """Return the overrides that only the first context holds."""
+    """Return the stamps, by path, of the overrides that the first causal context has and the second lacks."""
     shared = {(each.path, each.timer) for each in other.overrides}
     overrides = sorted(context.overrides, key=lambda each: each.stamp.key)
     return {each.path: each.stamp for each in overrides if (each.path, each.timer) not in shared}

@@ -1,10 +1,11 @@
 """The causal context of a state: a version vector, a stamp per register, unresolved conflicts and pending TTLs.
 
-Two contexts are enough to distinguish concurrent writes from sequential ones (merging.py), without a history or a
-common ancestor.
+A register is a unit of merging, usually one key, and its stamp identifies the last write to it. The contexts of two
+states are enough to distinguish concurrent writes from sequential ones (merging.py), without a history or a common
+ancestor.
 
-A context is *deep*: it has a register for every key. Only while the cluster has nodes of release 0.2 is it *two-level*,
-the format that those nodes merge. upgrade.py converts it.
+A context is normally *deep*: it has a register for every key. While the cluster has nodes of release 0.2, it uses their
+*two-level* format instead. upgrade.py converts a two-level context into a deep one.
 """
 
 import hashlib
@@ -19,28 +20,31 @@ from onevalue.store.crdt.registers import TWO_LEVELS, Patch, patch_to_json
 from onevalue.store.crdt.stamps import Conflict, Override, Stamp, Temporary, Timer
 
 WRITERS_MAX = 512
-"""Entries of a version vector. Each start of a node that writes adds one; the writes of pruned ones count as seen."""
+"""Maximum entries in a version vector: one per run of a node that writes. Writes of pruned entries count as seen."""
 
 STAMPS_MAX = 512
-"""Registers whose stamp a context keeps."""
+"""Maximum number of registers whose stamp a causal context keeps."""
 
 CONFLICTS_MAX = 32
-"""Conflicts that a context lists."""
+"""Maximum number of conflicts that a causal context lists."""
 
 CONFLICT_SIZE_MAX = 256
-"""Bytes of an overwritten value. A longer one is only in the history of the hosts that had it."""
+"""Maximum bytes of an overwritten value kept in a conflict. A longer one survives only in the hosts' histories."""
 
 POSSIBLE_LOSSES_MAX = 16
-"""Possible losses that a context remembers. Dismissed ones are pruned first."""
+"""Maximum number of entries in `CausalContext.possible_losses`. Dismissed entries are pruned first."""
 
 CONTEXT_SIZE_MAX = 160 * 1024
-"""Bytes of a context's JSON that every release accepts from a peer."""
+"""Maximum size of a causal context's JSON that every release accepts from a peer, in bytes."""
 
 OVERRIDES_SIZE_MAX = 96 * 1024
-"""Bytes of the JSON of `overrides`. They are never pruned. With `hidden`, they add at most twice this to a state."""
+"""Maximum bytes of JSON for `overrides`, which are never pruned. With `hidden`, they add at most twice this size."""
 
 PRUNED_SIZE_MAX = 128 * 1024
-"""Bytes to which a context is pruned. Authors do not count: an event may lack them, and all nodes must prune alike."""
+"""The size in bytes to which a context is pruned.
+
+Author names are not counted, because a gossip event may omit them and all nodes must prune identically.
+"""
 
 _ENTRY_OVERHEAD = 64
 """Upper bound on the bytes of numbers and punctuation that one stamp or one writer adds to the JSON."""
@@ -49,12 +53,12 @@ _NAME_OVERHEAD = 3
 """Bytes of punctuation around each name in a path."""
 
 DIGEST_LENGTH = 16
-"""Hex digits of a digest."""
+"""The length of a causal context's digest, in hex digits."""
 
 
 @dataclass(frozen=True, slots=True)
 class CausalContext:
-    """See the module.
+    """The metadata that records which writes a state contains, so that it can be merged with concurrent states.
 
     Attributes:
         versions: the version vector: the generation of each writer's last write that the state contains.
@@ -66,11 +70,12 @@ class CausalContext:
         temporary: two-level only: the registers that have a TTL.
         possible_losses: merges that may have overwritten changes which `conflicts` does not list, by the tag of the
             smaller state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
-        is_deep: see the module. The remaining attributes are empty in a two-level context.
+        is_deep: whether every key has its own register. The attributes below are empty in a two-level context.
         inherited: second-level stamps from before the conversion. They apply to all keys below that have none.
         overrides: the layer of writes with a TTL.
-        hidden: turns the visible document into the permanent one.
-        latest: the newest write that named a key. One fast clock would dominate a maximum over all stamps.
+        hidden: the patch that restores the permanent values which the overrides hide.
+        latest: the newest write that named a key. It is stored because the largest stamp may just come from a fast
+            clock.
     """
 
     versions: Mapping[str, int] = field(default_factory=dict)
@@ -94,7 +99,7 @@ class CausalContext:
         return self._has(stamp.writer, stamp.generation)
 
     def contains(self, other: Self) -> bool:
-        """Return whether the state contains all writes of another one."""
+        """Return whether this context includes every write that another context includes."""
         return all(self._has(writer, last) for writer, last in other.versions.items())
 
     def _has(self, writer: str, generation: int) -> bool:
@@ -105,7 +110,7 @@ class CausalContext:
         return self.stamps.get(path) or self.inherited.get(path[:TWO_LEVELS])
 
     def stamp(self, path: Path) -> Stamp:
-        """Return the stamp of a register, or an anonymous one at the pruning floor."""
+        """Return a register's stamp. If none is recorded, return one without a writer, at generation `stamps_floor`."""
         return self.recorded(path) or Stamp(0.0, self.stamps_floor, "")
 
     @property
@@ -133,7 +138,7 @@ class CausalContext:
         return replace(self, conflicts=conflicts, possible_losses=losses)
 
     def with_possible_losses(self, *others: Mapping[str, bool]) -> Self:
-        """Return the context with the union of its own and these possible losses. A dismissal wins."""
+        """Return the context with these entries added to `possible_losses`. Dismissed entries stay dismissed."""
         losses = dict(self.possible_losses)
         for tag, dismissed in (item for other in others for item in other.items()):
             losses[tag] = dismissed or losses.get(tag, False)
@@ -144,7 +149,7 @@ class CausalContext:
 
     @property
     def has_pruned_writers(self) -> bool:
-        """Whether `versions_floor` may come from pruning. Otherwise it comes from a state without a context."""
+        """Whether pruning may have raised `versions_floor`. If not, the floor comes from a state without a context."""
         return len(self.versions) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
 
     def bounded(self) -> Self:
@@ -174,7 +179,7 @@ class CausalContext:
         return size <= PRUNED_SIZE_MAX
 
     def _pruned(self, *, seen: int, parts: int, lost: int, temporary: int) -> Self:
-        """Return the context with at most so many entries of each kind, named as in its JSON."""
+        """Return the context cut to these numbers of writers (`seen`), stamps (`parts`), conflicts and TTLs."""
         versions, versions_floor = self.versions, self.versions_floor
         if len(versions) > seen:
             versions_floor = max(versions_floor, sorted(versions.values(), reverse=True)[seen])
@@ -209,9 +214,10 @@ class CausalContext:
         return text if len(text) <= CONTEXT_SIZE_MAX else canonical(self.to_json(with_authors=False))
 
     def digest(self, tag: str) -> str:
-        """Return 16 hex digits that identify this context of the state `tag`. Authors do not count.
+        """Return 16 hex digits that identify this context together with the state's tag. Authors are not hashed.
 
-        Neither do dismissed possible losses: earlier releases drop the field, and would never agree on a digest again.
+        Dismissed `possible_losses` are not hashed either: earlier releases drop that field, and would never agree on a
+        digest again.
         """
         fields = self.to_json(with_authors=False)
         fields.pop("possible_losses", None)

@@ -10,7 +10,7 @@ from onevalue.store.crdt.registers import TWO_LEVELS, patch_from_json
 from onevalue.store.crdt.stamps import Conflict, Override, Stamp, Temporary, Timer
 
 TAG_LENGTH_MAX = 36
-"""Characters of a state's tag."""
+"""Maximum length of a state's tag, in characters."""
 
 GENERATION_MAX = 2**63 - 1
 
@@ -45,7 +45,7 @@ def paths_from_json(obj: Any) -> tuple[Path, ...]:
 
 
 def timer_from_json(obj: Any) -> Timer:
-    """Parse the fields of a timer, in their order. Raise RemoteProtocolError if they are malformed."""
+    """Parse a list of values in the order of `Timer`'s fields. Raise RemoteProtocolError if they are malformed."""
     try:
         generation, writer, until, for_s = obj
         return Timer(_count(generation), _string(writer), seconds_from_json(until), seconds_from_json(for_s))

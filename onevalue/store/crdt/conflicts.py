@@ -1,6 +1,6 @@
 """Find the changes that a merge overwrites, so that no acknowledged write is lost silently.
 
-The functions compare permanent documents. Callers pass states whose overrides are removed from the value.
+The functions compare permanent values only, so callers must first remove temporary overrides from each state's value.
 """
 
 from collections.abc import Iterable, Iterator
@@ -20,11 +20,11 @@ from onevalue.store.crdt.stamps import NO_STAMP, Conflict, Override, Stamp
 from onevalue.store.state import State, context_of
 
 KEYS_LISTED_MAX = 8
-"""Keys of one write that are listed when they are lost with their object. More become one conflict of the object."""
+"""Maximum keys of one write that are listed separately when their object is lost. More are listed as one conflict."""
 
 
 def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[Conflict]:
-    """Yield the changes of `side` that the other side had not seen and the merged document lacks."""
+    """Yield a conflict for each change in `side` that the other state had not seen and that the merge dropped."""
     context = context_of(side)
     deep, found = context.is_deep, dict[Path, Stamp]()
     for path in changed_registers(side.value, merged.value, deep=deep):
@@ -42,14 +42,14 @@ def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[C
 
 
 def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Conflict]:
-    """Yield a conflict for each of these overwritten overrides, unless the permanent value is the same."""
+    """Yield a conflict for each of these overwritten overrides, unless it equals the merged permanent value."""
     for each in overrides:
         if each.text not in {EMPTY_OBJECT, json_at(merged.value, each.path)}:  # an object as such is never a conflict
             yield _conflict(each.path, each.text, each.stamp)._replace(for_s=each.for_s)
 
 
 def remaining_conflicts(one: State, other: State, merged: State) -> frozenset[Conflict]:
-    """Return the conflicts of both sides, except those that the other side has resolved or whose value is back."""
+    """Return the conflicts of both states, except those that the other state resolved or whose value is restored."""
     found: dict[tuple[Path, object], Conflict] = {}
     for side, rest in ((one, other), (other, one)):
         for each in context_of(side).conflicts:
@@ -63,7 +63,7 @@ def remaining_conflicts(one: State, other: State, merged: State) -> frozenset[Co
 def may_have_lost_unlisted(small: State, big: State, merged: State, *, trust_older_releases: bool) -> bool:
     """Return whether a merge may have overwritten a change that its result does not list as a conflict.
 
-    That happens beyond the limits on conflicts, stamps and writers, and when a state wins as a whole.
+    That can happen when conflicts, stamps or writers were pruned, or when one state replaces the other entirely.
     """
     one, other = context_of(small), context_of(big)
     if not remaining_conflicts(small, big, merged) <= context_of(merged).conflicts:
@@ -87,7 +87,7 @@ def _conflict(path: Path, text: bytes, stamp: Stamp) -> Conflict:
 
 
 def _replaced_object(side: State, merged: State, path: Path) -> Path:
-    """Return the outermost key above `path` that is not a map in both documents; else `path`."""
+    """Return the path of a key's outermost ancestor that is not a map in both documents; else the key's own path."""
     above = (path[:end] for end in range(len(path)))
     maps = OBJECT, OBJECT
     return next(
@@ -96,7 +96,7 @@ def _replaced_object(side: State, merged: State, path: Path) -> Path:
 
 
 def _is_listed(path: Path, stamp: Stamp, context: CausalContext) -> bool:
-    """Return whether a context has a conflict for this change, perhaps one that stands for a whole object."""
+    """Return whether a context lists this change as a conflict, by itself or as part of an enclosing object."""
     return any(
         each.path == path or (context.is_deep and each.text is None and is_within(path, {each.path}))
         for each in context.conflicts
@@ -105,7 +105,7 @@ def _is_listed(path: Path, stamp: Stamp, context: CausalContext) -> bool:
 
 
 def _still_holds(side: State, conflict: Conflict) -> bool:
-    """Return whether a side still has the overwritten change, so that it cannot have resolved the conflict."""
+    """Return whether a state still contains the overwritten change, in which case it has not resolved the conflict."""
     context, path, key = context_of(side), conflict.path, conflict.stamp.key
     if context.stamp(path).key == key or any((each.path, each.stamp.key) == (path, key) for each in context.overrides):
         return True
@@ -115,7 +115,7 @@ def _still_holds(side: State, conflict: Conflict) -> bool:
 
 
 def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_floor: bool) -> bool:
-    """Return whether a value of `side` is gone, unlisted, although the other side may not have known of it."""
+    """Return whether the merge silently dropped a value of `side` that the other state may not have seen."""
     context, result = context_of(side), context_of(merged)
     # A pruning floor proves nothing, except for writes so old that both sides have pruned them.
     floor = rest.versions_floor if trust_floor else min(rest.versions_floor, context.versions_floor)

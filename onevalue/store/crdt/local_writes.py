@@ -1,4 +1,4 @@
-"""Derive the causal context of a write. The writing node does this, and so does each receiver of its event."""
+"""Derive the causal context that results from a write. The writing node and each gossip receiver compute it alike."""
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -29,17 +29,18 @@ from onevalue.store.state import State, context_of
 
 @dataclass(frozen=True, slots=True)
 class Intent:
-    """What a write means beyond its new value.
+    """The details of a write, other than its new value, that are needed to derive its causal context.
 
     Attributes:
         named: leaves that it sets even if they do not change. A two-level context ignores them.
         for_s: its TTL; 0 for a permanent write.
-        expires: it is the expiry of this TTL, and its value is that of `after_expiry`.
+        expires: the timer that this write expires, if any. The new value then comes from `after_expiry`.
         deepens: convert a two-level context first.
-        at: for a receiver: the time of its stamp.
-        also: for a receiver: stamps that do not follow from the rest, such as those of writes that had no event.
-        restores: it is an undo that leads to these layers (undo_layers.py). Events cannot express this.
-        sets_stage: its value has the stage that it should have. Otherwise the writer rebases a running rollout onto it.
+        at: on a receiving node, the time of the write's stamp.
+        also: on a receiving node, stamps that cannot be derived, such as those of writes that had no event.
+        restores: for an undo, the permanent values and overrides that it restores (undo_layers.py). Events cannot
+            express this.
+        sets_stage: the write sets the rollout stage itself. Otherwise a running rollout is rebased onto its value.
     """
 
     named: Collection[Path] = ()
@@ -57,7 +58,7 @@ SETS_STAGE: Final = Intent(sets_stage=True)
 
 
 def apply_write(base: State, state: State, writer: str, intent: Intent = PERMANENT) -> State:
-    """Return `state`, which has its generation and time, with the context that it has as a write on top of `base`."""
+    """Return `state` with the causal context of a write on top of `base`. Its generation and time must be set."""
     if intent.deepens:
         base = deepened(base)
     stamp = Stamp(state.time if intent.at is None else intent.at, state.generation, writer, state.author)
@@ -66,7 +67,7 @@ def apply_write(base: State, state: State, writer: str, intent: Intent = PERMANE
 
 
 def intent_of(base: State, state: State, writer: str) -> Intent:
-    """Infer the intent that leads from `base` to the context of a write. With writes in between, it may be wrong."""
+    """Infer a write's `Intent` from its context and the earlier state `base`. Intervening writes can make it wrong."""
     context, dot = context_of(state), (state.generation, writer)
     stamps = {path: stamp for path, stamp in context.stamps.items() if stamp[1:3] == dot}
     timers = {timer: stamp for timer, stamp in context.timers.items() if timer[:2] == dot}
@@ -99,10 +100,10 @@ def after_expiry(state: State, timer: Timer) -> Value:
 
 
 class _Effect(NamedTuple):
-    """What a write does to the two layers.
+    """The effect of a write on the permanent document and on the temporary overrides.
 
     Attributes:
-        layers: after the write, but without the overrides that it adds.
+        layers: the permanent document and overrides after the write, without the overrides that it adds.
         stamped: the registers that it sets permanently.
         added: the path, content and TTL of each leaf that it overrides.
     """
@@ -165,7 +166,7 @@ def _deep(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalCont
 
 
 def _two_level(base: State, state: State, stamp: Stamp, intent: Intent) -> CausalContext:
-    """Derive the context exactly as release 0.2 does: its nodes compare digests."""
+    """Derive a write's context exactly as release 0.2 does, because nodes of that release compare context digests."""
     context, also = context_of(base), intent.also
     if due := [each.path for each in context.temporary if each.timer == intent.expires]:
         # Only just after the override, so that any concurrent write wins.
@@ -197,12 +198,12 @@ def _stage_change(base: State, state: State) -> list[Path]:
 
 
 def _after(clock: float, stamps: Iterable[Stamp]) -> float:
-    """Return the clock, or a time just after these stamps if that is later."""
+    """Return the clock's time, or a time just after the newest of these stamps if that is later."""
     return max(clock, max([stamp.time for stamp in stamps], default=0.0) + TICK_S)
 
 
 def _unresolved(conflicts: Iterable[Conflict], written: Collection[Path]) -> Iterable[Conflict]:
-    """Return the conflicts that are neither inside nor around a written register."""
+    """Return the conflicts that a write leaves open: those that are not at, below or above a written register."""
     return (
         each
         for each in conflicts

@@ -6,9 +6,10 @@ sequential ones (causal.py). Merging is commutative and idempotent, and replicas
 
 - A key that only one side has written keeps that value.
 - If both sides have written it, the later write wins, and the other is listed as a conflict (conflicts.py).
-- An object that is removed or replaced takes all concurrent changes of its keys with it. They are conflicts, too.
+- Removing or replacing an object discards all concurrent changes to its keys. These are listed as conflicts too.
 
-A state of a release before 0.2 has no context. The larger value then wins as a whole, as in that release.
+A state of a release before 0.2 has no causal context. The state that sorts higher then replaces the other entirely, as
+in that release.
 """
 
 from collections.abc import Iterable, Mapping
@@ -39,11 +40,11 @@ from onevalue.store.stage import STAGE_PATH, stage_member_of
 from onevalue.store.state import GENERATION_MAX, State, context_of, with_context
 
 BEGINNING_S = 10.0
-"""Two-level contexts whose first writes are further apart belong to different clusters, and the larger state wins."""
+"""If two-level contexts began more than this far apart, they are from different clusters, and the larger state wins."""
 
 
 def merge(current: State, state: State) -> State:
-    """Return the state that follows from two: the larger one if it lacks nothing of the other, else a merged one."""
+    """Merge two states. If the one that sorts higher already includes all changes of the other, it is the result."""
     if current.era != state.era or current.is_strict or state.context is None:
         return with_context(state) if current < state else current
     small, big = sorted((current, state), key=lambda each: (each.order, *_tie_breakers(context_of(each))))
@@ -60,9 +61,10 @@ def merge(current: State, state: State) -> State:
 
 
 def is_doubtful(one: State, other: State, result: State) -> bool:
-    """Return whether a merge may have lost a change without listing it, even if only to a release without contexts.
+    """Return whether a merge may have lost a change without listing it, including to a release without causal contexts.
 
-    Such a release's concurrent writes look like its sequential ones, so they are logged but are no `possible_losses`.
+    Such a release's concurrent writes look like its sequential ones, so such losses are logged but not added to
+    `possible_losses`.
     """
     if one.context is None or other.context is None or result.context is None:
         return False
@@ -70,7 +72,7 @@ def is_doubtful(one: State, other: State, result: State) -> bool:
 
 
 def contains(current: State, write: State, writer: str) -> bool:
-    """Return whether a state includes a write. Without a context, every larger state counts."""
+    """Return whether a state includes a write. Without causal contexts, assume that any later generation does."""
     if write.context is None or current.context is None:
         return write.generation < current.generation or write == current
     return current.context.has_seen(Stamp(write.time, write.generation, writer))
@@ -79,7 +81,7 @@ def contains(current: State, write: State, writer: str) -> bool:
 def stands(write: State, writer: str, current: State) -> bool:
     """Return whether no concurrent write has overwritten any key of `write`.
 
-    Voters decide one write after the other, so in a strict cluster each later write of another node counts as one.
+    A strict cluster has no concurrent writes, so there any later write by another node counts as overwriting it.
     """
     if write.context is None or current.context is None:
         return write == current or write.origin == current.origin
@@ -88,7 +90,7 @@ def stands(write: State, writer: str, current: State) -> bool:
 
 
 def leads_to(write: State, writer: str, current: State) -> bool:
-    """Return whether a state includes a write for certain, and not only by a pruning floor."""
+    """Return whether a state's version vector proves that it includes a write, without relying on the pruning floor."""
     return current.context is not None and current.context.versions.get(writer, 0) >= write.generation
 
 
@@ -100,7 +102,7 @@ def _tie_breakers(context: CausalContext) -> tuple[bool, float]:
 
 
 def _is_opaque(state: State, peer: State) -> bool:
-    """Return whether a state cannot be merged with `peer` by key, so that the larger one wins as a whole."""
+    """Return whether a state cannot be merged with `peer` key by key, so that the larger state replaces the other."""
     ours, theirs = context_of(state), context_of(peer)
     if theirs.is_deep and not ours.is_deep:
         # An old node drops a deep context, and claims all writes up to the generation that it received. Converting
@@ -110,14 +112,17 @@ def _is_opaque(state: State, peer: State) -> bool:
 
 
 def _alike(one: State, other: State) -> tuple[State, State]:
-    """Return two states with the same kind of context."""
+    """Return both states with the same format of causal context, converting a two-level one to deep if necessary."""
     if context_of(one).is_deep == context_of(other).is_deep:
         return one, other
     return deepened(one, other), deepened(other, one)
 
 
 def _combined(small: State, big: State, *, is_converted: bool) -> State:
-    """Merge two states. If `big` was converted, it lacks the deep stamps even of the writes that it contains."""
+    """Merge two states key by key. `big` is the one that sorts higher.
+
+    If its context was just converted from two-level, it lacks the deep stamps even of the writes that it contains.
+    """
     one, other = context_of(small), context_of(big)
     # An earlier merge can end a rollout without adding a write, so `big` may contain `small` and not know of that.
     if (
@@ -156,7 +161,7 @@ def _may_have_lost(small: State, big: State, result: State, *, trust_older_relea
 
 
 def _permanent(state: State) -> State:
-    """Return a state with its permanent document as the value, and the same context."""
+    """Return the state with its temporary overrides removed from the value. The causal context is unchanged."""
     if not context_of(state).hidden:
         return state
     return State(state.generation, Layers.of(state).permanent, context=state.context)
@@ -171,13 +176,13 @@ def _older_cluster(one: CausalContext, other: CausalContext) -> float:
 
 
 def _has_ended_stage(small: State, big: State) -> bool:
-    """Return whether `big` has a stage that the other side has concurrently ended or changed."""
+    """Return whether the larger state has a rollout stage that the smaller one has concurrently ended or changed."""
     ended = context_of(small).stamp(STAGE_PATH)
     return stage_member_of(big.whole) is not None and small != big and not context_of(big).has_seen(ended)
 
 
 def _merged(small: State, big: State) -> State:
-    """Return the merged document and context, at the generation of `big`."""
+    """Return the merged document and causal context, at the generation of the larger state."""
     one, other = context_of(small), context_of(big)
     ours, theirs = _permanent(small), _permanent(big)
     differ = set(changed_registers(ours.value, theirs.value, deep=other.is_deep))
@@ -222,7 +227,7 @@ def _later(one: Mapping[Path, Stamp], other: Mapping[Path, Stamp], path: Path) -
 
 
 def _latest(one: CausalContext, other: CausalContext) -> Stamp | None:
-    """Return the newest write of two sides. Time only decides between concurrent ones."""
+    """Return the stamp of the newest write in two contexts. Times are compared only if the writes are concurrent."""
     heads = [
         (not rest.has_seen(side.latest), side.latest) for side, rest in ((one, other), (other, one)) if side.latest
     ]
@@ -237,7 +242,7 @@ def _text(state: State, path: Path) -> bytes:
 
 
 def _winner(small: State, big: State, path: Path) -> State:
-    """Return the side whose register wins: the one that has seen the other's write, else the later one."""
+    """Return the state whose register wins: the one that has seen the other's write, else the one written later."""
     one, other = context_of(small), context_of(big)
     ours, theirs = one.stamp(path), other.stamp(path)
     here, there = _text(small, path), _text(big, path)
@@ -253,7 +258,7 @@ def _winner(small: State, big: State, path: Path) -> State:
 
 
 def _document(small: State, big: State, chosen: Mapping[Path, State], differ: Iterable[Path]) -> Value:
-    """Assemble the chosen registers. Those whose parent is not a map are dropped."""
+    """Build the merged document from the winning registers, dropping those whose parent is not a map."""
     touched = {path[:end] for path in differ for end in range(len(path) + 1)}
     deep = context_of(big).is_deep
 
@@ -271,7 +276,7 @@ def _document(small: State, big: State, chosen: Mapping[Path, State], differ: It
 
 
 def _stamps(chosen: Mapping[Path, State], document: Value) -> dict[Path, Stamp]:
-    """Return the stamps of the chosen registers. One that was dropped with its parent gets the parent's stamp."""
+    """Return the stamps of the winning registers. A register dropped with its parent gets the parent's stamp."""
     stamps = {path: stamp for path, side in chosen.items() if (stamp := context_of(side).recorded(path)) is not None}
     for path in stamps:
         deep = context_of(chosen[path]).is_deep

@@ -1,8 +1,8 @@
-"""Writes with a TTL, as a layer above the permanent document.
+"""Overrides: writes with a TTL, kept as a layer on top of the permanent document.
 
-Programs read the permanent document with all overrides applied. The layers merge separately: the permanent one by its
-registers, also where they are hidden, and the overrides as an observed-remove set. An expiry only removes an override.
-It stamps nothing, so it cannot win against any write.
+Programs read the permanent document with all overrides applied. The layers merge separately: the permanent document
+register by register, including values that an override hides, and the overrides as an observed-remove set. An expiry
+only removes an override. It records no write stamp, so it never wins against a concurrent write.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -28,7 +28,7 @@ from onevalue.store.crdt.stamps import Override, Timer
 from onevalue.store.state import State, context_of
 
 TIMERS_MAX = 128
-"""Pending writes with a TTL above which another one is refused. A merge may exceed this."""
+"""Maximum number of unexpired writes with a TTL; further ones are refused. A merge may exceed this."""
 
 _UNITS = ((86400, "d"), (3600, "h"), (60, "min"))
 
@@ -41,32 +41,32 @@ class Layers(NamedTuple):
 
     @classmethod
     def of(cls, state: State) -> Self:
-        """Return the layers of a state."""
+        """Split a state's document into its permanent values and its overrides."""
         context = context_of(state)
         return cls(overlay(state.value, context.hidden), context.overrides)
 
     @property
     def visible(self) -> Value:
-        """What programs read. The newest override of a key wins, and one that replaces an object hides its keys."""
+        """The document that programs read. A key's newest override wins, and overriding an object hides its keys."""
         order = sorted(self.overrides, key=lambda each: (each.text != EMPTY_OBJECT, each.stamp.key, each.until))
         newest = {each.path: each.text for each in order}
         return overlay(self.permanent, {path: newest[path] for path in sorted(newest, key=len, reverse=True)})
 
     @property
     def fits(self) -> bool:
-        """Whether the layers are within their limits. Then so is the document after any sequence of expiries."""
+        """Whether both layers are within their size limits, so that the document fits whichever overrides expire."""
         size = len(canonical(overrides_to_json(self.overrides, with_authors=False))) if self.overrides else 0
         return size <= OVERRIDES_SIZE_MAX and len(canonical(self.permanent)) + size <= VALUE_SIZE_MAX
 
     def without(self, timer: Timer) -> Self:
-        """Return the layers after an expiry."""
+        """Return the layers without the overrides of an expired timer."""
         return self._replace(overrides=frozenset(each for each in self.overrides if each.timer != timer))
 
     def edit(self, document: Value, named: Iterable[Path] = ()) -> tuple[Self, Patch]:
-        """Return the layers without the overrides that a write ends, and the patch that the write adds to either layer.
+        """Return the layers minus the overrides that a write ends, and the write's changes as a patch.
 
         Args:
-            document: what is visible after the write.
+            document: the document that programs read after the write.
             named: leaves that the write sets even if they do not change.
         """
         before = self.visible
@@ -79,7 +79,7 @@ class Layers(NamedTuple):
 def merge_overrides(one: State, other: State, permanent: Value) -> tuple[Layers, list[Override]]:
     """Return the merged layers of two states, and the overrides that lost against concurrent writes.
 
-    An override that the other side has seen and does not hold has ended.
+    If one state has seen an override but no longer holds it, the override has ended.
     """
     kept: dict[tuple[Path, Timer], Override] = {}
     news, losers = list[Override](), list[Override]()
@@ -119,7 +119,7 @@ def check_limits(state: State, *, adds_timer: bool) -> None:
 
 
 def check_flags(base: State, state: State) -> None:
-    """Raise ConflictError if a write leaves a flag valid only for as long as an override of it lasts."""
+    """Raise ConflictError if a write leaves a feature flag that would become invalid when an override expires."""
     if not context_of(state).overrides:
         return
     before, after = Layers.of(base).permanent, Layers.of(state).permanent
@@ -136,9 +136,9 @@ class Revert(NamedTuple):
     """What will happen to a key when an override expires.
 
     Attributes:
-        path: of the key. An object that the override created counts as one key.
+        path: the key's path. An object that the override created counts as one key.
         text: the canonical JSON to which it reverts; b"" if it will be removed.
-        override: one of its leaves.
+        override: one of the overridden leaves at or below the key.
     """
 
     path: Path
@@ -165,7 +165,7 @@ def _prefixes(path: Path) -> list[Path]:
 
 
 def _root_of_change(old: Value, new: Value, leaf: Path) -> Path:
-    """Return the outermost key above a leaf that is not an object in both documents."""
+    """Return the path of a leaf's outermost ancestor that is not an object in both documents; else the leaf's path."""
     return next((path for path in _prefixes(leaf) if not (_is_object(old, path) and _is_object(new, path))), leaf)
 
 
@@ -173,9 +173,9 @@ def _is_overwritten(override: Override, ours: tuple[State, Value], theirs: tuple
     """Return whether an override loses against a concurrent permanent write.
 
     Args:
-        override: which only one side has seen.
+        override: an override that only one side of the merge has seen.
         ours: that side's state and permanent document.
-        theirs: those of the other side.
+        theirs: the other side's state and permanent document.
         merged: the merged permanent document.
     """
     path = _root_of_change(merged, merged, override.path)

@@ -1,8 +1,8 @@
 """Keep a rollout running while other keys change.
 
-A rollout with an id is a patch: the difference between the value and `next`. It owns the registers that this patch
-touches. When other registers change, the patch is rebased onto the new value, so canaries see the change at once.
-Ownership is derived from the two documents and never stored.
+A rollout with an id is a patch: the difference between the current value and the one being rolled out (`Stage.next`).
+It owns the registers that this patch touches. When other registers change, the patch is rebased onto the new value, so
+canaries see the change at once. Ownership is derived from the two documents and never stored.
 
 In a merge, a rollout is an element of an observed-remove set, identified by the stamp of its start: a side that has
 seen that write and does not hold the rollout has ended it. An ended rollout therefore never returns.
@@ -31,12 +31,12 @@ from onevalue.store.state import State, context_of
 
 
 def owned_registers(stage: Stage, value: Value) -> set[Path]:
-    """Return the registers in which `next` differs from the value beneath the stage."""
+    """Return the registers that a rollout changes: those in which its new value differs from the current value."""
     return set(changed_registers(value, stage.next))
 
 
 def overlaps(owned: Collection[Path], written: Iterable[Path]) -> bool:
-    """Return whether a written register is an owned one, or is above or below one."""
+    """Return whether any written register is at, above or below a register that the rollout changes."""
     paths = set(written)
     return any(is_within(path, owned) for path in paths) or any(is_within(path, paths) for path in owned)
 
@@ -46,7 +46,7 @@ def ends_rollout(stage: Stage, old: Value, new: Value, named: Collection[Path] =
 
     Args:
         stage: the stage in progress.
-        old: the value beneath the stage.
+        old: the value before the write, without the rollout.
         new: the value that the write produces.
         named: the leaf paths that a PATCH names.
     """
@@ -58,10 +58,10 @@ def ends_rollout(stage: Stage, old: Value, new: Value, named: Collection[Path] =
 
 
 def rebased(stage: Stage, old: Value, new: Value) -> Stage:
-    """Return the stage with the rollout's changes applied to `new` instead of `old`.
+    """Return the rollout stage with its changes applied to the document `new` instead of the document `old`.
 
-    Where both change a key, as when an override of an owned key expires, the rollout's value stays in `next`. Inside a
-    flag this works by field, so that canaries see the expiry of a field that the rollout does not change.
+    If `new` also changes one of the rollout's keys, as when an override expires, the rollout's value stays in `next`.
+    Inside a flag this works by field, so that canaries see the expiry of a field that the rollout does not change.
     """
     patch: dict[Path, bytes] = {}
     for path, text in diff(old, stage.next).items():
@@ -75,7 +75,7 @@ def rebased(stage: Stage, old: Value, new: Value) -> Stage:
 
 
 def is_promoted(stage: Stage, old: Value, new: Value) -> bool:
-    """Return whether `new` has all the changes that a stage makes to `old`."""
+    """Return whether the document `new` contains every change that a rollout stage makes to the document `old`."""
     return is_same(dict((rebased(stage, old, new) if stage.id else stage).next), new)
 
 
@@ -85,10 +85,10 @@ def is_promoted(stage: Stage, old: Value, new: Value) -> bool:
 def carry_over(
     base: State, draft: State, intent: Intent, size_max: int, fits_schema: Callable[[Value], bool]
 ) -> tuple[State, str]:
-    """Return a write with the rollout of `base` rebased onto it, unless the write ends that rollout.
+    """Return a write's state with the previous state's rollout rebased onto it, unless the write ends that rollout.
 
-    The second result is a note for the write's message if size or schema have ended the rollout, and "" otherwise. A
-    limit that the rollout or the write exceeds by itself, because it was forced, does not count.
+    The second result is a note for the write's message if the size limit or the schema ended the rollout, and ""
+    otherwise. A limit is ignored if the rollout or the write was forced and already exceeds it alone.
     """
     if (stage := base.stage) is None or intent.sets_stage:
         return draft, ""
@@ -116,7 +116,7 @@ def has_ended(state: State, stage: Stage | None) -> bool:
 
 
 def with_surviving_rollout(small: State, big: State, merged: State) -> State:
-    """Return the merged state with the later of the rollouts that neither side has ended or written into."""
+    """Add the surviving rollout to a merged state: the newest that neither side ended or concurrently overwrote."""
     held = [(side.stage, side, rest) for side, rest in ((small, big), (big, small)) if side.stage and side.stage.id]
     ended = {stage.start for stage, side, rest in held if has_ended(rest, stage) or _is_hit(stage, side, rest, merged)}
     start = max({stage.start for stage, *_ in held} - ended, default=None)
@@ -135,7 +135,7 @@ def with_surviving_rollout(small: State, big: State, merged: State) -> State:
 
 
 def _is_hit(stage: Stage, side: State, rest: State, merged: State) -> bool:
-    """Return whether `rest` has written a register of the rollout concurrently. An expiry is not a write."""
+    """Return whether the other state (`rest`) concurrently wrote a register of the rollout. Expiries do not count."""
     ours, theirs = context_of(side), context_of(rest)
     stamps = (
         *theirs.stamps.items(),

@@ -1,4 +1,4 @@
-"""Split a document into registers, the units that merge, and into leaves, the units that an override covers.
+"""Split a document into registers (the units of merging) and leaves (the units that a temporary override covers).
 
 Every key is a register. A list is atomic, and so is a flag below the first level: a mix of two valid flags can be
 invalid. In a two-level context (causal.py) everything at the second level is atomic.
@@ -14,7 +14,7 @@ from onevalue.document.values import Value, canonical, is_same
 TWO_LEVELS = 2
 
 OBJECT = b"{...}"
-"""In place of the JSON of an object whose keys are registers of their own."""
+"""Placeholder for the content of an object whose keys are separate registers."""
 
 EMPTY_OBJECT = b"{}"
 
@@ -49,7 +49,10 @@ def is_within(path: Path, roots: Container[Path]) -> bool:
 
 
 def is_flag(value: Any, path: Path) -> bool:
-    """Return whether the value at `path` is a flag. At the first level it may be a group with a flag `variants`."""
+    """Return whether the value at `path` is a feature flag.
+
+    A top-level object never is, because it may be a group of flags with one that is named `variants`.
+    """
     return len(path) >= TWO_LEVELS and isinstance(value, dict) and isinstance(value.get("variants"), dict)
 
 
@@ -89,7 +92,7 @@ def changed_registers(old: Any, new: Any, path: Path = (), *, deep: bool = True)
 
 
 def restored(document: Value, encoded: Mapping[Path, bytes], *, deep: bool = True) -> Value:
-    """Return the document with this content of some registers. A map stays while it holds other keys."""
+    """Return the document with the given registers set to the given content. An object that still has keys is kept."""
     removed = sorted((path for path, text in encoded.items() if not text), key=len, reverse=True)
     written = sorted((path for path, text in encoded.items() if text), key=len)
     for path in (*removed, *written):  # keys are removed before their object, and written after it
@@ -101,7 +104,7 @@ def restored(document: Value, encoded: Mapping[Path, bytes], *, deep: bool = Tru
 
 
 def _candidates(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object]:
-    """Return the names whose values may differ."""
+    """Return the field names whose values may differ between two objects."""
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
     names = {name: None for name in old | new if old.get(name, ABSENT) is not new.get(name, ABSENT)}
     unequal = {name: None for name in names if old.get(name, ABSENT) != new.get(name, ABSENT)}
@@ -114,7 +117,7 @@ def _candidates(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object
 
 
 def leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
-    """Yield the path and value of everything that has no keys. Of a merge patch, these are the keys that it names."""
+    """Yield the path and value of each leaf (anything but a non-empty object), e.g. the keys a merge patch names."""
     if isinstance(value, dict) and value:
         for name, each in value.items():
             yield from leaves(each, (*path, name))
@@ -123,7 +126,7 @@ def leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
 
 
 def asserted(document: Any, named: Iterable[Path]) -> list[Path]:
-    """Return the named keys that are leaves after a write. An empty object in a merge patch names no existing keys."""
+    """Return the paths named by a write that are leaves afterwards. `{}` in a merge patch names no existing keys."""
     return [
         path
         for path in named
@@ -166,7 +169,7 @@ def overlay(document: Value, patch: Patch) -> Value:
 
 
 def patch_to_json(patch: Patch) -> dict[str, Value]:
-    """Serialize a patch as two trees, so that it is no larger than the keys that it covers."""
+    """Serialize a patch as two JSON trees rather than a list of paths, so it is no larger than the keys it covers."""
     trees = {
         "set": {path: text for path, text in patch.items() if text},
         "remove": {path: b"0" for path, text in patch.items() if not text},

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from onevalue.document.paths import Path
 
 TICK_S = 0.001
-"""Least distance in seconds between a stamp and the stamps that it overwrites."""
+"""Minimum time in seconds by which a stamp is later than the stamps that it overwrites."""
 
 
 class Stamp(NamedTuple):
@@ -14,8 +14,8 @@ class Stamp(NamedTuple):
     Attributes:
         time: a hybrid logical clock, in seconds since 1970: the writer's clock, or just after the stamps that the write
             overwrites if those are later.
-        generation: of the state that the write produced.
-        writer: the node and which of its starts, since a node that has lost its disk may use a generation twice.
+        generation: the generation of the state that the write produced.
+        writer: identifies the node and its current run, since a node that has lost its disk may use a generation twice.
         author: "" if unknown.
     """
 
@@ -26,12 +26,12 @@ class Stamp(NamedTuple):
 
     @property
     def key(self) -> tuple[float, int, str]:
-        """The sort key. It excludes the author, which an event omits if it has no room."""
+        """The sort key. It excludes the author, which a gossip event omits if it has no room."""
         return self[:3]
 
     @property
     def host(self) -> str:
-        """The name of the node."""
+        """The name of the node that accepted the write."""
         return _host_of(self.writer)
 
 
@@ -42,9 +42,9 @@ class Conflict(NamedTuple):
     """A change that a concurrent write has overwritten.
 
     Attributes:
-        path: of the key.
+        path: the key's path.
         text: the canonical JSON of the overwritten value; b"" for a removal, None if it is too long to keep.
-        stamp: of the overwritten change.
+        stamp: the stamp of the overwritten change.
         for_s: its TTL; 0 if it was permanent, or in a two-level context.
     """
 
@@ -58,7 +58,7 @@ class Timer(NamedTuple):
     """The TTL of one write. All keys of that write expire together.
 
     Attributes:
-        generation: of the write.
+        generation: the write's generation.
         writer: see Stamp.
         until: the deadline, in seconds since 1970 by the writer's clock.
         for_s: the TTL.
@@ -79,11 +79,11 @@ class Override(NamedTuple):
     """One leaf of a write with a TTL, in a deep context (overrides.py).
 
     Attributes:
-        path: of the leaf, which may be a field of a flag.
+        path: the path of the leaf, which may be a field of a flag.
         text: its content, as in a `registers.Patch`.
-        stamp: of the write.
+        stamp: the write's stamp.
         until: see Timer.
-        for_s: the same.
+        for_s: the TTL in seconds.
     """
 
     path: Path
@@ -94,7 +94,7 @@ class Override(NamedTuple):
 
     @property
     def timer(self) -> Timer:
-        """Its TTL."""
+        """The timer of the write that this entry belongs to."""
         return Timer(self.stamp.generation, self.stamp.writer, self.until, self.for_s)
 
 
@@ -102,12 +102,12 @@ class Temporary(NamedTuple):
     """One register of a write with a TTL, in a two-level context (two_level_ttls.py).
 
     Attributes:
-        path: of the register.
+        path: the register's path.
         before: the content to which it reverts, as `registers.register_text` returns it.
         until: see Timer.
-        for_s: the same.
-        generation: of the write. The TTL ends when the register gets another stamp.
-        writer: the same.
+        for_s: the TTL in seconds.
+        generation: the write's generation. The TTL ends when the register gets another stamp.
+        writer: see Stamp.
     """
 
     path: Path
@@ -119,7 +119,7 @@ class Temporary(NamedTuple):
 
     @property
     def timer(self) -> Timer:
-        """Its TTL."""
+        """The timer of the write that this entry belongs to."""
         return Timer(self.generation, self.writer, self.until, self.for_s)
 
     @property
@@ -128,7 +128,7 @@ class Temporary(NamedTuple):
         return _host_of(self.writer)
 
     def is_of(self, stamp: Stamp) -> bool:
-        """Return whether the write with this stamp began the TTL."""
+        """Return whether this entry was created by the write with this stamp."""
         return (self.generation, self.writer) == stamp[1:3]
 
 

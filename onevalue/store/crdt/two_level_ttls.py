@@ -15,25 +15,25 @@ from onevalue.store.stage import STAGE_PATH
 from onevalue.store.state import State, context_of
 
 TEMPORARY_MAX = 32
-"""Registers with a TTL above which a write with a TTL is refused. A merge may exceed this."""
+"""Maximum number of registers with a TTL; further writes with a TTL are refused. A merge may exceed this."""
 
 TEMPORARY_SIZE_MAX = 24 * 1024
-"""The same limit in bytes of their JSON. Below a quarter of PRUNED_SIZE_MAX they are never pruned."""
+"""Maximum bytes of JSON for all TTL entries. While below a quarter of PRUNED_SIZE_MAX, they are never pruned."""
 
 BEFORE_SIZE_MAX = 256
-"""Bytes of the value to which a register reverts."""
+"""Maximum size of the value to which a register reverts, in bytes."""
 
 
 def begun(
     before: Mapping[Path, bytes], pending: Iterable[Temporary], stamp: Stamp, time: float, for_s: float
 ) -> frozenset[Temporary]:
-    """Return the entries of a new write with a TTL.
+    """Return a `Temporary` entry for each register that a new write with a TTL changes.
 
     Args:
         before: the previous content of the registers that it changes.
         pending: earlier entries. A register that has one still reverts to what it was before both writes.
-        stamp: of the write.
-        time: of the write, by the wall clock.
+        stamp: the write's stamp.
+        time: the wall-clock time of the write.
         for_s: the TTL.
     """
     first = {each.path: each.before for each in pending}
@@ -45,7 +45,7 @@ def begun(
 
 
 def still_there(temporary: frozenset[Temporary], stamps: Mapping[Path, Stamp]) -> frozenset[Temporary]:
-    """Return the entries whose register nobody has written since."""
+    """Return the TTL entries whose register has not been written again since the TTL began."""
     return temporary and frozenset(
         each for each in temporary if (stamp := stamps.get(each.path)) is not None and each.is_of(stamp)
     )
@@ -68,7 +68,7 @@ def check_two_level_limits(base: State, state: State) -> None:
 def without(value: Value, temporary: Iterable[Temporary], conflicts: Iterable[Conflict] = ()) -> Value:
     """Return the document with these registers reverted.
 
-    A change that lost against one of them is restored, since it would have won otherwise.
+    If the temporary write overwrote a concurrent change, the register reverts to that change instead.
     """
     conflicts = sorted(conflicts, key=lambda each: each.stamp.key)
     newest = {each.path: each.text for each in conflicts if each.text is not None}

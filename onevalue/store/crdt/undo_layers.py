@@ -1,4 +1,4 @@
-"""Undo a write that started or ended overrides: restore both layers of the document, not only what is visible."""
+"""Undo a write that started or ended temporary overrides, restoring both the permanent values and the overrides."""
 
 from collections.abc import Callable, Iterable
 from math import ceil, inf
@@ -14,7 +14,7 @@ from onevalue.store.crdt.upgrade import deepened
 from onevalue.store.state import State, context_of
 
 UNWRITTEN = Stamp(inf, 0, "")
-"""The stamp of a recreated override until the undo is written."""
+"""Placeholder stamp for an override that an undo recreates, used until the undo is written."""
 
 
 def layers_only(state: State) -> CausalContext | None:
@@ -28,7 +28,7 @@ def layers_only(state: State) -> CausalContext | None:
 def changes_overrides(before: State, write: State, current: State) -> bool:
     """Return whether a write is known to have started or ended an override, and an undo can reverse that.
 
-    The history of an earlier release has no overrides, so they seem to start late, or to end although they remain.
+    History entries from an earlier release omit overrides, so an override can wrongly appear to start or end there.
     """
     old, new, now = (Layers.of(state) for state in (before, write, current))
     started, ended = _only_in(new, old), _only_in(old, new)
@@ -60,17 +60,17 @@ def before_newest(before: State, current: State, newest: Stamp, permanent: Value
 
 
 def undone(old: Layers, new: Layers, now: Layers, permanent: Value, remaining_s: Callable[[Timer], float]) -> Layers:
-    """Return the layers after an undo.
+    """Return the permanent values and overrides that result from undoing a write.
 
-    Overrides that the write ended come back for their remaining time, unless that has run out. If the write did nothing
-    but end them, as an expiry does, they then start again in full.
+    Overrides that the write ended come back for their remaining time, unless that has run out. In that case they
+    restart with their full TTL if the write did nothing but end them, as an expiry does.
 
     Args:
         old: the layers before the write.
-        new: those after it.
-        now: the current ones.
+        new: the layers after the write.
+        now: the current layers.
         permanent: the permanent document after the undo.
-        remaining_s: of a timer, also of one that has ended.
+        remaining_s: returns the seconds left on a timer, even one that has ended.
 
     Raises:
         MergeConflictError: a later write has changed the key of an override that would come back.
@@ -91,7 +91,7 @@ def undone(old: Layers, new: Layers, now: Layers, permanent: Value, remaining_s:
 
 
 def _only_in(one: Layers, other: Layers) -> list[Override]:
-    """Return the overrides that the other layers lack. Authors do not count, since an event may omit them."""
+    """Return the overrides that only the first argument has. Authors are ignored, as gossip events may omit them."""
     shared = {(each.path, each.timer) for each in other.overrides}
     return sorted(each for each in one.overrides if (each.path, each.timer) not in shared)
 

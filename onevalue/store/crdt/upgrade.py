@@ -13,7 +13,7 @@ def deepened(state: State, peer: State | None = None) -> State:
     """Return a state with a deep context.
 
     Args:
-        state: it is returned as it is if its context is deep already.
+        state: the state to convert; returned unchanged if its context is already deep.
         peer: the deep state with which it is about to merge.
     """
     context = context_of(state)
@@ -45,6 +45,6 @@ def deepened(state: State, peer: State | None = None) -> State:
 
 
 def _flattened_overrides(state: State, peer: State) -> frozenset[Override]:
-    """Return the peer's overrides that an old node has received as plain values, without their context."""
+    """Return the peer's overrides that an old node received as ordinary values, without their causal context."""
     floor = context_of(state).versions_floor
     return frozenset(each for each in context_of(peer).overrides if each.stamp.generation <= floor)

@@ -1,4 +1,4 @@
-"""Data that joins the journal's next transaction, and for which no caller waits."""
+"""Data that is saved with the journal's next transaction, without any caller waiting for it."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
@@ -6,19 +6,19 @@ from dataclasses import dataclass, fields, replace
 from onevalue.store.journal.records import HistoryEntry, LamportClocks, Peer, Transaction
 
 DECIDED_MAX = 256
-"""The most local writes of a strict cluster that may await the history. Older ones are dropped."""
+"""Maximum number of consensus-decided local writes waiting to be added to the history. The oldest are dropped."""
 
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """The newest pending item of each kind; None means that there is nothing to write.
+    """The newest unsaved item of each kind. A field is None if there is nothing to write.
 
     Attributes:
         learnt: the greatest state received from other nodes.
         peers: the known members.
         decided: all local writes that voters have decided.
         home: the data directory's identity, as JSON.
-        countdown: the remainders of TTLs, as JSON.
+        countdown: the remaining time of each TTL, as JSON.
         enforced: the cluster name that the node enforces.
     """
 
@@ -34,7 +34,7 @@ class Backlog:
         return self != Backlog()
 
     def over(self, older: "Backlog") -> "Backlog":
-        """Return the newer of each kind, and the decided writes of both."""
+        """Combine this backlog with an older one. Newer fields win, but the `decided` writes of both are kept."""
         newer = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
         return replace(older, **newer | {"decided": (*older.decided, *self.decided)[-DECIDED_MAX:]})
 

@@ -39,7 +39,7 @@ class DurableWaiters:
         return waiter.addTimeout(self._timeout_s, self._reactor, self._time_out)
 
     def fire(self, durable: State) -> None:
-        """Fire the waiters for this state and all lower ones."""
+        """Fire the Deferreds that are waiting for this state or for one that sorts lower."""
         for waiter in [waiter for waiter, state in self._states.items() if state <= durable]:
             if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.callback(None)
@@ -47,7 +47,7 @@ class DurableWaiters:
     def fail_all(self, problem: str) -> None:
         """Fail all waiters with JournalError."""
         for waiter in list(self._states):
-            if self._states.pop(waiter, None) is not None:  # as above
+            if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.errback(JournalError(problem))
 
     def _forget(self, waiter: Deferred[None]) -> None:

@@ -30,7 +30,7 @@ class DirectoryIdentity:
 
     @property
     def text(self) -> str:
-        """The identity as JSON."""
+        """The identity, serialized as JSON."""
         return json.dumps(asdict(self))
 
     def differences(self, stored: str) -> str:

@@ -1,8 +1,8 @@
 """The journal is the durable copy of the value, with its history, the known peers and the Lamport clocks.
 
 The writer calls `Journal.commit`, `Journal._write` puts everything pending into one transaction, and a thread
-(storage.py) runs it. Nobody waits for learned states, peers and clocks: they form a backlog that joins the next
-transaction.
+(storage.py) runs it. No caller waits for peers, clocks or states from other nodes: these form a backlog that joins the
+next transaction.
 """
 
 import sqlite3
@@ -45,7 +45,7 @@ from onevalue.store.store import Source
 T = TypeVar("T")
 
 LAZY_S = 1.0
-"""Delay before peers and clocks are written alone. They change often, and losing the last second does no harm."""
+"""Delay before peers and clocks get a transaction of their own. They change often, and losing a second is harmless."""
 
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
@@ -55,7 +55,7 @@ STALL_S = 10.0
 """A transaction that takes this long has stalled: pending and new requests fail."""
 
 DURABLE_TIME_MAX_S = 2 * STALL_S
-"""The longest wait of `when_durable`: the transaction in progress and the next one end or stall within this time."""
+"""Timeout of `when_durable`. The current transaction and the next one either end or stall within this time."""
 
 CLOSE_TIMEOUT_S = 2.0
 """How long `close` waits for the disk."""
@@ -65,7 +65,9 @@ _STALLED = f"the disk has not responded for {STALL_S:g} s. Repair it; the node k
 
 
 class Journal:
-    """Runs one transaction at a time, each with everything pending. Call all methods in the reactor's thread.
+    """Persists a node's state, batching all pending data into one transaction at a time.
+
+    Use only in the reactor thread.
 
     Args:
         storage: writes and reads the database.
@@ -164,18 +166,18 @@ class Journal:
         return saved
 
     def learn(self, state: State, source: Source) -> None:
-        """Schedule a state from another node for writing. Of several pending states, only the greatest is written."""
+        """Schedule saving a state received from another node. If several are pending, only the greatest is saved."""
         known = [self._written, self._decided, None if self._backlog.learnt is None else self._backlog.learnt.state]
         if all(each is None or each < state for each in known):
             self._add(Backlog(learnt=HistoryEntry(state, source)))
 
     def learn_decided(self, states: Sequence[State]) -> None:
-        """Schedule local writes that voters have decided. All of them enter the history, not just the greatest."""
+        """Schedule saving local writes that consensus has decided. All enter the history, not just the greatest."""
         self._decided = max(states) if self._decided is None else max(self._decided, *states)
         self._add(Backlog(decided=tuple(HistoryEntry(state, Source.VOTE) for state in states)))
 
     def explain(self, state: State) -> None:
-        """Write the author, message and causal context of a state that the journal has already."""
+        """Save the author, message and causal context of a state that was passed to the journal earlier."""
         waiting = self._backlog.learnt or HistoryEntry(state, Source.ANTI_ENTROPY)
         if waiting.state == state:  # otherwise a greater state is pending, and takes priority
             self._add(Backlog(learnt=HistoryEntry(state, waiting.source)))
@@ -189,11 +191,11 @@ class Journal:
         self._add(Backlog(clocks=clocks))
 
     def save_home(self, home: str) -> None:
-        """Replace the data directory's identity, with the next transaction."""
+        """Schedule saving a new identity for the data directory, as part of the next transaction."""
         self._backlog = Backlog(home=home).over(self._backlog)
 
     def save_countdown(self, countdown: str) -> None:
-        """Schedule saving the remainders of TTLs."""
+        """Schedule saving the remaining time of each TTL."""
         self._add(Backlog(countdown=countdown))
 
     def save_enforced(self, name: str) -> None:
@@ -201,16 +203,16 @@ class Journal:
         self._add(Backlog(enforced=name))
 
     def doubt(self) -> None:
-        """Distrust the stored state: the next one written replaces it, even if it is lower."""
+        """Mark the stored state as untrusted, so that the next state written replaces it even if it sorts lower."""
         self._written, self._replaces = None, True
 
     def trust(self, state: State) -> None:
-        """Undo `doubt`: `state`, which the journal held, is valid again."""
+        """Reverse `doubt`: mark the previously stored `state` as valid again."""
         self._replaces = False
         self.learn(state, Source.JOIN)
 
     def when_durable(self, state: State) -> Deferred[None]:
-        """Fire when `state` or a greater one is on disk. The caller must pass it to `learn` or `commit`.
+        """Fire when `state` or a greater one is on disk. The caller must also pass the state to `learn` or `commit`.
 
         Fail with JournalError if a transaction fails or stalls meanwhile, the journal closes, DURABLE_TIME_MAX_S
         passes, or DURABLE_WAITERS_MAX callers are already waiting. The state may still become durable later.
@@ -227,7 +229,7 @@ class Journal:
         return self.read(lambda connection: sqlite_file.read_history(connection, max(0, min(limit, self.history_max))))
 
     def read(self, reading: Callable[[sqlite3.Connection], T]) -> Deferred[T]:
-        """Run a function on the connection in the journal's thread. The result fails like that of `history`."""
+        """Run a function on the SQLite connection in the journal's thread. The Deferred can fail as `history` does."""
         return self._reads.begin(reading) if self.refusal is None else fail(JournalError(self.refusal))
 
     def status(self) -> Mapping[str, object]:
@@ -250,7 +252,7 @@ class Journal:
         self._problem_changed.connect(observer)
 
     def close(self) -> Deferred[None]:
-        """Flush, then release the file and directory. The result fires after about CLOSE_TIMEOUT_S at most.
+        """Flush pending data, then release the file and directory. The Deferred fires within about CLOSE_TIMEOUT_S.
 
         From now on `commit`, `history` and `when_durable` fail, and other methods have no effect. This is idempotent.
         """
@@ -343,7 +345,7 @@ class Journal:
             self._waiters.fire(self._written)
 
     def _failed(self, error: Exception, backlog: Backlog) -> JournalError:
-        """Keep the backlog for the next transaction, and return the error for the local writes."""
+        """Handle a failed transaction: keep its backlog for the next one, and return the error to report to writers."""
         if not isinstance(error, sqlite3.Error):
             self._log_bug(Failure(error))
         self._failures += 1
@@ -363,7 +365,7 @@ class Journal:
         _end(committed, error)  # None: there were no local writes, or `_abandon` came first
 
     def _refuse_waiting(self, problem: str) -> None:
-        """Fail everyone who waits for the next transaction."""
+        """Fail all callers that are waiting for the next transaction."""
         self._waiters.fail_all(problem)
         committed, self._next_commit, self._states = self._next_commit, None, ()
         voted, self._vote_waiter = self._vote_waiter, None
@@ -420,7 +422,7 @@ class Journal:
 
 
 def _attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
-    """Add to each entry who else changed which key: in writes that this node missed, or across a partition."""
+    """Annotate each history entry with the keys changed by writes that this node missed or was partitioned from."""
     return [
         entry
         if entry.state == older  # from `explain`: the history already has it, with its changes

@@ -43,5 +43,5 @@ def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_M
 
 
 def memory_journal(reactor: Reactor, history_max: int = HISTORY_MAX_DEFAULT) -> Journal:
-    """Return the journal of a throw-away node (--no-journal). It ends with the process."""
+    """Return an in-memory journal for a throw-away node (--no-journal). It is lost when the process exits."""
     return Journal(MemoryStorage(min(history_max, MEMORY_HISTORY_MAX)), reactor)

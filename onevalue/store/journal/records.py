@@ -56,7 +56,7 @@ class Contents:
         changed: the oldest state in the history since which the value has been unchanged.
         vote: a voter's consensus state, as JSON; "" on other nodes.
         home: the data directory's identity (identity.py), as JSON; "" if unknown.
-        countdown: the remainders of TTLs (countdown.py), as JSON; "" if none were ever saved.
+        countdown: the remaining time of each TTL (countdown.py), as JSON; "" if none were ever saved.
         enforced: the cluster name that the node last enforced; "" if none.
     """
 
@@ -75,7 +75,7 @@ EMPTY = Contents(state=None, peers=(), clocks=None)
 
 
 def state_at_start(contents: Contents) -> State | None:
-    """Return the journal's state, or the first state of its vote's era if that is newer."""
+    """Return the state to start from: the stored one, or the first state of the stored vote's epoch if newer."""
     match json.loads(contents.vote or "{}"):
         case {"era": {"base": dict(obj)}}:
             base = state_from_json(obj)
@@ -90,7 +90,7 @@ class HistoryEntry:
     Attributes:
         source: how it arrived.
         changes: who changed which key since the previous state, other than by this state's own write.
-        layers: its overrides (`undo_layers.layers_only`), when it is read from the history.
+        layers: its overrides (`undo_layers.layers_only`); set only on entries that are read from the history.
     """
 
     state: State
@@ -101,7 +101,7 @@ class HistoryEntry:
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """Everything that is written atomically. A field that is None keeps what is stored; see `Contents` for the fields.
+    """The data of one atomic write to the journal. Fields are as in `Contents`; None leaves the stored data unchanged.
 
     Attributes:
         entries: accepted states, in the order in which the store accepted them.

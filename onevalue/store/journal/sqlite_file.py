@@ -98,10 +98,10 @@ MIGRATIONS: tuple[tuple[str, ...], ...] = (
 """The statements that migrate schema version n to n + 1. Never change a released version."""
 
 TEXT_TABLES = ("vote", "home", "countdown", "enforced")
-"""The fields of a Transaction that each have a table with one string. It is created on demand, as `credits` is."""
+"""The Transaction fields that are each stored as one string in a table of their own, which is created on demand."""
 
 COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
-"""The id of the last history entry that came with a copied file, recorded when a lower state replaces it."""
+"""Table for the id of the last history entry inherited from a copied journal. Set when a lower state replaces it."""
 
 _TOUCH = f"PRAGMA user_version={len(MIGRATIONS)}"
 """The smallest transaction. It rewrites the schema version, to probe whether the disk works."""
@@ -294,7 +294,7 @@ def _connect_to_read(path: Path) -> sqlite3.Connection:
     """Open the journal so that SQLite cannot modify the file, its log or the directory.
 
     An ordinary connection would checkpoint when it closes. Without SQLite's locks (`unix-none`), a read-only connection
-    can keep the WAL index in memory. The directory's lock replaces them.
+    can keep the WAL index in memory. The lock on the directory protects the file instead.
     """
     connection: sqlite3.Connection = sqlite3.connect(f"{path.as_uri()}?mode=ro&vfs=unix-none", **CONNECTION_OPTIONS)
     connection.execute("PRAGMA locking_mode=EXCLUSIVE")
@@ -372,8 +372,8 @@ def _read_changed(connection: sqlite3.Connection) -> State | None:
 def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> list[State]:
     """Store the greatest state as the current one, and append the accepted states to the history.
 
-    A remote state counts as accepted if it is greater than all before it. A local write always does, even if a greater
-    state was learned while it waited. So does one that voters decided, unless gossip has already delivered it.
+    A remote state counts as accepted if it is greater than all before it. A local write is always accepted, even if a
+    greater state arrived while it waited. So is a write that voters decided, unless gossip has already delivered it.
 
     Returns:
         The states whose author and message to write. An identical concurrent write has the tag of a stored state, but
@@ -399,20 +399,23 @@ def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntr
 
 
 def _discard_current(connection: sqlite3.Connection, state: State) -> None:
-    """Delete the current state to make way for `state`, unless that is the same or initial. The history keeps it."""
+    """Delete the stored current state so that `state` can replace it. The history keeps the deleted state.
+
+    Do nothing if `state` is the stored state, or is at generation 0.
+    """
     if state.generation and connection.execute("DELETE FROM current WHERE tag != ?", (state.tag,)).rowcount:
         connection.execute(COPIED)
         connection.execute("INSERT OR REPLACE INTO copied SELECT 1, coalesce(max(id), 0) FROM history")
 
 
 def _is_known(connection: sqlite3.Connection, entry: HistoryEntry) -> bool:
-    """Return whether the history has this decided write. Voters decide only one write per generation."""
+    """Return whether the history already has this consensus-decided write. Each generation has only one such write."""
     known = connection.execute("SELECT 1 FROM history WHERE generation = ?", (entry.state.generation,))
     return known.fetchone() is not None
 
 
 def _is_above_current(connection: sqlite3.Connection, state: State) -> bool:
-    """Return whether `state` is greater than the stored one, whose value is read only if the generations tie."""
+    """Return whether `state` sorts above the stored state, whose value is read only if the generations are equal."""
     row = connection.execute("SELECT generation FROM current").fetchone()
     if row is not None and row[0] == state.generation:
         found = _read_current(connection)

@@ -22,7 +22,7 @@ CREDITS = """CREATE TABLE IF NOT EXISTS credits (
     generation INTEGER NOT NULL, tag TEXT NOT NULL, author BLOB NOT NULL, message BLOB NOT NULL,
     PRIMARY KEY (generation, tag)
 ) WITHOUT ROWID"""
-"""Each state's author and message.
+"""The table of each state's author and message.
 
 The table is created on demand, outside the versioned schema, so that earlier releases can open the file.
 """
@@ -31,14 +31,15 @@ The table is created on demand, outside the versioned schema, so that earlier re
 ANNOTATION = """CREATE TABLE IF NOT EXISTS {0} (
     generation INTEGER NOT NULL, tag TEXT NOT NULL, {0} TEXT NOT NULL, PRIMARY KEY (generation, tag)
 ) WITHOUT ROWID"""
-"""JSON about a few states of the history, created as `credits` is. `changes` says who changed which keys if that was
-not the state's own write, and `layers` has the overrides that were pending.
+"""Template for the on-demand tables that attach JSON to some states in the history.
+
+`changes` says who changed which keys, apart from the state's own write. `layers` has the pending overrides.
 """
 
 CONTEXT = (
     "CREATE TABLE IF NOT EXISTS {0} (one INTEGER PRIMARY KEY CHECK (one = 1), tag TEXT NOT NULL, {0} TEXT NOT NULL)"
 )
-"""The causal context of the current state as JSON, in the table `State.context_name`. It is created as `credits` is."""
+"""The on-demand table that holds the current state's causal context as JSON. `State.context_name` gives its name."""
 
 
 def row_of(state: State) -> tuple[int, str, bytes, float, str]:
@@ -85,7 +86,7 @@ def credits_in(connection: sqlite3.Connection) -> Callable[[State], State]:
 
 
 def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> None:
-    """Write the causal context of the current state, if it is one of these."""
+    """Write the causal context of the stored current state, if that state is among the given ones."""
     row = connection.execute("SELECT tag FROM current").fetchone()
     found = next((state for state in reversed(states) if state.context is not None and row == (state.tag,)), None)
     if found is not None:
@@ -95,7 +96,7 @@ def write_context(connection: sqlite3.Connection, states: Sequence[State]) -> No
 
 
 def with_stored_context(connection: sqlite3.Connection, state: State) -> State:
-    """Return a state with its causal context, if the file has it. Another release may have written since."""
+    """Return a state with its stored causal context, if any. There may be none if another release wrote the state."""
     for name in CONTEXT_NAMES:
         query = f"SELECT {name} FROM {name} WHERE tag = ?"  # noqa: S608  # a constant name
         if has_table(connection, name) and (row := connection.execute(query, (state.tag,)).fetchone()):
@@ -113,7 +114,7 @@ def write_annotations(connection: sqlite3.Connection, entries: Sequence[HistoryE
             oldest = "SELECT coalesce((SELECT generation FROM history ORDER BY id LIMIT 1), ?)"
             connection.execute(ANNOTATION.format(table))
             connection.executemany(f"INSERT OR REPLACE INTO {table} VALUES (?, ?, ?)", rows)  # noqa: S608  # a constant
-            connection.execute(f"DELETE FROM {table} WHERE generation < ({oldest})", (GENERATION_MAX,))  # noqa: S608  # the same
+            connection.execute(f"DELETE FROM {table} WHERE generation < ({oldest})", (GENERATION_MAX,))  # noqa: S608  # a constant
 
 
 def changes_in(connection: sqlite3.Connection) -> Callable[[State], Mapping[Path, Stamp] | None]:

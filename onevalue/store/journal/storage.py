@@ -1,4 +1,4 @@
-"""The journal's database: a file, written by a thread so that a slow disk does not block the reactor, or memory.
+"""Storage backends for the journal: in memory, or a file that a thread writes so that the reactor never blocks.
 
 Before each transaction the thread checks that the file is still in place. SQLite would keep writing to a deleted file,
 and the data would be lost when the process exits.
@@ -23,10 +23,10 @@ from onevalue.store.journal.records import Transaction
 T = TypeVar("T")
 
 RESTART = "Restart the node: it then learns the value from its cluster"
-"""What to do after a GoneError."""
+"""The advice to the operator after a GoneError."""
 
 _REMOVED = (0, 0)
-"""The identity of a missing file. No real file has it."""
+"""The device and inode that stand for a missing file. No real file has them."""
 
 
 class Storage(Protocol):
@@ -45,7 +45,7 @@ class Storage(Protocol):
         """Call a function with the connection, and fire with its result."""
 
     def close(self) -> "Deferred[None]":
-        """Close the file after all requests."""
+        """Close the file once all pending requests have finished."""
 
 
 def daemon_thread_pool(name: str) -> ThreadPool:
@@ -56,7 +56,7 @@ def daemon_thread_pool(name: str) -> ThreadPool:
 
 
 class FileStorage:
-    """One thread with one SQLite connection; a second would get "database is locked". See `Storage`.
+    """A `Storage` on disk, with one thread and one SQLite connection. A second connection would find the file locked.
 
     The thread starts with the reactor, because twistd may fork before that.
 
