@@ -1,1 +1,1 @@
-"""Optional parts of a node, one directory each. The core loads them by name and never imports them."""
+"""Optional features of a node, one directory each. The core loads them by name, without import statements."""

@@ -1,4 +1,4 @@
-"""Keep a starting voter out of all rounds until its stored vote is known to be this cluster's (`lineage`)."""
+"""Keep a starting voter out of consensus until its stored vote is known to belong to this cluster (see lineage.py)."""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -22,26 +22,28 @@ from onevalue.replication.sync_messages import load_json
 from onevalue.store.journal.journal import Journal
 
 LINEAGE_CALL = b'{"ask":"lineage",'
-"""Prefix of a lineage query. The rest is a `look` call from epoch 0, which older releases also respond to."""
+"""Prefix of a lineage query. The rest is an ordinary read (`look`) from epoch 0, so older releases respond too."""
 
 RETRY_S = 0.5
-"""Pause between two attempts to reach a verdict."""
+"""Delay between attempts to determine whether the stored vote belongs to this cluster."""
 
 
 class VoterAdmission(Service):
-    """Compares lineages with the other voters, and discards a vote of another cluster as if the disk were lost.
+    """Checks with the other voters that the stored vote is this cluster's.
+
+    If not, discards it as if the disk were lost.
 
     Args:
         reactor: clock and delayed calls.
-        name: of this node.
+        name: this node's name.
         voters: the names of all voters.
         journal: keeps the vote.
-        calls: how to reach the others.
+        calls: transport to other nodes.
         new_id: returns a new disk id.
         copied: whether the data directory was last used elsewhere.
-        admitted: called once when the voter may take part, with whether its vote was kept. `journal.contents` then
-            has its vote.
-        words: for messages.
+        admitted: called once when the voter may take part, with whether its vote was kept. `journal.contents` then has
+            its vote.
+        words: terms used in messages about these voters.
         can_discard: returns whether a foreign vote may be discarded yet.
 
     Attributes:
@@ -79,7 +81,7 @@ class VoterAdmission(Service):
         self.pending = None if self._own.empty else self._why(self._others)
 
     def startService(self) -> None:
-        """Query the other voters until there is a verdict."""
+        """Query the other voters until it is clear whether to keep or discard the stored vote."""
         super().startService()
         if self.pending is None:
             self._admitted(True)
@@ -99,7 +101,7 @@ class VoterAdmission(Service):
         return b'{"copied":true,' + body[1:] if self._own.copied and self.pending else body
 
     async def query(self, name: str) -> Lineage:
-        """Return the lineage of a member. Raise as `Calls.call` if it is unreachable, or is not a voter."""
+        """Ask a member where its vote comes from. Raise as `Calls.call` does if it is unreachable or is not a voter."""
         call = self._calls.call(name, canonical({"ask": "lineage", "do": "look", "era": 0, "name": self._name}))
         body = await call.addTimeout(CALL_TIME_MAX_S, self._reactor)
         answer, fields = decode_reply(body, Epoch()), load_json(body, "a response", ANSWER_SIZE_MAX)

@@ -39,7 +39,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.5
-"""Maximum backoff after the first failed round, and after many."""
+"""Upper bounds on the backoff: after the first failed round, and after many failed rounds."""
 
 POLL_INTERVAL_S, POLL_FAST_S = 10.0, 1.0
 """Interval at which voters are polled for failures and new disks.
@@ -48,13 +48,13 @@ The shorter one applies while an epoch is starting or a voter is unresponsive.
 """
 
 FRESH_S = 1.0
-"""How long after a successful round the next may skip the prepare phase.
+"""How long after a successful round the next round may skip the prepare phase.
 
-After that it prepares first, so that without a majority it can guarantee that nothing was written.
+Later rounds run the prepare phase first, so that a voter without a majority can guarantee that it wrote nothing.
 """
 
 GATHER_TIME_MAX_S = 0.01
-"""How long a round waits for the previous round's responses, which are held until the state is on disk."""
+"""How long a round waits for the previous round's clients to get their responses, which wait for the disk."""
 
 FINISH_S = 1.0
 """Minimum delay before a voter completes a round that appears to be abandoned."""
@@ -163,7 +163,7 @@ class Decider(Service):
         return [f"{name} is not responding" for name in self.readiness.silent] + self.readiness.mismatches
 
     def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[OperationResult]:
-        """Submit an operation, and fire with its result. `taken` means that another node forwarded it.
+        """Submit an operation. The Deferred fires with its result. Set `taken` if another node forwarded it here.
 
         Raises:
             NotReadyError: nothing was written, and nothing will be.
@@ -179,7 +179,7 @@ class Decider(Service):
         """Commit a write. Return its state once it is also on the local disk, unless that disk is failing.
 
         Raises:
-            ConflictError: the condition failed. The local store has caught up with the state that failed it.
+            ConflictError: the condition failed. The local store now includes the state that did not satisfy it.
             NotReadyError, InDoubtError: as for `submit`.
         """
         operation = Operation(draft.whole, False, condition, draft.origin, draft.time, draft.author, draft.message)
@@ -221,7 +221,7 @@ class Decider(Service):
             self._reactor.callLater(0, self._lock.release)
 
     def submit_read(self) -> Deferred[State]:
-        """Return the cluster's latest state. Fails like `submit`."""
+        """Return a Deferred for the cluster's latest state, read through consensus. It can fail as `submit` does."""
         return self.submit(Operation(reads=True)).addCallback(lambda outcome: outcome.state)
 
     async def read(self) -> State:
@@ -268,7 +268,7 @@ class Decider(Service):
         return encode_reply(await self.voting.handle(incoming.era, incoming.call), incoming)
 
     def _entered(self, _era: Epoch) -> None:
-        """Switch to a new epoch. Writes that were proposed in the previous one are now in doubt."""
+        """Switch to a new epoch. The outcome of writes that were proposed in the previous epoch is now unknown."""
         self._replaced, self.readiness.emptied, self.readiness.never_voted = (), [], False
         self._proposer = self._new_proposer()
         for waiting in self._operations:
@@ -337,7 +337,7 @@ class Decider(Service):
 
     @property
     def _unfinished(self) -> bool:
-        """Whether this voter accepted a proposal that is ahead of its store and appears to be abandoned."""
+        """Whether this voter has accepted a proposal that is newer than its store's state and seems abandoned."""
         return self._finish_call is None and self.voting.is_unfinished
 
     async def _round(self) -> bool:

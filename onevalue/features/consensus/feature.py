@@ -64,7 +64,7 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
 def _admission(
     config: NodeConfig, world: World, parts: Parts, copied: CopiedDirectory, decider: Decider
 ) -> VoterAdmission:
-    """Keep a voter with a copied data directory out of all rounds until its vote is verified or discarded."""
+    """Keep a voter with a copied data directory out of consensus until its stored vote is verified or discarded."""
 
     def admitted(kept: bool) -> None:
         if not kept:

@@ -1,4 +1,4 @@
-"""`--forget-voters`: turn a strict cluster back into an open one, using one node's data (docs/strict.md)."""
+"""`--forget-voters`: turn off consensus in a strict cluster, continuing from one node's data (docs/strict.md)."""
 
 import socket
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ CONNECT_TIME_MAX_S = 1.0
 
 
 def forget_voters(journal: Journal, members: Sequence[str] = ()) -> None:
-    """Start an open epoch from the latest state that this node knows. Does nothing in an open cluster.
+    """Start an epoch without voters from the latest state that this node knows. Do nothing if there are no voters.
 
     Call this before the node starts.
 
@@ -45,7 +45,7 @@ def forget_voters(journal: Journal, members: Sequence[str] = ()) -> None:
 
 
 def _check_alone(members: Sequence[str]) -> None:
-    """Raise ConfigError if a member is running: it would receive an open state while still using the voters."""
+    """Raise ConfigError if another member is running, since it would still use the voters that this node drops."""
     for member in members:
         with suppress(OSError):
             socket.create_connection(split_host_port(member, GOSSIP_PORT_DEFAULT), CONNECT_TIME_MAX_S).close()

@@ -1,4 +1,4 @@
-"""Decide whether a voter's stored vote belongs to this cluster, or came with an image of another one.
+"""Decide whether a voter's stored vote belongs to this cluster, or was copied from another one with a disk image.
 
 Two clusters may have the same voter names, and their epochs and ballots are comparable numbers, so Paxos would let the
 higher one overwrite the other's data. Disk ids are random, however, and an epoch names the disk of each voter: two
@@ -32,7 +32,7 @@ class Lineage:
 
 
 class Verdict(Enum):
-    """What a starting voter does with its stored vote."""
+    """Whether a starting voter keeps its stored vote, discards it, or waits for more responses."""
 
     KEEP = auto()
     DISCARD = auto()
@@ -40,7 +40,7 @@ class Verdict(Enum):
 
 
 def verdict(own: Lineage, others: Sequence[Lineage], voters: int) -> Verdict:
-    """Return what to do, given the lineages of the other voters that have responded."""
+    """Decide whether to keep or discard the stored vote, given the lineages of the other voters that have responded."""
     majority = voters // 2 + 1
     related = [each for each in others if not set(own.disks).isdisjoint(each.disks)]
     foreign = [each for each in others if each not in related and not each.empty]

@@ -116,7 +116,7 @@ def encode_reply(reply: VoterReply, incoming: IncomingCall) -> bytes:
 
 
 def decode_reply(body: bytes, known: Epoch) -> VoterReply:
-    """Decode the reply to a call that was made in the epoch `known`."""
+    """Decode a voter's reply. `known` is the epoch in which the call was made."""
     obj = _object(load_json(body, "a response", ANSWER_SIZE_MAX), "a response")
     number = _number(obj, "era")
     if number > known.number:
@@ -163,7 +163,7 @@ def _result_json(found: OperationResult | Exception) -> Value:
 def decode_outcomes(
     body: bytes, operations: Sequence[Operation]
 ) -> tuple[str, Sequence[OperationResult | Exception] | None, State]:
-    """Return the next nonce, the results of the forwarded operations, and the latest state."""
+    """Decode the leader's response to forwarded operations: the next nonce, their results, and the latest state."""
     obj = _object(load_json(body, "a response"), "a response")
     current, found = state_from_json(obj.get("state")), obj.get("outcomes")
     if found is None:

@@ -16,7 +16,7 @@ OPERATION_TIME_MAX_S = 4.0
 """Timeout for an operation that does not reach a majority."""
 
 FORWARD_TIME_MAX_S = OPERATION_TIME_MAX_S + CALL_TIME_MAX_S
-"""Timeout for forwarding. It exceeds the leader's own, so that the caller learns whether a write is in doubt."""
+"""Timeout for a forwarded operation. It exceeds the leader's timeout, so the leader can report an unknown outcome."""
 
 FORWARD_SIZE_MAX = 96 * 1024
 """Maximum size of a forwarded batch, in bytes of JSON. A single operation may exceed it."""
@@ -44,7 +44,7 @@ class Waiting:
 
     @property
     def stays(self) -> bool:
-        """Whether this voter must propose the operation itself.
+        """Whether this voter must propose the operation itself instead of forwarding it to the leader.
 
         Forwarding a write that it has already proposed could apply it twice. An operation that was forwarded here also
         stays, because the sender may know that the leader is unavailable.
@@ -84,7 +84,7 @@ class Operations:
         return waiting.done
 
     def for_round(self) -> list[Waiting]:
-        """Return the oldest operations, up to the limit of one round."""
+        """Return the oldest pending operations, as many as fit in one consensus round."""
         return list(self._waiting)[:OPERATIONS_MAX]
 
     def batch_to_forward(self) -> list[Waiting]:

@@ -11,14 +11,14 @@ from onevalue.store.store import Store
 
 @dataclass(frozen=True, slots=True)
 class Messages:
-    """The terms that differ between messages about write voters and about task voters.
+    """The wording that differs between messages about `--voters` and messages about `--task-voters`.
 
     Attributes:
         what: what the voters decide.
         option: the option that lists the voters.
         reset: how to start over without their data.
         stored: what a voter stores.
-        remove: what to remove from a data directory to discard that.
+        remove: what to remove from a data directory to discard the stored data.
     """
 
     what: str = "writes"
@@ -29,7 +29,7 @@ class Messages:
 
 
 WRITES = Messages()
-"""The terms for a strict cluster."""
+"""The wording for messages about the voters that decide writes (`--voters`)."""
 
 
 class Readiness:
@@ -97,7 +97,7 @@ class Readiness:
 
     @property
     def silent(self) -> list[str]:
-        """The voters whose last call failed. A voter also counts those that it has not called yet."""
+        """The voters whose last call failed. If this node is a voter, those that it has not called yet are included."""
         return [name for name in self._voting.names if self._voting.responding.get(name, not self._votes) is False]
 
     def status(self) -> Mapping[str, object]:

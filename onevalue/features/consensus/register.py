@@ -28,7 +28,7 @@ class Epoch:
     """A period with a fixed set of voters.
 
     Attributes:
-        voters: empty in an open epoch.
+        voters: empty in an open epoch, in which any node may write without consensus.
         base: the state at the start of the epoch; None in the first epoch, which is open.
     """
 
@@ -90,7 +90,7 @@ class Read:
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Phase 1: promise to reject lower ballots. `names` is `--voters`, which must match to start a strict epoch."""
+    """Phase 1: a request to reject lower ballots. `names` is `--voters`, which must match to start a strict epoch."""
 
     ballot: int
     names: tuple[str, ...]
@@ -98,7 +98,7 @@ class Prepare:
 
 @dataclass(frozen=True, slots=True)
 class Accept:
-    """Phase 2: accept this proposal, and promise the next ballot to the same proposer."""
+    """Phase 2: a request to accept this proposal, and to promise the next ballot to the same proposer."""
 
     ballot: int
     proposal: Proposal
@@ -123,7 +123,7 @@ class VoterReply:
         yes: whether it promised or accepted.
         disk: its disk id.
         vote: its vote after the call.
-        state: the state in its store; only in an open epoch.
+        state: the state in its store; sent only in an epoch without voters.
         why: the reason for a rejection.
     """
 

@@ -62,7 +62,7 @@ class OperationResult:
 
 @dataclass(frozen=True, slots=True)
 class QuorumCall:
-    """A call to all voters, which completes once `needed` have granted it or that has become impossible.
+    """A call to all voters. It completes once `needed` voters have granted it, or once too many have failed to.
 
     Only voters in the epoch `era` may grant it. The caller may have entered a later epoch since its round started.
     """
@@ -73,7 +73,7 @@ class QuorumCall:
 
 
 Round: TypeAlias = Generator[QuorumCall, Mapping[str, VoterReply], "Chosen | None"]
-"""Replies are keyed by voter name. The result is None if there was no quorum."""
+"""A round, as a generator. It receives replies keyed by voter name, and returns None if there was no quorum."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,14 +153,14 @@ class Proposer:
         return (yield from self._accept(ballot, proposal, outcomes, needed))
 
     def require_prepare(self) -> None:
-        """Force a prepare phase in the next round, so that a minority fails before it proposes any write."""
+        """Force a prepare phase next round, so that a voter without a majority fails before it proposes a write."""
         self._next = None
 
     def begin(self) -> Round:
-        """Start a strict epoch. This needs every node in `--voters`, or two of them could start without the third.
+        """Start a strict epoch. Every node in `--voters` must respond, or else two could start without the third.
 
-        Do not start if one of them holds a strict state. Either the cluster has other voters, or all voters have lost
-        their disks, and an operator must find out which.
+        Do not start if a node already holds a state that consensus decided. In that case either the cluster has other
+        voters, or all voters have lost their disks, and an operator must find out which.
         """
         total = len(self._names)
         ballot, promises = yield from self._prepare(total)
@@ -202,7 +202,7 @@ class Proposer:
 
 
 def _newest(replies: Mapping[str, VoterReply]) -> Proposal | None:
-    """Return the proposal with the highest ballot, which does not always have the highest generation."""
+    """Return the proposal with the highest ballot. It is not always the one with the highest generation."""
     votes = [reply.vote for reply in replies.values() if reply.vote.proposal is not None]
     return max(votes, key=lambda vote: vote.ballot).proposal if votes else None
 

@@ -96,20 +96,20 @@ class Voting:
         self._lock = DeferredLock()  # the acceptor handles one call at a time
 
     def reload(self) -> None:
-        """Take the disk id and vote from the journal again, after a foreign vote was discarded."""
+        """Reload the disk id and vote from the journal, after a vote from another cluster was discarded."""
         disk, self.vote = decode_vote(self._journal.contents.vote)
         self.me = Voter(self.me.name, disk)
         self._entered(self.vote.era)
 
     @property
     def is_unfinished(self) -> bool:
-        """Whether this voter has accepted a proposal that is ahead of its store."""
+        """Whether this voter has accepted a proposal that is newer than the state in its store."""
         proposal = self.vote.proposal
         return proposal is not None and not proposal.state <= self._store.current
 
     @property
     def can_decide(self) -> bool:
-        """Whether this voter and a majority responded to their last calls."""
+        """Whether a majority of the voters, including this one, responded to the last call that each was sent."""
         replies = [self.responding.get(name, True) for name in self.names]
         return self.responding.get(self.me.name, True) and sum(replies) > len(replies) // 2
 

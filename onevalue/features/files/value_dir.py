@@ -54,7 +54,7 @@ class ValueDir(ValueFile):
         return files_are_current(self._path, files_of(state))
 
     def fingerprint(self) -> Fingerprint | None:
-        """See ValueFile. Covers the directory with its links, `..data`, and every file in it."""
+        """Return metadata for detecting modifications to the directory, its links, `..data`, or any file in it."""
         data = self._path / DATA
         try:
             with os.scandir(data) as found:
@@ -109,7 +109,7 @@ def replace_files(directory: Path, files: Mapping[str, bytes]) -> None:
 
 
 def files_are_current(directory: Path, files: Mapping[str, bytes]) -> bool:
-    """Return whether `replace_files` would change nothing. Raises like it."""
+    """Return whether `replace_files` would change nothing. Raise the same errors as that function."""
     is_whole = _files_in(directory / DATA) == files and not _missing_links(directory, files)
     return is_whole and not any(_old_in(directory, files))
 
@@ -166,7 +166,7 @@ def _remove_old(directory: Path, files: Mapping[str, bytes]) -> None:
 
 
 def _old_in(directory: Path, files: Mapping[str, bytes]) -> Iterator[Path]:
-    """Yield the links of removed keys, and all timestamped directories but the current one."""
+    """Yield the entries to delete: links of removed keys, and all timestamped directories but the current one."""
     present = (directory / DATA).readlink().name
     for path in directory.iterdir():
         if (path.name not in files and _is_link(path)) or (path.name != present and _DATED.fullmatch(path.name)):

@@ -31,7 +31,7 @@ from onevalue.store.state import State
 from onevalue.store.store import Store
 
 MODE = 0o644
-"""A new file is world-readable, regardless of the umask."""
+"""The permissions of a new file: world-readable, regardless of the umask."""
 
 RETRY_MIN_S = 0.5
 RETRY_MAX_S = 30.0
@@ -43,14 +43,14 @@ CHECK_INTERVAL_S = 3.0
 REMEDY = "Check that onevalue's user can write there and that the disk is not full"
 
 SLOW_S = 10.0
-"""If disk I/O takes longer, the file is reported as unhealthy until it completes."""
+"""If disk I/O takes longer than this, the file is reported as unhealthy until the I/O completes."""
 
 NOTIFY_DELAY_MAX_S = 0.5
 """Maximum time that a change notification is held back while the file is being written."""
 
 
 class UnfitStateError(Exception):
-    """The layout cannot represent this state, so the old content stays. The message says why."""
+    """This state cannot be written in the file or directory format, so the old content stays. The message says why."""
 
 
 class InTheWayError(OSError):
@@ -58,7 +58,7 @@ class InTheWayError(OSError):
 
 
 class FileResult(Enum):
-    """The result of one pass of the worker thread."""
+    """The result of one attempt by the worker thread to bring the file up to date."""
 
     CURRENT = auto()  # already up to date
     WRITTEN = auto()
@@ -124,7 +124,7 @@ class ValueFile(Service):
         return fingerprint_of(status_of(self._path))
 
     def exists(self) -> bool:
-        """Return whether there is content that a cluster's initial value must not overwrite."""
+        """Return whether the path already has content, which a cluster's initial value must not overwrite."""
         return self._path.is_file()
 
     def startService(self) -> None:
@@ -245,7 +245,7 @@ class ValueFile(Service):
         self.problem = problem
 
     def _ended(self, _: None) -> None:
-        """Write a newer value immediately, or schedule the next check or retry."""
+        """After an attempt to update the file, write any newer value at once, or schedule the next check or retry."""
         self._cancel_calls()
         self._busy, begun = False, self._begun
         if self._is_outdated:

@@ -25,10 +25,10 @@ from onevalue.document.values import Value
 _T = TypeVar("_T")
 
 RULES_TIME_MAX_S = 0.05
-"""CPU time for the rules of one request. A rule with nested loops would otherwise stall the reactor."""
+"""Maximum CPU time for evaluating one request's targeting rules. Nested loops could otherwise stall the reactor."""
 
 TICK_S = 0.005
-"""Interval of further attempts to interrupt rules that have exceeded the limit."""
+"""Interval between repeated attempts to interrupt rules that have exceeded their time limit."""
 
 WHOLE_MAX = 2.0**53
 """Above this, floats cannot represent every integer."""
@@ -40,7 +40,7 @@ ERROR_CODES = {ErrorCode.PARSE_ERROR, ErrorCode.INVALID_CONTEXT, ErrorCode.FLAG_
 logging.getLogger("openfeature.contrib").addHandler(logging.NullHandler())
 
 KNOWN = (*FLAG_FIELDS, "default_variant")
-"""The fields of a flag that the library accepts, including its own alias. It rejects a flag with any other."""
+"""The flag fields that flagd's library accepts, including an alias of its own. It rejects flags with other fields."""
 
 Response = tuple[int, bytes]
 """HTTP status and JSON body."""
@@ -108,7 +108,7 @@ class Flag:
             return error_response(GeneralError(f"the targeting rule failed: {error}"), self._key)
 
     def _response_for(self, result: Any) -> Response:
-        """Have the library select the variant for the result of the rule."""
+        """Return the response for a targeting rule's result, using flagd's library to select the variant."""
         found = self._resolve(self._core, self._key, self._default, EvaluationContext(None, {"result": result}))
         # Without a value, the client uses the default in its code. The Python client needs a variant even then.
         value = {} if found.variant is None else {"value": found.value}
@@ -117,26 +117,26 @@ class Flag:
 
 
 def _type_of(variants: Mapping[str, object]) -> type:
-    """Return the type of a flag. Variants 1 and 0.5 make it float, because the Python client would reject an int."""
+    """Return a flag's type. With the variants 1 and 0.5 it is float, because the Python client would reject an int."""
     types = [type(each) for each in variants.values()]
     return float if types[0] is int and float in types else types[0]
 
 
 def _labels(metadata: Value) -> dict[str, Value]:
-    """Return the scalar fields of the metadata. The library rejects a flag whose metadata has others."""
+    """Return the scalar fields of a flag's metadata. flagd's library rejects metadata that has non-scalar fields."""
     found = metadata.items() if isinstance(metadata, dict) else ()
     return {name: each for name, each in found if name and isinstance(each, str | int | float)}
 
 
 def flags_of(value: Value, before: Mapping[str, Flag] | None = None) -> dict[str, Flag]:
-    """Return the flags of a value by name.
+    """Return the feature flags that a document defines, by name.
 
     Args:
-        value: the value.
+        value: the document.
         before: the flags of the previous value. Unchanged ones are reused, because preparing a flag is slow.
 
     Raises:
-        ParseError: the value cannot have flags.
+        ParseError: the document is not an object, or its `flags` or `$evaluators` has the wrong type.
     """
     if not isinstance(value, dict):
         raise ParseError("the value is not a JSON object, so it has no flags")
@@ -193,7 +193,7 @@ def _rule(expression: Value, shared: Mapping[str, Value]) -> Value:
 
 
 class _TimeLimitError(BaseException):
-    """Rules exceeded their time limit. Not an Exception, because the library and `Flag` catch those."""
+    """Rules exceeded their time limit. This is not an `Exception`, because flagd's library and `Flag` catch those."""
 
 
 def in_limited_time(compute: Callable[[], _T]) -> _T:
@@ -220,7 +220,7 @@ def in_limited_time(compute: Callable[[], _T]) -> _T:
 
 
 def _is_interpreter_frame(frame: FrameType) -> bool:
-    """Return whether this is a frame of the rule interpreter, other than a generator, which may be finalizing."""
+    """Return whether a stack frame is the rule interpreter's. Generators are excluded, as they may be finalizing."""
     module = str(frame.f_globals.get("__name__"))
     return module.startswith("json_logic.") and not frame.f_code.co_flags & CO_GENERATOR
 

@@ -36,7 +36,7 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.watch import Watchers
 
 REQUEST_SIZE_MAX = 16 * 1024
-"""Maximum size of a request in bytes. It describes one user, and rules may copy its content."""
+"""Maximum size of a request in bytes. A request describes just one user, and rules may copy its content."""
 
 EVENTS = "/ofrep/v1/events"
 PREAMBLE = b": each event says that the value has changed\n"
@@ -57,7 +57,7 @@ class Refetch:
 
     @property
     def event(self) -> bytes:
-        """The event that OFREP specifies."""
+        """The change notification, in the format that OFREP specifies."""
         tag = self._last_change.tag
         return event(tag, json.dumps({"type": "refetchEvaluation", "etag": f'"{tag}"'}).encode())
 
@@ -84,7 +84,7 @@ class Ofrep:
         app.route(EVENTS, methods=["GET"], endpoint="ofrep_events")(self.watch)
 
     def evaluate(self, request: LimitedRequest, key: str) -> bytes:
-        """Evaluate one flag for the user in the body."""
+        """Evaluate one flag for the user in the request body."""
         try:
             user, flag = user_of(request.content.read()), self._current().get(key)
             if flag is None:
@@ -96,7 +96,7 @@ class Ofrep:
         return respond_json_bytes(request, text)
 
     def evaluate_all(self, request: LimitedRequest) -> bytes:
-        """Evaluate all flags for the user in the body. Respond with 304 if the client has the result."""
+        """Evaluate all flags for the user in the request body. Respond with 304 if the client's copy is current."""
         try:
             user, flags = user_of(request.content.read()), self._current()
             found = in_limited_time(lambda: b", ".join(flag.evaluate(user)[1] for flag in flags.values()))
@@ -115,7 +115,7 @@ class Ofrep:
         return self._watchers.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
 
     def _streams(self) -> list[dict[str, object]]:
-        """List the event streams. Browsers cannot send a token to one, so they poll if reads need a token."""
+        """List the event streams to advertise; none if reads need a token, which browsers cannot send to a stream."""
         tokens = self._context.access.tokens
         if tokens is not None and tokens.count(Right.READ):
             return []
@@ -125,7 +125,7 @@ class Ofrep:
         """Return the flags of the current state.
 
         Raises:
-            ParseError: the value cannot have flags.
+            ParseError: the value is not a valid container for flags.
         """
         state = self._context.store.here
         if state is not self._state:

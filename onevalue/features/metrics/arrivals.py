@@ -8,7 +8,7 @@ from onevalue.store.store import Change, Source, Store
 SPREAD_BOUNDS_S = (*LATENCIES_S, 30.0, 60.0, 300.0, 3600.0)
 
 _FRESH = (Source.EVENT, Source.NOTIFY, Source.ANTI_ENTROPY)
-"""Sources of states that were written while this node was up. A state received on joining may be of any age."""
+"""The sources that deliver recently written states. A state received on joining may be of any age."""
 
 
 class Arrivals:

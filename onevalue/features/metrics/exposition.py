@@ -34,7 +34,7 @@ PROBING = {
 """Failure detector counters, each exported as its own metric, with help text."""
 
 DEDICATED = (*MALFORMED, *PROBING)
-"""Counters with a dedicated metric. All others are an `event` of `onevalue_gossip_events_total`."""
+"""Counters that have a metric of their own. All others are `event` labels of `onevalue_gossip_events_total`."""
 
 ZERO_WHEN_OFF = {"onevalue_voters_silent": ("Voters of a strict cluster that are not responding.", 0.0)}
 """Metrics that are exported even if their feature is disabled."""
@@ -87,7 +87,7 @@ class Exposition(Collector):
 class OwnProcess(ProcessCollector):
     """Process metrics that work without /proc/stat, as under systemd's ProcSubset=pid.
 
-    There, prometheus_client's collector cannot find the boot time and exports nothing.
+    Without that file, prometheus_client's collector cannot find the boot time and exports nothing.
     """
 
     def _boot_time(self) -> float:
@@ -278,7 +278,7 @@ def _gauge(name: str, meaning: str, value: float) -> Metric:
 
 
 def _rows(family: Family, rows: Iterable[tuple[Sequence[str], float]]) -> Metric:
-    """Add a sample for each row of label values, and return the family."""
+    """Add a sample to a metric family for each row of label values, and return the family."""
     for labels, count in rows:
         family.add_metric(labels, count)
     return family

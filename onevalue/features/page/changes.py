@@ -12,13 +12,13 @@ DIFFERENCES_LISTED_MAX = 5
 """The number of differences shown per state; the rest are only counted."""
 
 DIFFERENCE_SIZE_MAX = 80
-"""Bytes of JSON shown for each changed key."""
+"""Maximum bytes of JSON shown for each changed key."""
 
 
 def serialize_change(
     before: State | None, state: State, others: Mapping[Path, Stamp] | None = None
 ) -> dict[str, object]:
-    """Return what a write changed, and its effect on a rollout. Without a previous state, that is the whole value.
+    """Serialize the keys that a write changed, and its rollout step. With no previous state, the whole value is new.
 
     `others` has the stamps of the keys that other writes changed, if the state is a merge.
     """
@@ -30,7 +30,7 @@ def serialize_change(
 
 
 def serialize_stage(state: State, *, whole: bool) -> dict[str, object]:
-    """Return the current rollout under the key "rollout", or {} if there is none. `whole` includes the new value."""
+    """Return the current rollout under the key "rollout", or {} if there is none. With `whole`, add its new value."""
     if state.stage is None:
         return {}
     fields = {"on": list(state.stage.on), **_serialize_differences([*differences(state.value, state.newest)])}
@@ -50,7 +50,7 @@ def _serialize_differences(
 
 
 def _serialize_difference(path: Path, sides: Mapping[str, Value]) -> dict[str, object]:
-    """Return the path and both values, each cut to an excerpt around the first differing byte."""
+    """Serialize a changed key: its path, and excerpts of the old and new value around the first differing byte."""
     encoded = {side: canonical(value) for side, value in sides.items()}
     both = enumerate(zip(*encoded.values(), strict=False)) if len(encoded) > 1 else ()
     start = max(0, next((at for at, (one, other) in both if one != other), 0) - DIFFERENCE_SIZE_MAX // 2)

@@ -27,7 +27,7 @@ from onevalue.web.openapi.schemas import (
 
 
 def description() -> Description:
-    """Return the routes, and the events of /v1/live."""
+    """Return the OpenAPI description of the page's routes and of the events of /v1/live."""
     return Description(operations=_operations(), schemas=_events())
 
 
@@ -69,7 +69,7 @@ def _operations() -> list[Operation]:
 
 
 def _events() -> Part:
-    """Return the schemas of the events of `/v1/live`. The event `hosts` has the schema LiveHosts, and so on."""
+    """Return the schemas of the events of `/v1/live`, each named after its event: `LiveHosts` for `hosts`."""
     difference = record(
         {"path": {**TEXT, "description": "such as .flags.checkout; a dot alone is the whole value"}},
         {"old": TEXT, "new": TEXT, "by": {**TEXT, "description": "the author, if not that of the state"}},

@@ -1,4 +1,4 @@
-"""The page as a feature. It is always enabled."""
+"""The feature that serves the live web page. It is always enabled."""
 
 from onevalue.features.page.description import description
 from onevalue.features.page.files import PageRoutes

@@ -39,7 +39,7 @@ HEADERS = {
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file of the page."""
+    """One static file of the web page."""
 
     media_type: bytes
     body: bytes
@@ -78,7 +78,7 @@ class PageRoutes:
 
 
 def load() -> dict[str, File]:
-    """Read all static files. This happens on the first request, so a node without visitors does not hold them."""
+    """Read all static files. This waits for the first request, to save memory on nodes whose page nobody visits."""
     found = {}
     for path in sorted(FOLDER.iterdir()):
         media_type = MEDIA_TYPES.get(path.suffix)

@@ -36,7 +36,7 @@ T = TypeVar("T")
 PREAMBLE = b": what the page at / shows: access, state, hosts, history\n"
 
 BEAT_INTERVAL_S = 5.0
-"""The interval between heartbeats on a page's stream. A page that misses two reconnects."""
+"""The interval between heartbeats on a page's stream. A page reconnects after missing two of them."""
 
 PAUSE_S = 0.4
 """The minimum interval between two events of a topic."""
@@ -55,7 +55,7 @@ class LiveTopic:
     version: int = 0
 
     def renew(self, event: bytes) -> None:
-        """Replace the event."""
+        """Replace the topic's current event with a new one."""
         self.event, self.version = event, self.version + 1
 
 
@@ -241,7 +241,7 @@ class LiveFeed:
             self._touch(self._history)
 
     def _arm(self) -> None:
-        """Schedule the next poll."""
+        """Schedule the next poll of the hosts' states."""
         cancel(self._next_poll)
         at = self._schedule.next_poll(len(self._context.fleet.up()))
         self._next_poll = (

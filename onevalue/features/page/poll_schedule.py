@@ -3,7 +3,7 @@
 from math import inf
 
 ASK_SOON_S = 0.02
-"""The delay from a change to the poll. A healthy cluster has converged by then."""
+"""The delay from a change of the value to the next poll. A healthy cluster has converged by then."""
 
 ASK_PAUSE_S = 2.0
 """The minimum interval between polls, since each is a broadcast that all members respond to."""

@@ -1,7 +1,7 @@
-"""The topics of the page: the state, the hosts, and recent history.
+"""The topics that the web page's event stream carries: the state, the hosts, and recent history.
 
 `LiveTopics` builds a JSON object for each. `RecentStates` keeps the history with each state's replication time, and
-`RecentEvents` the events. `live_feed` updates them.
+`RecentEvents` the events. `live_feed` updates both.
 """
 
 from collections import deque
@@ -50,7 +50,7 @@ class RecentState:
 
 
 class RecentStates:
-    """The newest states while a page is open, and how long each took to reach all hosts.
+    """Keeps the most recent states while a page is open, and measures how long each took to reach all hosts.
 
     A host with a higher generation counts as having the state.
 
@@ -65,7 +65,7 @@ class RecentStates:
         self._since_s = -inf  # when the newest state arrived
 
     def add(self, state: State, now: float, *, measured: bool, others: Mapping[Path, Stamp] | None = None) -> None:
-        """Add a state that has just arrived. If `measured`, the members will be polled for when they received it.
+        """Add a state that has just arrived. If `measured` is set, members will be asked when they received it.
 
         Members report only their newest state, so a pending measurement of an older one is abandoned.
         """
@@ -74,7 +74,7 @@ class RecentStates:
         self._since_s = now
 
     def remember(self, states: Iterable[State], others: Mapping[str, Mapping[Path, Stamp]] | None = None) -> None:
-        """Add the older of these states, which come from the journal. `others` is `RecentState.others` by tag."""
+        """Add states from the journal that predate those already listed. `others` maps tags to `RecentState.others`."""
         first = min((seen.state for seen in self._seen), default=None)
         older = sorted({state for state in states if first is None or state < first})
         known = others or {}
@@ -85,12 +85,14 @@ class RecentStates:
         self._seen = [*found, *self._seen][-HISTORY_SENT_MAX - 1 :]
 
     def explain(self, state: State) -> None:
-        """Adopt the newest state's author and message, which arrived after the state itself."""
+        """Fill in the newest state's author and message, which arrived after the state itself."""
         if self._seen and self._seen[-1].state == state and not state.is_merged:  # a merge is listed `as_news`
             self._seen[-1].state = state
 
     def settle(self, others: Collection[str], now: float) -> bool:
-        """Try to complete the measurement of the newest state. Return True if it was just completed or abandoned.
+        """Try to finish measuring the newest state's replication time.
+
+        Return True if this call completed or abandoned it.
 
         It is complete when all other hosts have reported when they received the state. It is abandoned if some are
         silent for ANSWER_TIME_MAX_S although no host is known to be behind. A single node measures nothing.
@@ -111,11 +113,11 @@ class RecentStates:
 
     @property
     def pending(self) -> bool:
-        """True while the newest state is being measured and some member has not reported yet."""
+        """Whether some member has yet to report when it received the newest state, which is being measured."""
         return bool(self._seen) and self._seen[-1].measured and self._seen[-1].spread_s is None
 
     def _give_up(self) -> None:
-        """Stop measuring the newest state if it is pending."""
+        """Abandon the measurement of the newest state's replication time, if it is still pending."""
         if self.pending:
             self._seen[-1].measured = False
 
@@ -141,11 +143,11 @@ EVENTS_MAX = 20
 """The number of events kept; the oldest is dropped."""
 
 TEXT_SHOWN_MAX = 300
-"""Characters kept of each event's text."""
+"""Maximum number of characters kept of each event's text."""
 
 
 class RecentEvents:
-    """A ring of recent events: time, kind, text, and the number of consecutive repeats."""
+    """A ring buffer of recent events, each with its time, kind, text, and number of consecutive repeats."""
 
     def __init__(self) -> None:
         self._ring: deque[dict[str, object]] = deque(maxlen=EVENTS_MAX)
@@ -185,7 +187,7 @@ class LiveTopics:
         self._left_off = left_off
 
     async def state(self) -> dict[str, object]:
-        """Return the state and its rollout, and the value without the rollout unless it is large.
+        """Return the state's metadata, its rollout and, unless it is large, the value without the rollout.
 
         The value is sent as a JSON-encoded string, because a browser would round large integers.
         """

@@ -26,7 +26,7 @@ REDIS_VERSION: Final = "7.4.0"
 """The version reported to clients. redis-py requires it for client-side caching."""
 
 LARGE_VALUE_SIZE: Final = 16 * 1024
-"""A SET of this size goes through the scheduler, like a large HTTP body, because parsing can take 50 ms."""
+"""From this size on, a SET goes through the scheduler like a large HTTP body, because parsing can take 50 ms."""
 
 
 class RedisSession(Listener):
@@ -217,7 +217,7 @@ class RedisSession(Listener):
         raise RefusalError("ERR transactions are not supported. For compare-and-set, use SET value NEW IFEQ OLD")
 
     def multi(self, _args: Sequence[bytes]) -> Reply:
-        """MULTI: succeeds, because clients expect it to, but every command up to EXEC is rejected."""
+        """MULTI: reply OK, because clients expect that, but reject every following command up to EXEC."""
         self._in_transaction, self._has_refused = True, False
         return "OK"
 
@@ -314,7 +314,7 @@ class RedisSession(Listener):
         return "\r\n".join(["# Server", *lines, "loading:0", "role:master", ""]).encode()
 
     def command(self, _args: Sequence[bytes]) -> Reply:
-        """COMMAND [DOCS]: an empty list, which redis-cli treats as an old server."""
+        """COMMAND [DOCS]: reply with an empty list, which redis-cli takes to mean an old server."""
         return []
 
     def reset(self, _args: Sequence[bytes]) -> Reply:

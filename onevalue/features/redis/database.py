@@ -16,7 +16,7 @@ from onevalue.store.writer import Writer
 from onevalue.web.last_change import LastChange
 
 KEYS: Final = (b"value", b"onevalue")
-"""Names for the value, both as a key and as a channel. Only the first is listed."""
+"""The names under which the value is available, as a key and as a channel. Key listings show only the first."""
 
 
 class RefusalError(OneValueError):
@@ -56,7 +56,7 @@ class Database:
 
     @property
     def text(self) -> bytes:
-        """The value: a string without quotes, anything else as JSON."""
+        """The value as Redis clients read it: a string without quotes, and anything else as JSON."""
         state = self.store.here
         if self._text is None or self._text[0] is not state:
             self._text = state, bare_text(state.value)
@@ -64,7 +64,7 @@ class Database:
 
     @property
     def fields(self) -> dict[bytes, Reply]:
-        """The top-level fields, encoded like `text`. Raise RefusalError if the value is not an object."""
+        """The top-level fields, with strings unquoted and the rest as JSON. Raise RefusalError for a non-object."""
         state = self.store.here
         if self._fields is None or self._fields[0] is not state:
             if not isinstance(state.value, dict):

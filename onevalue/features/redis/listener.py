@@ -9,7 +9,7 @@ from onevalue.features.redis.resp import Push, Reply, Several
 from onevalue.store.state import State
 
 NAMES_MAX: Final = 4
-"""Maximum keys in MGET, and maximum subscriptions per client. Each one receives the whole value."""
+"""Maximum keys in one MGET, and maximum subscriptions per client. Each key or subscription yields the whole value."""
 
 _SYNTAX = "ERR syntax error: CLIENT TRACKING ON|OFF [NOLOOP] [OPTIN|OPTOUT|BCAST [PREFIX START]...]"
 
@@ -126,7 +126,7 @@ class Listener:
     # Notifications
 
     def _listen(self) -> None:
-        """Register or unregister with the database, according to subscriptions and tracking."""
+        """Register for change notifications if the client has subscriptions or tracked keys; otherwise unregister."""
         if not (self._channels or self._tracked):
             self.close()
         elif self not in self._database.listeners:

@@ -21,7 +21,7 @@ LINE_SIZE_MAX: Final = 4096
 """Maximum size of a line in bytes, and so of an inline command."""
 
 NUMBER_LENGTH_MAX: Final = 9
-"""Maximum number of digits in a length."""
+"""Maximum number of digits in the length prefix of an array or a bulk string."""
 
 Reply: TypeAlias = "bytes | str | int | None | list[Reply] | dict[bytes, Reply]"
 """A reply. `bytes` is a bulk string, and `str` a simple string such as OK."""
@@ -124,7 +124,7 @@ class Requests:
         return self._args
 
     def _refuse_length(self, room: int) -> None:
-        """Raise RemoteProtocolError for an invalid length, once its line is complete."""
+        """Raise RemoteProtocolError for an invalid length prefix, but only once its whole line has arrived."""
         if (line := self._line()) is not None:
             if line.startswith(b"$"):
                 _number(line, room, "bytes")

@@ -29,7 +29,7 @@ CONNECTIONS_PERCENT_MAX: Final = 20
 """The share of the node's connection limit that goes to Redis clients. HTTP gets the rest."""
 
 INCOMPLETE_SIZE_MAX: Final = 64 * 1024 * 1024
-"""Maximum bytes of buffered requests across all clients. A client that exceeds it is disconnected."""
+"""Maximum bytes of buffered requests across all clients. The client that pushes the total over it is disconnected."""
 
 AUTH_TIME_MAX_S: Final = 10.0
 """Time allowed for authentication, if reads require a token."""
@@ -172,13 +172,13 @@ class Connection(Protocol):
         self._service.forget(self._session)
 
     def pauseProducing(self) -> None:
-        """Stop handling requests, and give the client BEHIND_TIME_MAX_S to catch up."""
+        """Stop handling requests, and give the client BEHIND_TIME_MAX_S to read its pending replies."""
         if not self._behind:
             self._behind = True
             self._set_deadline(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Resume, now that the client has caught up."""
+        """Resume handling requests, now that the client has read its pending replies."""
         if self._behind:
             self._behind = False
             self._set_deadline(None)
@@ -349,7 +349,7 @@ class Connection(Protocol):
 
 
 def error_text(error: OneValueError) -> str:
-    """Format an error for Redis clients. Those that recognize LOADING will retry."""
+    """Format an error as a Redis error message. Clients that recognize the prefix LOADING will retry."""
     if isinstance(error, RefusalError):
         return str(error)
     return f"{'LOADING' if isinstance(error, NotReadyError) else 'ERR'} {error}"

@@ -40,7 +40,7 @@ from onevalue.store.state import State
 EVERY_DEFAULT = "1m"
 
 BACK_ATTEMPTS_MAX = 5
-"""Attempts at a rollback while other nodes are writing."""
+"""Maximum attempts at a rollback that keeps conflicting with writes on other nodes."""
 
 
 def add_rollout_options(parser: argparse.ArgumentParser) -> None:

@@ -20,7 +20,7 @@ from onevalue.web.openapi.schemas import (
 
 
 def description() -> Description:
-    """Return the routes, their request bodies, and the `rollout` field of /v1/status."""
+    """Return the OpenAPI description of the rollout routes, their request bodies, and `rollout` in /v1/status."""
     rollout_id = {"type": "string", "pattern": ID, "description": "identifies the rollout; use a new one for each"}
     hosts = listed(NAME, minItems=1, description="host names")
     written = answer("the state that was written", ref("WrittenState"))

@@ -1,4 +1,4 @@
-"""The node's side of rollouts."""
+"""The rollout feature within a node: its HTTP routes and automatic rollback."""
 
 from functools import partial
 

@@ -27,7 +27,7 @@ _PROBLEMS = {
 
 
 class Heartbeats:
-    """Receives the heartbeats of watchers, and adds its check to the health report."""
+    """Receives heartbeats from `onevalue watch` processes, and adds stuck programs to the health report."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -39,7 +39,7 @@ class Heartbeats:
         app.route("/v1/heartbeat", methods=["POST"])(self.heartbeat)
 
     def heartbeat(self, request: IRequest) -> bytes:
-        """Record the state of a watcher."""
+        """Record the status that a watcher reports in its heartbeat."""
         body = Body(request, ("id", "program", "state"))
         watcher_id, program = (shortened(escape_controls(body.text(name)), NAME_SIZE_MAX) for name in ("id", "program"))
         if (state := body.text("state")) not in STATES:

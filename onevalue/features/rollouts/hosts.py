@@ -1,4 +1,4 @@
-"""Query the hosts of a rollout for their state, and for whether their programs work with it.
+"""Ask the hosts of a rollout which state they have, and whether their programs work with it.
 
 `/v1/fleet` reports only failures, but a rollout needs positive confirmation to proceed.
 """
@@ -15,7 +15,7 @@ QUERY_TIME_S = 2.0
 """Timeout of each query."""
 
 QUERIES_MAX = 3
-"""Queries before the first stage. Packets get lost, and a host that never responds gets the value last."""
+"""Maximum queries before the first stage, to allow for packet loss. A host that never responds gets the value last."""
 
 
 def members_of(nodes: Nodes) -> list[Document]:

@@ -20,7 +20,7 @@ TAKEN_BACK = "rollout taken back: "
 """Prefix of a rollback's message in the history. Other nodes and releases match on it."""
 
 FAILS = "does not work with the new value"
-"""Follows the name of a host whose program has reported a failure."""
+"""The text that follows a host's name in a message when a program on that host has reported a failure."""
 
 ANSWER_TIME_MAX_S = 10.0
 """Time that a stage's hosts get to confirm that they work with the new value."""
@@ -35,7 +35,7 @@ _PERCENT = re.compile(r"([1-9][0-9]?|100)%")
 
 
 class EmptyStageError(OneValueError):
-    """The first stage has no host."""
+    """No host matches the first stage of the rollout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class Observe:
 
 @dataclass(frozen=True, slots=True)
 class QueryMembers:
-    """Step: query all members, which yields `MemberResponses`. `silent` are the hosts still awaited."""
+    """Step: query all members. The outcome is `MemberResponses`. `silent` lists the hosts that are still awaited."""
 
     silent: tuple[str, ...] = ()
 
@@ -142,7 +142,7 @@ def without_epoch(tag: str) -> tuple[int, str]:
 
 @dataclass(frozen=True, slots=True)
 class _Goal:
-    """What the hosts of a stage must report: the rollout's id or, without one, the tags of the state and of `next`."""
+    """What a stage's hosts must report: the rollout's id or, if it has none, the tags of the state and new value."""
 
     rollout_id: str
     tag: str
@@ -175,7 +175,7 @@ def plan(
         stages: the result of `stages_of`.
         hosts: all hosts that supported rollouts at the start.
         next_value: the new value.
-        reporting: those with a program that reports whether it works with the value.
+        reporting: the hosts with a program that reports whether it works with the value.
         rollout_id: "" for a rollout that any write ends. With an id, newer states prove nothing, so the plan never
             yields Abort: the caller must check at each step that the rollout is still in progress.
     """
@@ -204,9 +204,9 @@ def _verify_stage(
 ) -> Generator[Step, Any, str | None]:
     """Query the members until all hosts of a stage work with the new value, or the deadline passes.
 
-    If a host outside `added` stops responding, this stage is not the cause. A partition is likely, and a write from
-    here could overwrite a kill switch on its other side. In that case, wait indefinitely until such hosts respond or
-    leave, even if `checked` reports a failure.
+    If a host that this stage did not add stops responding, the stage is not the cause. A partition is likely, and a
+    write from here could overwrite a kill switch on the other side of the partition. In that case, wait indefinitely
+    until such hosts respond or leave, even if `checked` reports a failure.
 
     Returns:
         The reason to roll back; None on success; "" if another write has ended the rollout.

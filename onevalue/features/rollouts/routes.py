@@ -49,7 +49,7 @@ class RolloutRoutes:
         app.route("/v1/applied", methods=["POST"])(self.applied)
 
     async def begin_stage(self, request: IRequest) -> bytes:
-        """Let programs on the hosts in `on` read `next`."""
+        """Begin a rollout stage: give the request's new value (`next`) to programs on the listed hosts (`on`)."""
         body, context = Body(request, ("on", "next", "id", "old")), self._context
         if not body.strings("on") or not body.has("next"):
             raise ProblemError(400, "a stage needs host names in `on`, and the new value (an object) in `next`")
@@ -68,7 +68,7 @@ class RolloutRoutes:
         return await self._respond(request, write)
 
     async def add_hosts(self, request: IRequest) -> bytes:
-        """Add the hosts in `on` to the rollout `id`."""
+        """Extend the rollout that the request names by `id` to the listed hosts (`on`)."""
         body = Body(request, ("id", "on"))
         rollout_id, hosts = _valid_id(body.text("id")), self._hosts(body)
         if not (hosts and all(hosts)):
@@ -77,12 +77,12 @@ class RolloutRoutes:
         return await self._respond(request, write)
 
     async def promote(self, request: IRequest) -> bytes:
-        """Give the new value of the rollout `id` to all hosts."""
+        """Finish the rollout that the request names by `id`, giving its new value to all hosts."""
         rollout_id = _valid_id(Body(request, ("id",)).text("id"))
         return await self._respond(request, partial(promote, self._context.writer, rollout_id, condition_of(request)))
 
     async def roll_back(self, request: IRequest) -> bytes:
-        """Roll back the rollout `id`, or any."""
+        """Roll back the rollout that the request names by `id`. Without an id, roll back whichever is in progress."""
         rollout_id = text(request.args, "id")
         key = None if rollout_id is None else _valid_id(rollout_id)
         return await self._respond(request, partial(end_rollout, self._context.writer, key, condition_of(request)))
@@ -103,7 +103,7 @@ class RolloutRoutes:
         return hosts
 
     async def _can_read(self, names: Collection[str]) -> bool:
-        """Return whether any of these hosts supports stages. One that does not respond is assumed to."""
+        """Return whether any of these hosts supports staged rollouts. Unresponsive hosts count as supporting them."""
         context, membership = self._context, self._context.membership
         if context.name in names or context.writer.not_ready or membership.problem():
             return True  # it may not know the members yet; the writer reports why
@@ -121,7 +121,7 @@ class RolloutRoutes:
         return any(each.name not in old for each in nodes)
 
     def applied(self, request: IRequest) -> bytes:
-        """Record the report of a program on this host."""
+        """Record a local program's report on whether it works with the value."""
         body = Body(request, ("etag", "ok", "reason"))
         etag, ok = body.text("etag"), body.optional("ok", (bool,), None)
         if not re.fullmatch(ETAG, etag):

@@ -60,7 +60,7 @@ BACK = "onevalue rollout --back"
 
 
 def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, str]], err: TextIO) -> None:
-    """Name each stage that matches no host, with the closest name or tag that does."""
+    """Warn about each stage that matches no host, and suggest the most similar host name or tag."""
     known = {*hosts, *(f"{key}={tag}" for tags in hosts.values() for key, tag in tags.items())}
     for stage in unmatched_stages(stages, hosts):
         hint = "".join(f". Did you mean {close!r}?" for close in get_close_matches(stage, known, n=1))
@@ -147,7 +147,7 @@ class RunningRollout:
         return cls(nodes, new, hosts, stages, reporting, writes, options, err)
 
     def run(self) -> int:
-        """Run the plan. On any error or signal, roll back everything that was or may yet be written."""
+        """Run the rollout. On any error or signal, roll back all of its writes, including any still in flight."""
 
         def end(*_: object) -> None:
             raise _EndedError
@@ -230,7 +230,7 @@ class RunningRollout:
         return why_failed(name, ended.returncode)
 
     def _wait(self, seconds: float) -> None:
-        """Wait. Raise ConditionFailedError as soon as another write ends the rollout."""
+        """Wait for the given time. Raise ConditionFailedError as soon as another write ends the rollout."""
         until = time.monotonic() + seconds
         while (left_s := until - time.monotonic()) > 0:
             wait_s = min(left_s, WAIT_MAX_S)

@@ -20,11 +20,11 @@ RETRY_S = 1.0
 """Delay before retrying a rollback, for example after a disk error or a competing write."""
 
 ANONYMOUS_REASON = "a client without a token reported a failure; see that node's log"
-"""Replaces the reason in the history, which only clients with a token may write to."""
+"""Recorded in the history instead of an anonymous report's reason, since only clients with a token may write there."""
 
 
 class AutoRollback(Service):
-    """Rolls back when a local program reports a failure.
+    """Rolls back the rollout in progress when a program on this host reports a failure.
 
     It checks after every report and every change of the value, so the rollback is repeated if a concurrent stage
     revives the rollout.
@@ -55,7 +55,7 @@ class AutoRollback(Service):
         self._next_check = None
 
     def _schedule(self, pause_s: float = 0.0) -> None:
-        """Schedule a rollback if the rollout has failed here. Store observers must not write synchronously."""
+        """If the rollout has failed on this host, schedule a rollback. Store observers must not write directly."""
         idle = self.running and not self._is_writing and self._next_check is None
         if idle and self._applied.failure is not None:
             self._next_check = self._reactor.callLater(pause_s, self._check)

@@ -1,6 +1,6 @@
 """A node's rollout writes: start a rollout, add hosts, promote it, and roll it back.
 
-Each is derived from the newest state when the writer commits it, so none reverts a write to another key.
+Each write is derived from the newest state at commit time, so it never reverts a change to another key.
 """
 
 from dataclasses import replace
@@ -31,7 +31,7 @@ async def begin_stage(
     message: str = "",
     force: bool = False,
 ) -> State:
-    """Write the newest value with this stage. With an id, that starts a rollout.
+    """Add this rollout stage to the newest value and write the result. A stage with an id starts a new rollout.
 
     The caller sets the time and the writer of `stage.start`. `old` is the value from which the client derived `next`:
     keys that have changed since keep their newer values.
@@ -70,7 +70,7 @@ async def add_hosts(
     author: str = "",
     message: str = "",
 ) -> State:
-    """Begin the next stage of a rollout. The schema is not checked again, as neither value changes.
+    """Begin the next stage of a rollout. The schema is not checked again, since the old and new values are unchanged.
 
     Raises:
         WriteRefusedError: as `Writer.change`.
@@ -88,7 +88,7 @@ async def add_hosts(
 async def promote(
     writer: Writer, rollout_id: str, condition: Condition | None = None, *, author: str = "", message: str = ""
 ) -> State:
-    """Make `next` the value of all hosts. The schema is not checked again.
+    """Finish a rollout by giving its new value to all hosts. The schema is not checked again.
 
     Raises:
         WriteRefusedError: as `Writer.change`.
@@ -109,7 +109,7 @@ async def end_rollout(
     author: str = "",
     message: str = "",
 ) -> State:
-    """Roll back the rollout with this `Stage.key`, or any rollout. The schema never blocks a rollback.
+    """Roll back the rollout with this `Stage.key` or, without a key, any rollout. The schema never blocks a rollback.
 
     Raises:
         WriteRefusedError: as for `Writer.change`.

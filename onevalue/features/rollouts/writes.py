@@ -1,4 +1,4 @@
-"""The command's writes for a rollout without an id, which a cluster with nodes of earlier releases needs.
+"""The writes of `onevalue rollout` for a rollout without an id, used when the cluster has nodes of earlier releases.
 
 Each write is a compare-and-swap on the tag of the previous one, so any other write ends the rollout. A write whose
 response was lost, or that was interrupted, may still be committed later. `restore` therefore supersedes all of them.
@@ -33,7 +33,7 @@ RETRY_PAUSE_S = 0.1
 
 
 def overtaken_by(state: Document) -> ConditionFailedError:
-    """Return the error that reports that this state has ended the rollout."""
+    """Return an error saying that the write which produced this state has ended the rollout."""
     return ConditionFailedError("another write has ended the rollout", 412, {"current": state})
 
 
@@ -79,7 +79,7 @@ class WritesByTag:
         return written
 
     def _write(self, path: str, body: bytes, makes: Value, message: str, *, force: bool) -> Reading:
-        """Write, and return the new state. An unknown outcome is retried, which produces the same state.
+        """Send a write, and return the new state. If the outcome is unknown, retry: a repeat produces the same state.
 
         Args:
             path: the route to PUT to.
@@ -114,7 +114,7 @@ class WritesByTag:
                 return self.known
 
     def _attempt(self, request: Request, proposed: State) -> Reading:
-        """Write once. On failure, check whether the write was applied anyway, or another write came first."""
+        """Attempt a write once. On failure, check whether it was applied anyway or another write came first."""
         try:
             written = reading(self._nodes.write(request, proposed))
         except ConditionFailedError as error:
@@ -148,7 +148,7 @@ class WritesByTag:
             self.known = current
 
     def restore(self, message: str) -> None:
-        """Restore the value from before the rollout, superseding everything that was or may yet be written.
+        """Restore the value from before the rollout, superseding all of its writes, including any still in flight.
 
         Raises:
             ConditionFailedError: another write came first. The document's `current` is the newer state.

@@ -1,7 +1,8 @@
-"""The command's writes for a rollout with an id, which keeps running while other keys change.
+"""The writes of `onevalue rollout` for a rollout with an id, which keeps running while other keys change.
 
-Requests name the rollout instead of a state, so other writers cannot starve them. All but the first are idempotent, and
-are retried when their outcome is unknown. The first is not: repeating it could revive a rollout that has just failed.
+Requests name the rollout instead of a state, so other writers cannot starve them. All but the starting request are
+idempotent, and are retried when their outcome is unknown. The starting request is not retried: repeating it could
+revive a rollout that has just failed.
 """
 
 import secrets
@@ -33,7 +34,7 @@ from onevalue.store.crdt.registers import changed_registers
 from onevalue.store.stage import Stage
 
 HISTORY_LIMIT = 1000
-"""History entries to search for the write that ended the rollout."""
+"""Maximum number of history entries to search for the write that ended the rollout."""
 
 
 def rollback_request(rollout_id: str, message: str | None) -> Request:
@@ -44,7 +45,7 @@ def rollback_request(rollout_id: str, message: str | None) -> Request:
 
 
 class WritesById:
-    """The same interface as `writes.WritesByTag`, where it is documented."""
+    """Sends the writes of a rollout with an id. See `writes.WritesByTag` for the interface."""
 
     def __init__(self, nodes: Nodes, before: Reading, new: dict[str, Value], *, force: bool) -> None:
         self.rollout_id = secrets.token_hex(8)
@@ -68,7 +69,7 @@ class WritesById:
         return self.known
 
     def finish(self, message: str) -> Reading:
-        """Promote the rollout."""
+        """Finish the rollout by giving its new value to all hosts."""
         self._pending_at = self.known.document.get("node")
         request = self._request("POST /v1/rollout/promote", {"id": self.rollout_id}, message)
         written = self._retry(request, self.has_new_value)
@@ -78,7 +79,7 @@ class WritesById:
         return written
 
     def restore(self, message: str) -> None:
-        """Roll back."""
+        """Roll back the rollout, so that all hosts read the old value again."""
         back = self._retry(rollback_request(self.rollout_id, message), lambda current: not self.has_new_value(current))
         if self._pending_at not in {None, back.document.get("node")}:
             raise OutcomeOpenError(f"{self._pending_at} does not respond, and may still commit the previous write")
@@ -128,7 +129,7 @@ class WritesById:
         self._pending_at = None
 
     def _is_too_late(self, state: object) -> bool:
-        """Return whether another rollout has started since this one was planned, or one of its keys has changed."""
+        """Return whether, since this rollout was planned, another has started or one of this one's keys has changed."""
         current, stage = reading_of(state), Stage((), self._new, self.rollout_id)
         changed = changed_registers(self._old, current.value)
         return current.state.stage is not None or overlaps(owned_registers(stage, self._old), changed)
@@ -143,7 +144,8 @@ class WritesById:
     def _retry(self, request: Request, is_done: Callable[[Reading], bool]) -> Reading:
         """Send an idempotent request until it succeeds.
 
-        `is_done` recognizes a state without the rollout as the result of an attempt whose outcome was unknown.
+        If an attempt's outcome is unknown and the rollout is over, `is_done` checks the state to see whether it
+        succeeded.
         """
         is_uncertain, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
         while True:
@@ -165,7 +167,7 @@ class WritesById:
             time.sleep(RETRY_PAUSE_S)
 
     def _ending_write(self, current: Reading) -> Reading:
-        """Return the first state without the rollout; `current` if the node's history does not have it."""
+        """Return the state that ended the rollout, or `current` if the node's history does not have that state."""
         with suppress(ClientError, RemoteProtocolError):
             history = entries_in(document_of(self._nodes.read(f"/v1/history?limit={HISTORY_LIMIT}")))
             for after, before in pairwise([current, *(each for each in history if each.state <= current.state)]):
@@ -176,5 +178,5 @@ class WritesById:
 
 
 def _is_transient(error: ClientError) -> bool:
-    """Return whether a retry may succeed. Without a condition, 412 means contention in a strict cluster."""
+    """Return whether a retry may succeed. For an unconditional write, HTTP 412 means contention in a strict cluster."""
     return isinstance(error, ConditionFailedError | UnreachableError | OutcomeOpenError)

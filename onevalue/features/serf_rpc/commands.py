@@ -74,7 +74,7 @@ MaybeReply = Reply | Awaitable[Reply]
 
 
 def refusal(command: str, error: str) -> Reply:
-    """Return an error reply, with a zero-valued body if the command has one."""
+    """Return an error reply. If the command normally returns a body, include one with all fields set to zero values."""
     return Reply(error, rpc.encode(rpc.REPLIES[command]()) if command in rpc.REPLIES else b"")
 
 
@@ -284,7 +284,7 @@ def _query_record(update: events.QueryAcked | events.QueryAnswered) -> bytes:
 
 
 def _join_reply(joined: JoinResult) -> Reply:
-    """Report an error only if every address failed, in the format of Serf's go-multierror."""
+    """Build the reply to `join`. It has an error, in Serf's go-multierror format, only if every address failed."""
     body = rpc.encode(rpc.Joined(joined.count))
     if joined.count or not joined.errors:
         return Reply("", body)

@@ -14,7 +14,7 @@ from onevalue.common.errors import LocalProtocolError
 from onevalue.common.types import Reactor
 
 LINES_MAX: Final = 512
-"""Size of the backlog."""
+"""Number of recent log lines that are kept for new `serf monitor` clients."""
 
 LINE_LENGTH_MAX: Final = 1024
 """Longer messages are truncated to this many characters."""

@@ -153,7 +153,7 @@ class RpcService(ClientsService):
     # Clients
 
     def _leave_for_client(self) -> Deferred[None]:
-        """Start leaving. Fire when this service stops, which happens after the node has left."""
+        """Start leaving the cluster. The Deferred fires when this service stops, after the node has left."""
         left = self._leaving.wait().addTimeout(LEAVE_TIME_MAX_S, self.reactor, onTimeoutCancel=_not_left)
         self._leave()
         return left
@@ -232,7 +232,7 @@ class RpcConnection(Protocol):
                 self.finish_up()
 
     async def _handle(self, header: rpc.RequestHeader) -> None:
-        """Handle one request. Even rejections go through the scheduler, because thousands of them add up."""
+        """Handle one request. Even rejections go through the scheduler, since thousands could stall the reactor."""
         kind, error = rpc.REQUESTS.get(header.command), self._why_refused(header.command)
         if not error:
             body = None if kind is None else rpc.decode(kind, await self._incoming.next())

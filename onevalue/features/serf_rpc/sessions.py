@@ -27,7 +27,7 @@ QUERIES_MAX = 16
 """Maximum concurrent queries per client. The node-wide limit is somewhat higher."""
 
 RECEIVED_MAX = 512
-"""Maximum incoming queries that a client can still respond to. The oldest is evicted first."""
+"""Maximum number of incoming queries that are kept for a client to respond to. The oldest is evicted first."""
 
 Stop = Callable[[], None]
 """Ends a stream, monitor or query, so that it sends no more records."""
@@ -62,14 +62,14 @@ class RpcSession:
     # Streams and the monitor, identified by the seq of the request that started them
 
     def check_stream(self, seq: int) -> None:
-        """Raise LocalProtocolError if this seq already has a stream, or BusyError at the limit."""
+        """Raise LocalProtocolError if this sequence number already has a stream, or BusyError if there are too many."""
         if seq in self._streams:
             raise LocalProtocolError(rpc.ErrorText.STREAM_EXISTS)
         if len(self._streams) >= STREAMS_MAX:
             raise BusyError(f"too many streams (limit {STREAMS_MAX}): stop one, or open another connection")
 
     def add_stream(self, seq: int, stop: Stop) -> None:
-        """Register a stream until `stop` or `close`."""
+        """Register a stream. It stays active until `stop` or `close` is called."""
         self._streams[seq] = stop
 
     def check_monitor(self) -> None:
@@ -78,11 +78,11 @@ class RpcSession:
             raise LocalProtocolError(rpc.ErrorText.MONITOR_EXISTS)
 
     def set_monitor(self, seq: int, stop: Stop) -> None:
-        """Register the monitor until `stop` or `close`."""
+        """Register the client's log monitor. It stays active until `stop` or `close` is called."""
         self._monitor = (seq, stop)
 
     def stop(self, seq: int) -> None:
-        """End the stream and the monitor with this seq, if there are any."""
+        """End the stream or log monitor that was started by the request with this sequence number, if any."""
         if seq in self._streams:
             self._streams.pop(seq)()
         if self._monitor is not None and self._monitor[0] == seq:
@@ -97,7 +97,7 @@ class RpcSession:
             raise BusyError(f"too many queries in progress (limit {QUERIES_MAX}): wait for one to finish")
 
     def add_query(self, stop: Stop) -> Stop:
-        """Register a query until `close`. Return a function that unregisters it when it completes."""
+        """Register a query, so that `close` ends it. Return a function to unregister the query when it completes."""
         key = object()
         self._queries[key] = stop
         return lambda: self._queries.pop(key, None) and None

@@ -1,1 +1,1 @@
-"""Tasks that exactly one host runs: `onevalue once` (docs/once.md)."""
+"""Tasks that run on exactly one host: `onevalue once` (docs/once.md)."""

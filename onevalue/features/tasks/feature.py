@@ -1,4 +1,4 @@
-"""The `--task-voters` feature. In a strict cluster, the write voters take this role from the first task on."""
+"""The `--task-voters` feature. In a strict cluster, the `--voters` also decide tasks, once the first is requested."""
 
 from functools import partial
 
@@ -16,7 +16,7 @@ PATH = "/strict/tasks"
 """The route for calls between nodes."""
 
 DIRECTORY = "tasks"
-"""Subdirectory of the data directory, which exists only on voters."""
+"""The subdirectory of the data directory that holds the task journal. Only voters have it."""
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:

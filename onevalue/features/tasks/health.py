@@ -1,4 +1,4 @@
-"""The problems of task voters and of the task list, for the health report."""
+"""Health checks for the task voters and the task list."""
 
 from collections.abc import Callable, Iterator
 
@@ -10,7 +10,7 @@ from onevalue.health.checks import ObservedProblem
 
 
 def voter_problems(decider: Decider, is_present: Callable[[str], bool], pending: str | None) -> Iterator[Problem]:
-    """Yield what is wrong with the voters. `pending` is why this voter does not take part yet."""
+    """Yield the problems of the task voters. `pending` is the reason why this voter is not voting yet, if any."""
     host, readiness = decider.voting.me.name, decider.readiness
     away = [name for name in decider.voting.names if name != host and not is_present(name)]
     if away:

@@ -22,7 +22,7 @@ PRUNE_DELAY_S = 300
 """How long an expired task stays in the list, so that hosts waiting for it still see its result."""
 
 UNENDED_KEEP_MIN_S = 3600
-"""Shortest retention of a run without a known end: its host may only be partitioned."""
+"""Minimum time to keep a run that has not reported its end, since its host may be partitioned rather than dead."""
 
 STATUS_MAX = 255
 """Largest exit status."""
@@ -63,7 +63,7 @@ class Run(NamedTuple):
     keep: int | None = None
 
     def has_expired(self, now: float) -> bool:
-        """Return whether the retention is over, so that the task counts as forgotten."""
+        """Return whether the run's retention time has passed, so that the task is treated as if it had never run."""
         least_s = UNENDED_KEEP_MIN_S if self.status is None else 0
         return self.keep is not None and now > self.heard + max(self.keep, least_s)
 
@@ -127,7 +127,7 @@ def decide(document: Document, request: TaskRequest, host: str, now: int) -> Doc
 
 
 def unexpired(document: Document, now: float) -> Document:
-    """Return the document without the tasks that have expired."""
+    """Return the task list without the tasks that have expired."""
     return {
         name: entry
         for name, entry in document.items()
@@ -136,7 +136,7 @@ def unexpired(document: Document, now: float) -> Document:
 
 
 def usage(document: Document) -> float:
-    """Return the share of the capacity that a document takes, by count or by size."""
+    """Return how full a task list is, as a fraction of its limit on the number of tasks or on size."""
     return max(len(document) / TASKS_MAX, len(canonical(dict(document))) / VALUE_SIZE_MAX)
 
 

@@ -43,17 +43,17 @@ RETRY_AFTER_S = 1.0
 """The retry delay that is suggested to clients, for example under contention."""
 
 PREFIX = b"tasks "
-"""Prefix of every call. Without it, a recorded call could be replayed to the voters of the value."""
+"""Prefix of every call between task voters. It prevents replaying a recorded call to the voters that decide writes."""
 
 PEERS_QUERIED_MAX = 3
-"""Hosts that a sole voter queries for a conflicting --task-voters, before it begins a task."""
+"""Maximum number of hosts that a sole voter checks for a conflicting --task-voters setting before it begins a task."""
 
 _SHOW = b'{"show":'
 
 
 @dataclass(frozen=True, slots=True)
 class _Prefixed:
-    """Adds PREFIX to every call."""
+    """A transport wrapper that adds PREFIX to every call to another node."""
 
     calls: Calls
 
@@ -145,7 +145,7 @@ class Tasks(Service):
         self.decider = self._new_decider(store=self._store)
 
     def startService(self) -> None:
-        """Vote, if this node is a voter, as soon as its stored vote is verified."""
+        """If this node is a task voter, start verifying its stored vote. It takes part in votes once that is done."""
         super().startService()
         self._admission.startService()
 
@@ -191,7 +191,10 @@ class Tasks(Service):
         return {name: run for name in document if (run := Run.of(document, name)) is not None}
 
     async def _require_no_other_voter(self) -> None:
-        """Raise RefusedTaskError after `--task-voters $(hostname)` on a fleet: every host would run the task."""
+        """Raise RefusedTaskError if this node is its own sole voter but another host is a voter too.
+
+        That results from `--task-voters $(hostname)` across a fleet, and every host would run the task.
+        """
         names = self._peers()[:PEERS_QUERIED_MAX]
         queries = [Deferred.fromCoroutine(self._admission.query(name)) for name in names]
         for name, (is_voter, _) in zip(names, await DeferredList(queries, consumeErrors=True), strict=True):
@@ -202,19 +205,22 @@ class Tasks(Service):
                 )
 
     def problems(self) -> list[Problem]:
-        """Return what the health report says about the voters and the task list."""
+        """Return the problems of the task voters and the task list, for the health report."""
         voters = voter_problems(self.decider, self._calls.is_present, self._admission.pending)
         return [*voters, *capacity_problems(self.decider, self._wall_clock())]
 
     def _wake(self) -> None:
-        """Start deciding. Raise NotReadyError while the stored vote may be another cluster's."""
+        """Start taking part in task votes. Raise NotReadyError while the stored vote may belong to another cluster."""
         if self._admission.pending is not None:
             raise NotReadyError(self._admission.pending, RETRY_AFTER_S)
         if self.running and not self.decider.running:
             self.decider.startService()
 
     def _require_voters(self) -> None:
-        """Raise NotReadyError if this voter knows that consensus is unavailable. Non-voters find out from a voter."""
+        """Raise NotReadyError if this node is a voter and knows that consensus is unavailable.
+
+        A non-voter finds that out when it contacts a voter.
+        """
         if self.decider.votes and (why := self.decider.not_ready) is not None:
             raise NotReadyError(why, RETRY_AFTER_S)
 

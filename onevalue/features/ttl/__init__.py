@@ -1,1 +1,1 @@
-"""Temporary overrides (`onevalue set --for`): any surviving host expires them. Also the check for clock skew."""
+"""Expiry of temporary overrides (`onevalue set --for`) by any surviving host, and the health check for clock skew."""

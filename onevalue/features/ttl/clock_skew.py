@@ -1,7 +1,7 @@
-"""Detect that this host's wall clock disagrees with those of its peers, which sync messages carry.
+"""Detect when this host's wall clock disagrees with the clock readings in its peers' sync messages.
 
-Each host checks only its own clock, against a majority of the peers that it last exchanged states with. Its problem
-reaches the others like any other, so this works for fleets of any size. With two hosts, both report the difference.
+Each host checks only its own clock, against a majority of the peers that it last exchanged states with. The result
+spreads like any other health problem, so this works for fleets of any size. With two hosts, both report the difference.
 """
 
 from collections.abc import Callable, Collection, Iterator
@@ -12,7 +12,7 @@ SKEW_MAX_S = 300.0
 """The largest difference between wall clocks that is not reported."""
 
 SAMPLES_MAX = 5
-"""Peers whose last clock reading is kept."""
+"""Maximum number of peers whose last clock reading is kept."""
 
 
 class ClockSkew:
@@ -45,7 +45,7 @@ class ClockSkew:
         self._epochs = dict([*self._epochs.items(), (peer, clock - self._seconds())][-SAMPLES_MAX:])
 
     def problems(self) -> Iterator[Problem]:
-        """Yield a problem if most peers find this host's clock far off."""
+        """Yield a problem if this host's clock differs by more than SKEW_MAX_S from the clocks of most peers."""
         own = self._wall_clock() - self._seconds()
         skews = {peer: own - epoch for peer, epoch in self._epochs.items() if abs(own - epoch) > SKEW_MAX_S}
         if not skews:

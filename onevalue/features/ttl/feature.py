@@ -1,4 +1,4 @@
-"""Expire overrides, and exchange TTL remainders and clock readings with peers."""
+"""The TTL feature: expire overrides, and exchange their remaining times and clock readings with peers."""
 
 from dataclasses import replace
 
@@ -12,7 +12,7 @@ from onevalue.replication.sync_messages import SyncMessage
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:  # noqa: ARG001  # it has no option
-    """Return the services, after hooking into sync messages and health checks."""
+    """Hook into sync messages and health checks, and return the services that expire overrides and save timers."""
     reactor, countdown = world.reactor, parts.countdown
     skew = ClockSkew(
         parts.store.host, reactor.seconds, world.wall_clock, lambda: [host.name for host in parts.fleet.up()]

@@ -1,7 +1,7 @@
-"""Decide which host expires a timer, and when.
+"""Decide which host expires a write with a TTL, and when.
 
-The host that took the write does so at the deadline. If it is gone, the first of the others by name does 10 s later,
-then the next one. In a partition each side expires the timer, and the results merge.
+The host that accepted the write expires it at the deadline. If that host is gone, the other hosts take turns in name
+order, 10 s apart. In a partition each side expires the timer, and the results merge.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,7 +10,7 @@ from math import inf
 from onevalue.store.crdt.stamps import Timer
 
 GRACE_S = 10.0
-"""Time that each host has before the next one takes over, and before it retries."""
+"""Time that a host gets to expire a timer before the next host takes over. Also the delay before a retry."""
 
 
 class Schedule:
@@ -31,7 +31,7 @@ class Schedule:
         return min(self._turns(due, hosts).values(), default=None)
 
     def take_due(self, due: Mapping[Timer, float], hosts: Sequence[str], now: float) -> Sequence[Timer]:
-        """Return the timers to expire now. One that is still there after GRACE_S is returned again."""
+        """Return the timers to expire now. A timer that is still pending after GRACE_S is returned again."""
         taken = sorted(timer for timer, turn in self._turns(due, hosts).items() if turn <= now)
         self._retries = {timer: at for timer, at in self._retries.items() if timer in due}
         self._retries |= dict.fromkeys(taken, now + GRACE_S)

@@ -19,7 +19,7 @@ from onevalue.store.store import Store
 from onevalue.store.writer import Writer
 
 SAVE_INTERVAL_S = 60.0
-"""Time between two saves of the remainders. A crash of the whole fleet prolongs a TTL by this and the downtime."""
+"""Interval for saving timers' remaining times. A fleet-wide crash prolongs a TTL by up to this plus the downtime."""
 
 
 class Expirer(Service):
@@ -55,7 +55,7 @@ class Expirer(Service):
         self._tick_soon()
 
     def stopService(self) -> None:
-        """Leave the timers to the other hosts."""
+        """Stop expiring timers; the other hosts take over."""
         super().stopService()
         cancel(self._next_tick)
 
@@ -85,7 +85,7 @@ class Expirer(Service):
 
 
 class CountdownSaver(RepeatingService):
-    """Saves the remainders of timers in the journal, periodically and at shutdown."""
+    """Saves the remaining time of each TTL timer in the journal, periodically and at shutdown."""
 
     name = "saving of TTLs"
 
@@ -96,13 +96,16 @@ class CountdownSaver(RepeatingService):
         self._saved = journal.contents.countdown
 
     def startService(self) -> None:
-        """Save at once if nothing was ever saved, so that no later start resumes a timer by the wall clock."""
+        """Start saving periodically.
+
+        If nothing was ever saved, save at once, so that the next start does not fall back on the wall clock.
+        """
         super().startService()
         if not self._saved:
             self._tick()
 
     def stopService(self) -> None:
-        """Save for the last time."""
+        """Save the remaining times once more before shutdown."""
         super().stopService()
         self._tick()
 
