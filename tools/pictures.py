@@ -280,7 +280,7 @@ def serve_fake_crowd(host: str) -> None:
 
     web_node.WALL_TIME_S = web_node.STARTED_S  # the real reactor already returns wall time
     node = web_node.WebNode(clock=Time(), cluster_name="production")
-    node.spread.holds = lambda _: True
+    node.replicator.holds = lambda _: True
     members = {f"web-{n}": make_member(f"web-{n}", http="http:8080") for n in range(1, 200)}
     node.membership.set_members(make_member("n1", http="http:8080"), *members.values())
     for name in ("web-17", "web-80", "web-143"):

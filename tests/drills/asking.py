@@ -1,7 +1,4 @@
-"""One HTTP request, or a few on one connection, to a node on this machine or in a network of its own.
-
-It must not know what is asked, nor why.
-"""
+"""A minimal HTTP client for nodes on this machine or in a network namespace. It is independent of the drills."""
 
 import json
 from collections.abc import Callable, Mapping
@@ -22,7 +19,7 @@ HERE: Place = nullcontext
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """Of an HTTP request."""
+    """An HTTP response."""
 
     status: int
     body: bytes

@@ -1,4 +1,4 @@
-"""The drills by name: what each is about, what it needs, and how one is run."""
+"""The list of drills, their requirements, and how to run one."""
 
 import tempfile
 from collections.abc import Callable
@@ -31,10 +31,10 @@ class Drill:
     """One drill.
 
     Attributes:
-        name: by which one asks for it.
-        title: what is done.
-        scene: does it.
-        why_not: why it cannot be done on this machine, or None.
+        name: its name on the command line.
+        title: a one-line description.
+        scene: the function that performs it.
+        why_not: returns why it cannot run on this machine, or None.
     """
 
     name: str
@@ -44,14 +44,14 @@ class Drill:
 
 
 DRILLS = (
-    Drill("kill", "kill -9 of a node that is being written to; it is started again", crash),
-    Drill("stop", "a node stands still for a while (SIGSTOP)", stop),
-    Drill("full", "the disk of a node is full, and then has room", full, disks.why_no_small_disk),
-    Drill("readonly", "the disk of a node turns read-only, and is repaired", readonly, disks.why_no_failing_disk),
-    Drill("clock", "the clock of a node is set forth and back by hours", clock, why_no_clock),
-    Drill("port", "a node is started whose port is taken", ports),
-    Drill("partition", "the network is cut in two, and heals", partition, network.why_not),
-    Drill("folder", "the data folder of a node is removed while it runs", folder),
+    Drill("kill", "a node is killed (kill -9) during writes, then restarted", crash),
+    Drill("stop", "a node stalls (SIGSTOP)", stop),
+    Drill("full", "a node's disk fills up, then space is freed", full, disks.why_no_small_disk),
+    Drill("readonly", "a node's disk becomes read-only, then is repaired", readonly, disks.why_no_failing_disk),
+    Drill("clock", "a node's clock jumps forward and back by hours", clock, why_no_clock),
+    Drill("port", "a node starts while its port is in use", ports),
+    Drill("partition", "the network is partitioned, then heals", partition, network.why_not),
+    Drill("folder", "a running node's data directory is removed", folder),
 )
 
 
@@ -67,5 +67,5 @@ def run(drill: Drill, pace: Pace, tell: Callable[[str], None]) -> list[str]:
             story.fault(str(error))
         if story.faults:
             for node in exercise.nodes:
-                tell(f"  --- the end of the log of {node.name}\n" + "\n".join(node.lines(all_runs=True)[-LOG_SHOWN:]))
+                tell(f"  --- last log lines of {node.name}\n" + "\n".join(node.lines(all_runs=True)[-LOG_SHOWN:]))
         return story.faults

@@ -1,7 +1,7 @@
-"""Small disks for one node: one that can be full, and one that the system turns read-only. They need root.
+"""Small disks for one node: one that can fill up, and one that the kernel remounts read-only. Both need root.
 
-The second is an ext4 in a file, and turns read-only as a real one does when the system finds an error on it: files that
-are open can be written no more. `mount -o remount,ro` would not do, since the system refuses it while they are.
+The second is an ext4 image that becomes read-only as a real disk does after an error, so writes to open files fail too.
+`mount -o remount,ro` would not work, because the kernel refuses it while files are open for writing.
 """
 
 import os
@@ -51,7 +51,7 @@ def _reason(disk: Callable[[Path], AbstractContextManager[object]]) -> str | Non
         with TemporaryDirectory(prefix="onevalue-drill-") as folder, disk(Path(folder)):
             return None
     except DrillError as error:
-        return f"root can mount no such disk here: {error}"
+        return f"cannot mount a test disk here, even as root: {error}"
 
 
 @contextmanager
@@ -79,11 +79,11 @@ def fill(folder: Path) -> Path:
 
 
 class FailingDisk:
-    """An ext4 of its own, mounted at `folder`.
+    """An ext4 image, mounted at `folder`.
 
     Args:
-        image: a file that does not exist yet, which holds it.
-        folder: likewise, where it is mounted.
+        image: the image file to create.
+        folder: the mount point to create.
     """
 
     def __init__(self, image: Path, folder: Path) -> None:

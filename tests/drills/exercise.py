@@ -1,7 +1,7 @@
-"""A cluster under a drill: real nodes, somebody who writes, somebody who reads each, and the judge at the end.
+"""The cluster of a drill: real nodes, writers, one reader per node, and the final check.
 
-It must not know what is done to the nodes; the scenes do it, and tell it what is done by intention: a node that is down
-need not answer, and one whose disk is lost need not remember.
+Scenes inject the faults and declare the intended ones: a node that is down need not respond, and one that lost its disk
+need not retain its writes.
 """
 
 import itertools
@@ -36,12 +36,12 @@ _HELD = re.compile(r"holds (-?\d+) at generation (\d+),")
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How fast a cluster notices, and how long faults last.
+    """Failure detection speed and fault durations.
 
     Attributes:
-        options: of each node.
+        options: passed to each node.
         stop_s: how long a node is stopped (SIGSTOP).
-        spell_s: how long other faults last, and how long there is ordinary work before and after them.
+        spell_s: the duration of other faults, and of normal operation before and after them.
     """
 
     options: tuple[str, ...]
@@ -68,11 +68,11 @@ QUICK = Pace(
 
 
 class Exercise:
-    """One drill's cluster; a context, at whose end all processes are gone.
+    """One drill's cluster, as a context manager that stops all processes on exit.
 
     Args:
-        folder: an empty one, for logs and data.
-        story: hears what is judged.
+        folder: an empty directory for logs and data.
+        story: receives the results of checks.
         pace: how long the drill waits and writes.
     """
 
@@ -113,7 +113,7 @@ class Exercise:
         for node in nodes:
             node.start()
         for node in nodes:
-            until(node.is_ready, START_WITHIN_S, f"{node.name} takes writes")
+            until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
         self.all_alive()
         for node in nodes:
             reader = Reader(node)
@@ -127,7 +127,7 @@ class Exercise:
         def holds(node: Node) -> bool:
             return node.statuses() == wanted
 
-        return sum(until(partial(holds, node), within_s, f"{node.name} sees all alive") for node in self.nodes)
+        return sum(until(partial(holds, node), within_s, f"{node.name} sees all members alive") for node in self.nodes)
 
     def sees(self, node: Node, other: Node, status: str, within_s: float = NOTICE_WITHIN_S) -> float:
         """Wait until the node lists the other with this status; return the time."""
@@ -145,7 +145,7 @@ class Exercise:
         """Three nodes run, are read, and two of them are written to, for a while."""
         nodes = self.new_nodes()
         self.open(nodes)
-        self.story.done("somebody writes through n1, and somebody else through n2, all the time")
+        self.story.done("clients write continuously through n1 and n2")
         self.write_through(*nodes[:2])
         self.work()
         return nodes
@@ -159,7 +159,7 @@ class Exercise:
         """One write was acknowledged by the node; returns its value. DrillError if it was not."""
         value = next(self._values)
         if not self._writes.write(node, value):
-            raise DrillError(f"{node.name} did not take a write: {self._writes.refusal or 'no answer'}")
+            raise DrillError(f"{node.name} did not accept a write: {self._writes.refusal or 'no answer'}")
         return value
 
     @contextmanager
@@ -203,7 +203,7 @@ class Exercise:
         shown = self._readers[node].forget()
         begun = time.monotonic()
         node.start()
-        until(node.is_ready, START_WITHIN_S, f"{node.name} takes writes")
+        until(node.is_ready, START_WITHIN_S, f"{node.name} accepts writes")
         took_s = time.monotonic() - begun
         held = self.held_at_start(node)
         if acknowledged is not None:
@@ -211,7 +211,7 @@ class Exercise:
             self._restarts.append(Restart(node.name, held, newest))
         if shown is not None and held < shown:
             self.story.value(
-                f"{node.name} had shown generation {shown[0]}, and comes back with {held[0]}: what it had learnt from "
+                f"{node.name} had served generation {shown[0]} and restarted with {held[0]}: what it had received from "
                 "others was not on its disk yet"
             )
         return took_s

@@ -1,16 +1,14 @@
-"""The judge: whether a cluster kept its promises, from what was acknowledged, what is on the disks, and what was read.
+"""Check a cluster's guarantees against the acknowledged writes, the disks and the recorded reads. Pure: no I/O.
 
-What "lost" means, in the words of docs/guarantees.md:
+The invariants, from docs/guarantees.md:
 
-- An acknowledged write is on the disk of the node that acknowledged it. So its tag stands in that node's history, even
-  when another write has won over it; unless that disk is the one that was lost.
-- Each node keeps the largest state that it has seen. So what all hold in the end is at least as large as every
-  acknowledged write, by generation and then value: the newest is there, and every other was overwritten, not lost.
-- A node comes back, after `kill -9` as well, with at least what it had acknowledged, before it has heard anybody.
-- What a node shows never goes back while it runs, and it always shows something, but while it is down. What it had
-  learnt from others may not be on its disk when it ends, and is learnt anew; the others have it.
-
-Pure: it asks nobody.
+- An acknowledged write is on the disk of the node that acknowledged it. Its tag is in that node's history even if
+  another write won, unless that disk was lost.
+- Each node keeps the largest state that it has seen. The final state is therefore at least as large as every
+  acknowledged write, by generation and then value: the newest survives, and the others were overwritten, not lost.
+- A node restarts, even after `kill -9`, with at least what it had acknowledged, before it contacts any peer.
+- While a node runs, it serves reads and they are monotonic. Replicated states may not have reached its disk when it
+  stops; it then receives them again from its peers.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,7 +23,7 @@ DESCRIBED_MAX = 3
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """A node came back with its disk: generation and value from there, and the newest that it had acknowledged."""
+    """A restart with an intact disk: the generation and value loaded, and the newest acknowledged before."""
 
     node: str
     held: tuple[int, int]
@@ -34,14 +32,14 @@ class Restart:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """All that is known when a drill is over.
+    """Everything recorded during a drill.
 
     Attributes:
-        acknowledged: by all nodes.
+        acknowledged: the writes that any node acknowledged.
         histories: the tags in the history of each node whose disk survived.
-        final: what each node holds in the end.
-        restarts: of nodes with their disk.
-        reads: of each node.
+        final: the final state of each node.
+        restarts: the restarts with an intact disk.
+        reads: the reads of each node.
     """
 
     acknowledged: Sequence[Written]

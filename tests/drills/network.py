@@ -1,7 +1,7 @@
-"""Hosts of their own on this machine: network namespaces around a switch that can be cut in two.
+"""Separate hosts on this machine: network namespaces attached to a switch that can be partitioned.
 
-A namespace here is held by an open file of this process, so nothing is left of it when the process has ended, however
-it did; the machine's own network is never touched. Linux only; needs root, and the command ip (iproute2).
+Each namespace is held only by a file descriptor of this process, so it disappears however the process ends. The
+machine's own network is never touched. Linux only; needs root and the command ip (iproute2).
 """
 
 import ctypes
@@ -39,12 +39,12 @@ def why_not() -> str | None:
         network.host()
         network.close()
     except DrillError as error:
-        return f"root can make no network here: {error}"
+        return f"cannot create a network here, even as root: {error}"
     return None
 
 
 class Namespace:
-    """A network of its own, with nothing in it but a loopback device that is down."""
+    """A network namespace that contains only a loopback device, which is down."""
 
     def __init__(self) -> None:
         self._file = -1
@@ -52,7 +52,7 @@ class Namespace:
         making.start()
         making.join()
         if self._file < 0:
-            raise DrillError("the system makes no network namespace")
+            raise DrillError("cannot create a network namespace")
 
     def _make(self) -> None:
         if _LIBC.unshare(_CLONE_NEWNET) == 0:
@@ -63,7 +63,7 @@ class Namespace:
         return inside(f"/proc/self/fd/{self._file}")
 
     def ip(self, arguments: str) -> None:
-        """Run the command `ip`. Raise DrillError with its complaint if it fails."""
+        """Run the command `ip`. Raise DrillError with its error message if it fails."""
         with self.inside():
             run([ip_command() or "ip", *arguments.split()])
 
@@ -80,7 +80,7 @@ class Namespace:
 
 
 class Network:
-    """Hosts 10.77.0.1, 10.77.0.2, ..., on a switch that nobody else sees, and that can be cut in two."""
+    """Hosts 10.77.0.1, 10.77.0.2, ... on a private switch that can be partitioned."""
 
     def __init__(self) -> None:
         self._switch = Namespace()

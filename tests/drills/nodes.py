@@ -1,7 +1,4 @@
-"""One node: a process of `twistd onevalue`, what is done to it, and what it says.
-
-It must not know what a drill is.
-"""
+"""Control and query one `twistd onevalue` process. This module is independent of the drills."""
 
 import os
 import random
@@ -48,17 +45,17 @@ def free_address(*more_tcp_ports: int) -> str:
 
 @dataclass(eq=False)
 class Node:
-    """A node on an address of its own, started and ended as often as one likes.
+    """A node on its own address, which can be restarted any number of times.
 
     Attributes:
         name: unique in the cluster.
         host: its address.
-        folder: of its log, and of its data unless `data_dir` is set.
-        join: addresses.
-        options: further ones of `twistd onevalue`.
+        folder: the directory of its log, and of its data unless `data_dir` is set.
+        join: the addresses to join.
+        options: extra options for `twistd onevalue`.
         place: the network in which it runs.
-        environ: further variables.
-        data_dir: where its value is kept.
+        environ: extra environment variables.
+        data_dir: its data directory.
     """
 
     name: str

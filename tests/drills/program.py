@@ -1,4 +1,4 @@
-"""The operator's program: lists the drills, runs those that he names, and says of each whether it holds."""
+"""The command line for operators: list the drills, run the named ones, and report each result."""
 
 import argparse
 import signal
@@ -9,11 +9,11 @@ from tests.drills.catalogue import DRILLS, Drill, run
 from tests.drills.exercise import DESK, QUICK, Pace
 
 ABOUT = """
-Failure drills: each starts three nodes of its own on this machine, has them written to and read all the time, does
-something to them, and says whether they kept their promises. Nothing of yours is touched.
+Failure drills. Each starts three nodes on this machine, writes and reads continuously, injects a fault, and reports
+whether the guarantees held. Your own nodes and data are not touched.
 """
 NOTE = """
-A power cut cannot be rehearsed here: kill -9 stands for it, but leaves what the system has not put on the disk yet.
+Power loss cannot be tested here. kill -9 approximates it, but data in the page cache survives.
 """
 INTERRUPTED = 130
 
@@ -23,7 +23,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     names = [drill.name for drill in DRILLS]
     parser = argparse.ArgumentParser(prog="python -m tests.drills", description=ABOUT)
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"{', '.join(names)}; or all")
-    parser.add_argument("--quick", action="store_true", help="shorter faults, and nodes that notice sooner")
+    parser.add_argument("--quick", action="store_true", help="shorter faults and faster failure detection")
     options = parser.parse_args(arguments)
     unknown = [name for name in options.names if name not in {*names, "all"}]
     if unknown:
@@ -36,7 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         return _run_all(chosen, QUICK if options.quick else DESK)
     except KeyboardInterrupt:
-        print("\ninterrupted; the nodes have ended, and nothing is mounted any more")
+        print("\ninterrupted; the nodes have stopped, and nothing is mounted any more")
         return INTERRUPTED
     finally:
         for number, handler in before:

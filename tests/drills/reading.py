@@ -1,4 +1,4 @@
-"""A reader: asks one node all the time, and records every answer that did not come and every step back."""
+"""Poll one node continuously, and record failed and non-monotonic reads."""
 
 import time
 from collections.abc import Callable
@@ -16,11 +16,11 @@ RECORDS_MAX = 100
 
 
 class Reader(Thread):
-    """Reads one node until `end`. It is told when the node is down by intention, and what fails then does not count.
+    """Reads from one node until `end`. Failures during declared downtime are ignored.
 
     Args:
-        node: whom to ask.
-        clock: seconds, for the record.
+        node: the node to read from.
+        clock: returns seconds, for timestamps.
     """
 
     def __init__(self, node: Node, clock: Callable[[], float] = time.monotonic) -> None:

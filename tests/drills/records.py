@@ -1,11 +1,11 @@
-"""What readers and writers record, and the judge goes by."""
+"""What readers and writers record for the final check."""
 
 from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Written:
-    """A state that a node has acknowledged; ordered as states are, for values that are integers."""
+    """An acknowledged state. For integer values, it sorts in the same order as states do."""
 
     generation: int
     value: int
@@ -15,13 +15,13 @@ class Written:
 
 @dataclass
 class Reads:
-    """What a reader saw.
+    """The observations of one reader.
 
     Attributes:
-        answered: reads that were answered, one of /get and one of /v1/value each.
-        failures: what went wrong while the node should have answered.
+        answered: the number of successful reads, each of both /get and /v1/value.
+        failures: errors while the node should have been up.
         steps_back: states that were followed by a smaller one.
-        slowest_s: the longest that answers took while the node should have answered.
+        slowest_s: the longest response time while the node should have been up.
     """
 
     answered: int = 0

@@ -1,4 +1,4 @@
-"""What a drill tells: what is done, what a user sees, what happened to the value, and what did not hold."""
+"""The report of a drill: actions, what a user sees, what happened to the value, and failed checks."""
 
 import textwrap
 from collections.abc import Callable
@@ -11,11 +11,11 @@ EXCERPT_SIZE_MAX = 330
 
 
 class Story:
-    """Tells each line when it happens, and keeps what did not hold.
+    """Prints each line as it happens, and collects the failed checks.
 
     Args:
-        tell: gets one line, or a few that belong together.
-        folder: is left out of paths, for brevity.
+        tell: called with one line, or a few related ones.
+        folder: stripped from paths, for brevity.
     """
 
     def __init__(self, tell: Callable[[str], None], folder: Path) -> None:

@@ -1,8 +1,8 @@
-"""`python -m tests.drills.strict`: a strict cluster of real processes under faults, with clients and a referee.
+"""`python -m tests.drills.strict`: check a strict cluster of real processes under faults.
 
-Five nodes, of which three vote, run in networks of their own. They are killed, stopped and cut off; their disks are
-filled and emptied. Meanwhile clients write and read at all of them. The referee is that of the simulation
-(tests/simulation/strict.py): each answer names a generation, and each generation has one write.
+Five nodes, three of them voters, run in network namespaces. They are killed, stopped and partitioned, and their disks
+are filled and wiped, while clients read and write on all of them. The checks match tests/simulation/strict.py: every
+response carries a generation, and each generation has one write.
 """
 
 import argparse
@@ -32,12 +32,12 @@ SETTLE_S = 40.0
 
 
 class Checker:
-    """Checks all answers. `violations` is empty while every promise is kept."""
+    """Checks all responses. `violations` is empty while every guarantee holds."""
 
     def __init__(self) -> None:
         self.violations: list[str] = []
         self.answers: dict[int, int] = {}  # by HTTP status; 0: none came
-        self.told = 0  # the largest generation that a client was told
+        self.reported = 0  # the largest generation that a client was told
         self._written: dict[int, object] = {}
         self._refused: dict[object, None] = {}
         self._lock = Lock()
@@ -59,12 +59,12 @@ class Checker:
                 assert isinstance(generation, int)
                 if generation < floor + (value is not None):
                     self._report_violation(
-                        f"{value or 'a read'} has generation {generation}, after a client was told {floor}"
+                        f"{value or 'a read'} has generation {generation}, after a client saw {floor}"
                     )
                 if base is not None and generation != base + 1:
-                    self._report_violation(f"{value} stands at {generation}, not upon {base}")
+                    self._report_violation(f"{value} has generation {generation}, which does not follow {base}")
                 self._keep(generation, state["value"])
-                self.told = max(self.told, generation)
+                self.reported = max(self.reported, generation)
             elif value is not None and status in {412, 503}:
                 self._refused[value] = None
                 if value in self._written.values():
@@ -78,11 +78,11 @@ class Checker:
 
     def _report_violation(self, what: str) -> None:
         self.violations.append(what)
-        print(f"COMPLAINT: {what}", flush=True)
+        print(f"VIOLATION: {what}", flush=True)
 
 
 class Drill:
-    """The nodes, their clients, and what happens to them."""
+    """The nodes, their clients and the faults."""
 
     def __init__(self, folder: Path, stack: ExitStack, seed: int) -> None:
         self.checker = Checker()
@@ -108,14 +108,14 @@ class Drill:
         clients = [Thread(target=self._client, args=(number,), daemon=True) for number in range(CLIENTS)]
         for client in clients:
             client.start()
-        end, told = time.monotonic() + seconds, time.monotonic()
+        end, reported = time.monotonic() + seconds, time.monotonic()
         while time.monotonic() < end and not self.checker.violations:
             time.sleep(self._rng.uniform(1, 6))
             fault = self._rng.choice((self._kill, self._kill, self._stop, self._cut, self._cut, self._fill, self._lose))
             fault()
-            if time.monotonic() - told > 60:
-                told = time.monotonic()
-                print(f"{end - told:.0f} s left; answers by status: {self.checker.answers}", flush=True)
+            if time.monotonic() - reported > 60:
+                reported = time.monotonic()
+                print(f"{end - reported:.0f} s left; responses by status: {self.checker.answers}", flush=True)
         self._over.set()
         for client in clients:
             client.join(2 * ANSWER_TIME_MAX_S)
@@ -124,7 +124,7 @@ class Drill:
         rng, count = random.Random(number), 0
         while not self._over.is_set():
             count += 1
-            node, floor = rng.choice(self.nodes), self.checker.told
+            node, floor = rng.choice(self.nodes), self.checker.reported
             value = None if rng.random() < 0.2 else f"{number}-{count}"
             base = None
             headers: dict[str, str] = {}
@@ -212,7 +212,7 @@ def main() -> int:
         drill = Drill(Path(folder), stack, options.seed)
         drill.play(60 * options.minutes)
         answers = drill.checker.answers
-        print(f"{sum(answers.values())} operations; by status: {answers}; {len(drill.checker.violations)} complaints")
+        print(f"{sum(answers.values())} operations; by status: {answers}; {len(drill.checker.violations)} violations")
         return int(bool(drill.checker.violations))
 
 

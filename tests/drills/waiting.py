@@ -1,4 +1,4 @@
-"""Waiting for what is to hold soon: it is asked for again and again, up to a bound."""
+"""Poll for a condition, with a timeout."""
 
 import time
 from collections.abc import Callable
@@ -8,7 +8,7 @@ POLL_S = 0.05
 
 
 class DrillError(Exception):
-    """What was to hold in time did not; the drill cannot go on."""
+    """A condition timed out, so the drill cannot continue."""
 
 
 def until(holds: Callable[[], object], within_s: float, what: str) -> float:

@@ -1,4 +1,4 @@
-"""A writer: writes through one node all the time, and records what was acknowledged, refused and left open."""
+"""Write through one node continuously, and record which writes were acknowledged, rejected or indeterminate."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -16,13 +16,13 @@ WRITES_MAX = 5000
 
 @dataclass
 class Writes:
-    """What came of writes.
+    """The outcomes of writes.
 
     Attributes:
-        acknowledged: in the order of the answers.
-        refused: how often, by status.
-        refusal: the newest that was refused, in the node's words.
-        unanswered: writes that may have been made or not, or reached nobody.
+        acknowledged: in the order of the responses.
+        refused: the number of rejections, by status.
+        refusal: the node's message for the latest rejection.
+        unanswered: writes whose outcome is unknown, or that reached no node.
     """
 
     acknowledged: list[Written] = field(default_factory=list)
@@ -50,8 +50,8 @@ class Writer(Thread):
     """Writes through one node until `end`, each value once.
 
     Args:
-        node: whom to ask.
-        values: numbers that nobody else writes.
+        node: the node to write to.
+        values: numbers that no other writer uses.
     """
 
     def __init__(self, node: Node, values: Iterator[int]) -> None:

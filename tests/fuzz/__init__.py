@@ -1,6 +1,6 @@
-"""Coverage-guided fuzzing of what comes from the network: `make fuzz`, or `python -m tests.fuzz`.
+"""Coverage-guided fuzzing of network input: `make fuzz`, or `python -m tests.fuzz`.
 
-A target is a function of bytes that raises when something does not hold; `targets` lists them, `seeds` makes what they
-begin with, `child` runs one under atheris, and `__main__` runs them all. Targets know nothing of atheris, so the unit
-tests keep them alive without it.
+A target is a function that takes bytes and raises if an invariant is violated. `targets` lists them, `seeds` builds the
+seed corpus, `child` runs one under atheris, and `__main__` runs them all. Targets do not depend on atheris, so the unit
+tests can exercise them without it.
 """

@@ -1,9 +1,9 @@
-"""Runs the targets under atheris, each for so many seconds; or replays one input without it.
+"""Run each target under atheris for a fixed time, or replay one input without atheris.
 
     python -m tests.fuzz [--seconds N] [TARGET ...]
     python -m tests.fuzz --replay FILE TARGET
 
-It ends with 0 when nothing was found. Else it tells the input that was, and how to replay it.
+Exits with 0 if nothing was found. Otherwise it prints the failing input and how to replay it.
 """
 
 import argparse
@@ -33,14 +33,16 @@ _FOUND = re.compile(r"Test unit written to (\S+)")
 
 def main(arguments: list[str]) -> int:
     """The exit code of the process."""
-    parser = argparse.ArgumentParser(prog="python -m tests.fuzz", description="Fuzzes what comes from the network.")
-    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"of {', '.join(NAMES)}; all by default")
-    parser.add_argument("--seconds", type=int, default=60, help="how long each target runs (60)")
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.fuzz", description="Fuzz the code that handles network input."
+    )
+    parser.add_argument("targets", nargs="*", metavar="TARGET", help=f"any of {', '.join(NAMES)} (default: all)")
+    parser.add_argument("--seconds", type=int, default=60, help="how long each target runs (default: 60)")
     parser.add_argument("--replay", type=Path, metavar="FILE", help="run this one input, without atheris")
     options = parser.parse_args(arguments)
     unknown = [name for name in options.targets if name not in NAMES]
     if unknown or (options.replay and len(options.targets) != 1):
-        parser.error(f"no such target: {', '.join(unknown)}" if unknown else "name the one target that the input is of")
+        parser.error(f"no such target: {', '.join(unknown)}" if unknown else "--replay needs exactly one target")
     if options.replay:
         seconds = run_timed(load(options.targets[0]), options.replay.read_bytes())
         _say(f"{options.replay}: nothing found; {seconds * 1000:.1f} ms")
@@ -71,7 +73,7 @@ def _fuzz(name: str, seconds: int) -> int:
         str(corpus),
     ]
     tail: deque[str] = deque(maxlen=TAIL_LINES)
-    figures = "it did not begin"
+    figures = "it did not start"
     found: str | None = None
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as process:
         assert process.stdout is not None
@@ -79,7 +81,7 @@ def _fuzz(name: str, seconds: int) -> int:
             tail.append(line)
             if progress := _PROGRESS.match(line):
                 runs, _, edges, features, inputs, rate = progress.groups()
-                figures = f"{runs} runs, {rate} a second; {edges} edges, {features} features, {inputs} inputs kept"
+                figures = f"{runs} runs, {rate} per second; {edges} edges, {features} features, {inputs} inputs kept"
             if written := _FOUND.search(line):
                 found = written[1]
     if process.returncode == 0:

@@ -1,6 +1,6 @@
-"""One target under atheris: `python -m tests.fuzz.child TARGET`, then what libFuzzer is told.
+"""Run one target under atheris: `python -m tests.fuzz.child TARGET`, followed by libFuzzer's arguments.
 
-It only instruments, and must not know what is tested.
+This module only instruments the code, and is independent of the targets.
 """
 
 import importlib

@@ -1,8 +1,8 @@
-"""Fuzz target: a node that has started, and what peers, its owner and time do to it.
+"""Fuzz target: a running node, driven by peers, local calls and time.
 
-The first byte of an input says how the node is set up; steps follow. A step is one byte (what happens, after how long,
-and from whom), the length of its data in two bytes, and the data. What must hold after each step: nothing is raised,
-all bounds hold, the node goes on being a member, its clocks never step back, and what it sends can be read.
+The first byte of an input configures the node; steps follow. A step is one byte (action, delay and sender), a two-byte
+length, and the data. Invariants after each step: nothing is raised, all bounds hold, the node remains a member, its
+clocks are monotonic, and its output can be decoded.
 """
 
 import json

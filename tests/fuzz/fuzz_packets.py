@@ -1,7 +1,7 @@
-"""Fuzz target: a datagram, from the bytes on the wire to Serf's messages and what is opaque in them.
+"""Fuzz target: decoding a datagram, from wire bytes to Serf messages and their opaque payloads.
 
-The first byte of an input says what stands around the rest. What must hold: only the documented errors are raised, what
-is decoded stays within the bounds that are documented, and encoded again it decodes to the same.
+The first byte of an input selects the layers that wrap the rest. Invariants: only documented errors are raised, decoded
+messages stay within the documented bounds, and they survive a round trip.
 """
 
 from collections.abc import Callable

@@ -1,8 +1,7 @@
-"""Fuzz target: what clients, peers and time do to the HTTP server, with remembered answers and without.
+"""Differential fuzz target: the HTTP server with and without its response cache, driven by clients, peers and time.
 
-The first byte of an input says what the clients are like; steps follow. A step is one byte (what happens, and on which
-connection or how long), the length of its data in two bytes, and the data. What must hold after each step is what
-`web_twins` says: both ways have sent the same bytes.
+The first byte of an input selects the kind of client; steps follow. A step is one byte (action, and connection or
+duration), a two-byte length, and the data. After each step, both servers must have sent the same bytes (`web_twins`).
 """
 
 from collections.abc import Iterator

@@ -1,7 +1,7 @@
-"""Fuzz target: the bytes of a client of Redis.
+"""Fuzz target: input from a Redis client.
 
-Two nodes get the same input, one as a whole and one in small pieces. What must hold: both give the same answers and
-hold the same value, no request is a fault of the node, and nothing is left of a client that has gone.
+Two nodes receive the same input, one whole and one in small chunks. Invariants: both send the same replies and hold the
+same value, no request causes an internal error, and a disconnected client leaves no state behind.
 """
 
 from onevalue.features.redis.commands import COMMANDS

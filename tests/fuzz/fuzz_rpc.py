@@ -1,7 +1,7 @@
-"""Fuzz target: the bytes of an agent RPC, from either side.
+"""Fuzz target: Serf's agent RPC, in both directions.
 
-An input is cut into its objects, as a whole and in small pieces; each is read as a header and as every body that there
-is. What must hold: it means something or is refused; what means something can be sent, and means the same again.
+An input is split into objects, both whole and in small chunks. Each object is decoded as a header and as every type of
+body. It must either be rejected or survive a round trip.
 """
 
 import json

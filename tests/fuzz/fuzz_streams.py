@@ -1,8 +1,8 @@
-"""Fuzz target: one direction of a stream, fed to the decoder in pieces.
+"""Fuzz target: one direction of a stream, fed to the decoder in chunks.
 
-The first byte of an input says what stands around its message and who sends it, the next four the sizes of the pieces.
-What must hold: only RemoteProtocolError is raised, the decoder never holds more than its bounds, the pieces make no
-difference, and what is decoded and encoded again decodes to the same.
+The first byte of an input selects the wrapping layers and the sender, and the next four the chunk sizes. Invariants:
+only RemoteProtocolError is raised, the decoder's buffers stay bounded, chunking does not affect the result, and decoded
+messages survive a round trip.
 """
 
 from itertools import cycle

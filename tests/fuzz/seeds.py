@@ -1,6 +1,6 @@
-"""What the fuzzers begin with: the captured datagrams and streams, the layers inside them, and some edges.
+"""The seed corpus: captured datagrams and streams, their inner layers, and some edge cases.
 
-It must not know how a target spells its inputs.
+It is independent of the targets' input formats.
 """
 
 import re

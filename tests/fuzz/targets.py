@@ -1,4 +1,4 @@
-"""The targets by name, and how one input is run, timed and replayed. It must not know atheris."""
+"""The targets by name, and how to run, time and replay one input. This module must not import atheris."""
 
 import importlib
 import time
@@ -15,12 +15,12 @@ _TRIES = 3  # the first may warm caches up or meet the garbage collector
 
 @dataclass(frozen=True)
 class Target:
-    """What is fuzzed.
+    """A fuzz target.
 
     Attributes:
-        run: takes any input; raises whatever if something does not hold.
-        seeds: inputs to begin with.
-        size_max: bytes of an input.
+        run: accepts any input, and raises if an invariant is violated.
+        seeds: the seed corpus.
+        size_max: the maximum input size in bytes.
     """
 
     run: Callable[[bytes], None]
@@ -29,7 +29,7 @@ class Target:
 
 
 class SlowError(Exception):
-    """An input took too long, each time that it was tried."""
+    """An input exceeded the time limit on every attempt."""
 
 
 def load(name: str) -> Target:

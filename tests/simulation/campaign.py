@@ -1,4 +1,4 @@
-"""Runs many seeds of a campaign on all cores, or one seed again with the logs of its nodes."""
+"""Run the seeds of a campaign on all cores, or replay one seed with the logs of its nodes."""
 
 import gc
 import sys
@@ -37,10 +37,10 @@ def play(seed: int, *, rollouts: bool = False) -> Verdict:
 
 
 def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = False) -> list[Verdict]:
-    """Run all seeds. Write each complaint to `out` as it comes. For `rollouts` see `draw`.
+    """Run all seeds. Write each violation to `out` as it comes. For `rollouts` see `draw`.
 
     Returns:
-        The verdicts with complaints.
+        The verdicts with violations.
     """
     _note_missing_release(seeds, out)
     failed, settled, steps, began = [], [], 0, time.monotonic()
@@ -55,7 +55,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
                 print(f"seed {verdict.scenario.seed}: {verdict.violation}", file=out)
                 print(f"  {verdict.scenario}", file=out)
                 how = f"--seed {verdict.scenario.seed}{' --rollouts' * rollouts}"
-                print(f"  again: python -m tests.simulation {how}", file=out, flush=True)
+                print(f"  replay: python -m tests.simulation {how}", file=out, flush=True)
             if time.monotonic() - told >= PROGRESS_S or done == len(seeds):
                 told = time.monotonic()
                 line = f"{done} of {len(seeds)} seeds, {len(failed)} failed, {told - began:.0f} s"
@@ -63,7 +63,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
     longest = max(settled, default=0.0)
     print(
         f"{len(seeds)} seeds from {seeds[0]}: {len(failed)} failed; {time.monotonic() - began:.0f} s on {jobs} cores,"
-        f" {steps} steps; all agreed again at most {longest:.0f} virtual s after the last fault",
+        f" {steps} steps; converged at most {longest:.0f} virtual s after the last fault",
         file=out,
         flush=True,
     )
@@ -85,7 +85,7 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
     print(run.scenario, file=out)
     verdict = run.play()
     print(f"digest {verdict.digest:08x}, {verdict.steps} steps, {verdict.writes} writes", file=out)
-    print(verdict.violation or f"no complaint; all agreed {verdict.settled_s:g} s after the last fault", file=out)
+    print(verdict.violation or f"no violation; converged {verdict.settled_s:g} s after the last fault", file=out)
     return verdict
 
 

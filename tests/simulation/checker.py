@@ -1,6 +1,6 @@
-"""The referee of a simulated cluster: checks what must hold at every step, and what once the faults have stopped.
+"""Check a simulated cluster: safety invariants after every step, and convergence once the faults have stopped.
 
-It looks at the nodes from outside, by what operators could see of them and their disks, and changes nothing.
+The checker is a passive observer. It uses only what an operator could see of the nodes and their disks.
 """
 
 from collections import deque
@@ -22,19 +22,19 @@ WIPED_S = 10.0
 """A node that confirmed a write may lose its disk so many seconds before the writer hears of all confirmations."""
 
 SHOWN_MAX = 40
-"""Characters of a value in a complaint."""
+"""Characters of a value in a violation."""
 
 STABLE_S = 10
 """While the network is whole, every node that takes writes knows what all nodes held so many seconds ago."""
 
 
-class Violation(AssertionError):  # noqa: N818  # what a referee makes
-    """Something does not hold. The message says what, where and when."""
+class Violation(AssertionError):  # noqa: N818  # what a checker makes
+    """An invariant was violated. The message says which, where and when."""
 
 
 @dataclass(slots=True)
 class _Watched:
-    """What the referee saw last of a running node."""
+    """The checker's last observation of a running node."""
 
     node: SimNode
     host: Host
@@ -44,14 +44,14 @@ class _Watched:
 
 
 class Checker:
-    """Watches all nodes of a cluster from their starts.
+    """Observes every node of a cluster from its start.
 
     Args:
-        cluster: has the hosts and nodes.
-        fault_free: nothing is done to the network and the nodes, so no node may be called failed.
+        cluster: the hosts and nodes.
+        fault_free: no faults are injected, so no node may be declared failed.
 
     Attributes:
-        violation: the first one; None while everything holds.
+        violation: the first violation, or None.
     """
 
     def __init__(self, cluster: Cluster, *, fault_free: bool) -> None:
@@ -225,7 +225,7 @@ class Checker:
                 self.report_violation(f"the queue {name} of {node.name} has {length} entries, not {bound} at most")
 
     def report_violation(self, what: str) -> None:
-        """Keep the first complaint. It is raised after this step, or the nodes' own guards would catch it."""
+        """Keep the first violation. It is raised after this step, or the nodes' own guards would catch it."""
         if self.violation is None:
             self.violation = f"at {self._cluster.clock.now:.3f} s: {what}"
 

@@ -1,6 +1,6 @@
-"""The faults of a scenario: done to the network, the hosts and the nodes of a simulated cluster.
+"""Inject a scenario's faults into the network, hosts and nodes of a simulated cluster.
 
-Each kind of fault is a method, such as `_partition`, that makes one fault and sees to its end.
+Each kind of fault is a method, such as `_partition`, that injects one fault and schedules its recovery.
 """
 
 from collections.abc import Callable
@@ -27,13 +27,13 @@ CALM_LOSS_MAX = 0.05
 
 
 class Faults:
-    """All faults of one run.
+    """The fault injector of one run.
 
     Args:
-        scenario: which kinds, and how often.
-        cluster: has the hosts and nodes.
-        checker: must know of lost disks.
-        start: starts a node on a host again.
+        scenario: the kinds and frequency of faults.
+        cluster: the hosts and nodes.
+        checker: notified of lost disks.
+        start: restarts the node of a host.
         tell: called with a line for each fault.
     """
 

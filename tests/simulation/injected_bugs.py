@@ -1,6 +1,6 @@
-"""Plants bugs into the node, to see that the referee finds them.
+"""Mutation tests for the checker: inject bugs into the node, and verify that they are detected.
 
-`python -m tests.simulation.injected_bugs` plants one after the other, and tries fresh seeds until one finds it.
+`python -m tests.simulation.injected_bugs` injects each bug in turn, and tries fresh seeds until one detects it.
 """
 
 import argparse
@@ -238,12 +238,16 @@ def hunt(name: str, first: int, seeds: int) -> tuple[str, int, Verdict | None]:
 
 
 def main() -> int:
-    """Plant the bugs that are asked for. Return 1 if one was not found."""
+    """Inject the requested bugs. Return 1 if one went undetected."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.injected_bugs", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=SEEDS, help=f"number of seeds to try for each bug ({SEEDS})")
-    parser.add_argument("--first", type=int, help="the first seed (a random one)")
-    parser.add_argument("--jobs", type=int, default=cpu_count() or 1, help="number of processes (one a core)")
-    parser.add_argument("bugs", nargs="*", metavar="BUG", help="the bugs to plant (all)")
+    parser.add_argument(
+        "--seeds", type=int, default=SEEDS, help=f"number of seeds to try for each bug (default: {SEEDS})"
+    )
+    parser.add_argument("--first", type=int, help="the first seed (default: random)")
+    parser.add_argument(
+        "--jobs", type=int, default=cpu_count() or 1, help="number of processes (default: one per core)"
+    )
+    parser.add_argument("bugs", nargs="*", metavar="BUG", help="the bugs to inject (default: all)")
     options = parser.parse_args()
     first = secrets.randbelow(FRESH_SEEDS) if options.first is None else options.first
     names = options.bugs or list(BUGS)

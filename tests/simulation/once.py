@@ -1,8 +1,8 @@
-"""`python -m tests.simulation.once`: all hosts call `onevalue once` at the same moment, under faults, in virtual time.
+"""`python -m tests.simulation.once`: all hosts call `onevalue once` concurrently, under faults, in virtual time.
 
-The clients are the shipped ones (`client/task_attempt.py`), and so are the nodes. Only processes, disks and the network
-are simulated. In each round a task has a new name. Its command must never run twice, and must run once, unless the very
-client was killed that had got the task.
+Clients (`client/task_attempt.py`) and nodes run production code; only processes, disks and the network are simulated.
+Each round uses a new task name. Its command must run at most once, and exactly once unless the client that claimed the
+task was killed.
 """
 
 import gc
@@ -65,7 +65,7 @@ FAULTS = ("calm", "kill_client", "crash", "crash", "power", "cut", "cut", "one_w
 
 @dataclass(frozen=True)
 class Calls:
-    """Calls of one node to the others, by their names."""
+    """Calls from one node to the others, by name."""
 
     cluster: Cluster
     node: SimNode
@@ -118,7 +118,7 @@ class Client:
 
 
 class Game:
-    """One cluster, and one round after the other."""
+    """One cluster, running a sequence of rounds."""
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(f"{seed} once")
@@ -212,7 +212,7 @@ class Game:
         return Client(name, host, turn.play(), clock, takes_s)
 
     def _must(self, holds: object, what: str, clients: list[Client]) -> None:
-        """Complain if something does not hold."""
+        """Record a violation unless the condition holds."""
         if not holds and self.violation is None:
             said = "; ".join(f"{each.host.name} {each.status}: {' '.join(each.said)}" for each in clients)
             self.violation = f"at {self.cluster.clock.now:.3f} s: {what}. {said}"
@@ -319,7 +319,7 @@ class Game:
 
 
 def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
-    """Play some rounds. Return the seed, the first complaint, how many tasks have run, and how many hosts were lost."""
+    """Play some rounds. Return the seed, the first violation, how many tasks have run, and how many hosts were lost."""
     broken: list[str] = []
 
     def look(event: Mapping[str, Any]) -> None:
@@ -342,7 +342,7 @@ def play(seed: int, rounds: int) -> tuple[int, str | None, int, int]:
 
 
 def main() -> int:
-    """Run a campaign. Return 1 if there was a complaint."""
+    """Run a campaign. Return 1 if there was a violation."""
     parser = parser_for("once", __doc__, 100)
     parser.add_argument("--rounds", type=int, default=10, help="rounds with each seed (10)")
     options = parser.parse_args()

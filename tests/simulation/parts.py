@@ -14,7 +14,7 @@ from tests.simulation.upgrade import UpgradingCluster, converted, is_old
 
 
 class Parts:
-    """The switches of all hosts, and what each must be."""
+    """The switch of each host, and its expected value."""
 
     def __init__(self, cluster: UpgradingCluster) -> None:
         self._cluster = cluster

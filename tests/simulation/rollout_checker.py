@@ -1,6 +1,6 @@
-"""The referee of staged rollouts: checks what docs/http.md promises about them.
+"""Check the guarantees that docs/http.md gives for staged rollouts.
 
-It looks at a node when its value changes, and not after each step. So it costs little.
+To stay cheap, it inspects a node only when its value changes, not after every step.
 """
 
 from collections.abc import Callable, Collection, Mapping
@@ -34,12 +34,12 @@ def fails_on(value: Value) -> Collection[str]:
 
 
 class RolloutChecker:
-    """Watches the rollouts in a cluster.
+    """Observes the rollouts in a cluster.
 
     Args:
-        cluster: has the hosts and nodes.
-        programs: names of the hosts with a program that reports.
-        report_violation: called with each complaint.
+        cluster: the hosts and nodes.
+        programs: the names of the hosts that run a reporting program.
+        report_violation: called with each violation.
     """
 
     def __init__(self, cluster: Cluster, programs: Collection[str], report_violation: Callable[[str], None]) -> None:

@@ -1,4 +1,4 @@
-"""Staged rollouts in a campaign: people who roll values out, others who interfere, and the programs on the hosts."""
+"""Staged rollouts in a campaign: operators who roll out values, interfering writers, and the programs on the hosts."""
 
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Generator, Iterator, Mapping, Sequence
 from random import Random
@@ -74,7 +74,7 @@ FINISHED, KILLED, INTERRUPTED = "finished", "killed", "interrupted"
 
 
 class Program:
-    """The program of one host. It reads the value that holds there, and says later whether it works with it."""
+    """The program on one host. It reads the host's effective value, and later reports whether applying it succeeded."""
 
     def __init__(self, node: SimNode, rng: Random, checker: RolloutChecker) -> None:
         self._node = node
@@ -100,18 +100,18 @@ class Program:
 
 
 class Commander:
-    """A person who runs `onevalue rollout` on one host: does as `features/rollouts/command.py`, in virtual time.
+    """An operator running `onevalue rollout` on one host. Mirrors `features/rollouts/command.py` in virtual time.
 
     Args:
-        node: the node of this host. If it crashes, so does the command.
-        write: carries a write out, and has the referee check it.
-        checker: of rollouts.
-        report_violation: called with each complaint.
+        node: the local node. If it crashes, so does the command.
+        write: performs a write and passes it to the checker.
+        checker: the rollout checker.
+        report_violation: called with each violation.
         rollout_id: "" to follow tags, so that any write ends the rollout.
 
     Attributes:
-        end: KILLED ends the command without a word, INTERRUPTED has it take the change back first.
-        outcome: how the command has ended; "" while it runs.
+        end: KILLED ends the command silently; INTERRUPTED makes it roll back first.
+        outcome: how the command ended; "" while it runs.
     """
 
     def __init__(
@@ -256,8 +256,8 @@ class Rollouts:
     """All rollouts of one run, and what interferes with them.
 
     Args:
-        scenario: whether there are rollouts.
-        cluster: has the hosts and nodes.
+        scenario: determines whether there are rollouts.
+        cluster: the hosts and nodes.
         checker: checks each write.
         tell: called with a line for each event.
     """
@@ -457,7 +457,7 @@ class Rollouts:
         )
 
     async def _write(self, node: SimNode, write: Awaitable[State]) -> State:
-        """Carry a write out, and have the referee check it."""
+        """Carry a write out, and have the checker check it."""
         known = self._checker.known(node)
         state = await write
         host = next(host for host in self._cluster.hosts if host.name == node.name)

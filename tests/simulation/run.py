@@ -1,6 +1,6 @@
-"""One run of a campaign: a cluster is written to and suffers the faults of its scenario, while a referee watches.
+"""One run of a campaign: clients write to a cluster under the scenario's faults while the checker observes it.
 
-Then the faults stop, and within SETTLE_S all nodes must agree.
+Then the faults stop, and all nodes must converge within SETTLE_S.
 """
 
 from collections.abc import Callable, Mapping
@@ -48,15 +48,15 @@ REPEATED_WRITES = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """How one run ended.
+    """The result of one run.
 
     Attributes:
         scenario: what was run.
-        violation: what did not hold; None if everything held.
-        settled_s: virtual seconds from the last fault until all nodes agreed; None if they did not.
-        writes: how many were acknowledged.
-        steps: calls that the simulation made.
-        digest: of all packets. Two equal runs have the same digest.
+        violation: the violated invariant, or None.
+        settled_s: virtual seconds from the last fault to convergence; None if the nodes did not converge.
+        writes: the number of acknowledged writes.
+        steps: the number of calls that the simulation made.
+        digest: a hash of all packets. Identical runs have the same digest.
     """
 
     scenario: Scenario
@@ -100,7 +100,7 @@ class Run:
         self._of_writes = Random(f"{scenario.seed} of writes")
 
     def play(self) -> Verdict:
-        """Run the scenario to its end, or to the first complaint. A fault in the nodes' own code is a complaint too."""
+        """Run the scenario to its end, or to the first violation. A fault in the nodes' own code is a violation too."""
         broken: list[str] = []
 
         def look(event: Mapping[str, Any]) -> None:

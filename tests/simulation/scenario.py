@@ -1,6 +1,6 @@
-"""What one seed of a campaign means: the size of the cluster, its network, the faults, and how much is written.
+"""Derive a scenario from a seed: cluster size, network, faults and write load.
 
-Each seed has its own mix, so that faults come in pairs and alone.
+Each seed enables its own subset of faults (swarm testing), so they occur both alone and in combination.
 """
 
 from dataclasses import dataclass, replace
@@ -41,27 +41,27 @@ KEY = bytes(range(32))
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """One run of a campaign.
+    """The parameters of one run.
 
     Attributes:
-        seed: sets all chance.
+        seed: determines all randomness.
         nodes: the number of hosts.
-        seeds: so many hosts, the first ones, are joined by all nodes.
+        seeds: the number of seed nodes. These are the first hosts, and all nodes join them.
         profile: a name in `node.config.PROFILES`.
-        link: between any two hosts until the faults stop.
+        link: the link between any two hosts until the faults stop.
         encrypted: whether the cluster has a key.
-        compressed: whether packets and streams are compressed, which takes long.
-        heads: whether value events go by heads of slices, as in large clusters.
-        faults: the kinds that happen.
-        fault_pause_s: between two faults, on average.
-        write_pause_s: between two writes, on average.
-        large: share of values that are too large for an event.
-        confirmed: share of writes that other nodes are to confirm.
-        faults_s: how long there are faults.
-        rollouts: whether values are rolled out in stages. Then clients write objects.
-        parts: whether clients change a part each, and never the whole value.
-        old: share of the hosts that start on release acaf664.
-        upgrade_s: they are upgraded within this time. Those whose turn comes after `faults_s` stay old.
+        compressed: whether packets and streams are compressed, which is slow.
+        heads: whether value events are relayed by the heads of slices, as in large clusters.
+        faults: the enabled kinds of fault.
+        fault_pause_s: the mean time between faults.
+        write_pause_s: the mean time between writes.
+        large: the fraction of values that are too large for an event.
+        confirmed: the fraction of writes that wait for confirmation by other nodes.
+        faults_s: the duration of the fault phase.
+        rollouts: whether values are rolled out in stages. If so, clients write objects.
+        parts: whether each client changes its own key, never the whole value.
+        old: the fraction of hosts that start on release acaf664.
+        upgrade_s: they are upgraded within this time. Those scheduled after `faults_s` stay on the old release.
     """
 
     seed: int

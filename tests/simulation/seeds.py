@@ -1,4 +1,4 @@
-"""The command line of a campaign whose runs each say what they have counted: `--seeds`, `--first` and `--jobs`."""
+"""The shared command line (`--seeds`, `--first`, `--jobs`) of campaigns whose runs return counters."""
 
 import argparse
 import secrets
@@ -12,19 +12,19 @@ from tests.simulation.campaign import FRESH_SEEDS, prepare
 def parser_for(module: str, description: str | None, seeds: int) -> argparse.ArgumentParser:
     """Return the parser of `python -m tests.simulation.MODULE`, which runs so many seeds by default."""
     parser = argparse.ArgumentParser(prog=f"python -m tests.simulation.{module}", description=description)
-    parser.add_argument("--seeds", type=int, default=seeds, help=f"number of seeds to run ({seeds})")
-    parser.add_argument("--first", type=int, help="the first seed (a random one)")
-    parser.add_argument("--jobs", type=int, default=1, help="number of processes (1)")
+    parser.add_argument("--seeds", type=int, default=seeds, help=f"number of seeds to run (default: {seeds})")
+    parser.add_argument("--first", type=int, help="the first seed (default: random)")
+    parser.add_argument("--jobs", type=int, default=1, help="number of processes (default: 1)")
     return parser
 
 
-def play_all(options: argparse.Namespace, play: Callable[[int], tuple[int, str | None, int, int]], told: str) -> int:
-    """Run all seeds. Return 1 if there was a complaint.
+def play_all(options: argparse.Namespace, play: Callable[[int], tuple[int, str | None, int, int]], summary: str) -> int:
+    """Run all seeds. Return 1 if there was a violation.
 
     Args:
         options: what the parser has read.
-        play: returns the seed, its complaint, and two numbers.
-        told: says what the sums of these numbers are: "{} operations, {} open".
+        play: returns the seed, its violation, and two numbers.
+        summary: says what the sums of these numbers are: "{} operations, {} open".
     """
     first = secrets.randbelow(FRESH_SEEDS) if options.first is None else options.first
     failed = one = other = 0
@@ -36,5 +36,5 @@ def play_all(options: argparse.Namespace, play: Callable[[int], tuple[int, str |
                 failed += 1
                 print(f"seed {seed}: {violation}", flush=True)
     took = time.monotonic() - began
-    print(f"{options.seeds} seeds from {first}: {failed} failed; {told.format(one, other)}; {took:.0f} s")
+    print(f"{options.seeds} seeds from {first}: {failed} failed; {summary.format(one, other)}; {took:.0f} s")
     return int(failed > 0)

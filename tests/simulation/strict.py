@@ -1,7 +1,7 @@
-"""`python -m tests.simulation.strict`: strict clusters in virtual time, under random faults, with a referee.
+"""`python -m tests.simulation.strict`: check strict clusters for linearizability, in virtual time, under random faults.
 
-Three or five voters and some other nodes decide writes and reads of clients. Each answer names a generation, so the
-referee needs no general checker of histories.
+Three or five voters and some non-voters serve reads and writes. Every response carries a generation, so no general
+history checker is needed.
 """
 
 import gc
@@ -35,7 +35,7 @@ SETTLE_S = 90.0
 
 
 class VoterFaults(Faults):
-    """Faults that leave a majority of the voters' disks, and all voters their hosts."""
+    """Faults that preserve a majority of the voters' disks and never move a voter to another host."""
 
     voters: Sequence[str] = ()
 
@@ -65,14 +65,14 @@ class VoterFaults(Faults):
 
 
 class Wiped:
-    """In place of the referee of open clusters: the faults tell it of lost disks."""
+    """Replaces the checker of ordinary clusters, to receive the fault injector's reports of lost disks."""
 
     def wiped(self, host: Host) -> None:
         """Do nothing: `VoterFaults` sees to it that no promise is lost."""
 
 
 class Run:
-    """One strict cluster, its clients and its referee."""
+    """One strict cluster, its clients and its checker."""
 
     def __init__(self, seed: int) -> None:
         self._rng = Random(f"{seed} strict")
@@ -102,7 +102,7 @@ class Run:
         self.ended = self.open = 0
 
     def play(self) -> str | None:
-        """Run until all nodes agree. Return the first complaint."""
+        """Run until all nodes agree. Return the first violation."""
         broken: list[str] = []
 
         def look(event: Mapping[str, Any]) -> None:
@@ -234,7 +234,7 @@ class Run:
 
 
 def play(seed: int) -> tuple[int, str | None, int, int]:
-    """Return the seed, its complaint, and how many operations have ended, and how many stayed open.
+    """Return the seed, its violation, and how many operations have ended, and how many stayed open.
 
     Free the memory too. If Python did so during a later run, it could resume coroutines of dead nodes, which fail.
     """
@@ -246,7 +246,7 @@ def play(seed: int) -> tuple[int, str | None, int, int]:
 
 
 def main() -> int:
-    """Run a campaign. Return 1 if there was a complaint."""
+    """Run a campaign. Return 1 if there was a violation."""
     options = parser_for("strict", __doc__, 200).parse_args()
     return play_all(options, play, "{} operations, {} open")
 

@@ -35,7 +35,7 @@ SETTLE_S = 60.0
 
 
 class Run:
-    """One run: hosts write for good and for a while. Attribute `made` counts what was acknowledged."""
+    """One run, in which hosts make permanent writes and overrides. `made` counts those that were acknowledged."""
 
     def __init__(self, seed):
         drawn, self._rng = draw(seed), Random(f"{seed} temporary")
@@ -48,7 +48,7 @@ class Run:
         self.made = self.for_a_while = 0
 
     def play(self):
-        """Run until all changes for a while are gone. Return the first complaint."""
+        """Run until all changes for a while are gone. Return the first violation."""
         clock = self.cluster.clock
         try:
             for host in self.cluster.hosts:
@@ -151,7 +151,7 @@ class Run:
 
 
 def play(seed):
-    """Return the seed, its complaint, how many writes were acknowledged, and how many were tried for a while."""
+    """Return the seed, its violation, how many writes were acknowledged, and how many were tried for a while."""
     run = Run(seed)
     played = seed, run.play(), run.made, run.for_a_while
     del run
@@ -160,7 +160,7 @@ def play(seed):
 
 
 def main():
-    """Run a campaign. Return 1 if there was a complaint."""
+    """Run a campaign. Return 1 if there was a violation."""
     return play_all(parser_for("temporary", __doc__, 100).parse_args(), play, "{} writes made, {} tried for a while")
 
 

@@ -1,4 +1,4 @@
-"""Bugs that are planted into the node, each with a seed that finds it."""
+"""Bugs injected into the node, each with a seed that detects it."""
 
 from itertools import starmap
 
@@ -56,7 +56,7 @@ def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
     "scenario", [case(each, seed=each.seed) for each in SCENARIOS], ids=lambda scenario: str(scenario.seed)
 )
 def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
-    """Show that the complaint is about the bug."""
+    """Show that the violation is about the bug."""
     assert Run(scenario).play().violation is None
 
 

@@ -32,7 +32,7 @@ def test_a_second_run_would_be_found() -> None:
 
 
 class CallTests(SynchronousTestCase):
-    """Calls of other nodes."""
+    """Calls between nodes."""
 
     def test_a_call_to_the_voters_of_the_value_is_refused(self) -> None:
         """Somebody may have recorded it. The signature does not say to which route it belongs."""

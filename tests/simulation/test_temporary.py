@@ -1,4 +1,4 @@
-"""A short campaign of changes for a while. `python -m tests.simulation.temporary` runs a long one."""
+"""A short campaign of temporary overrides. `python -m tests.simulation.temporary` runs a long one."""
 
 from unittest.mock import patch
 

@@ -26,7 +26,7 @@ DISCONNECTED_WITHIN_S = 20.0
 
 
 class Browser:
-    """One window. Each method returns when it is done."""
+    """One browser window. All methods block."""
 
     def __init__(self, folder: Path) -> None:
         assert CHROMIUM is not None

@@ -1,4 +1,4 @@
-"""Authorities and certificates for tests of TLS, made on the spot, in PEM files."""
+"""Generate certificate authorities and certificates for TLS tests, as PEM files."""
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -37,15 +37,15 @@ class Pair:
 
 
 class Authority:
-    """An authority that signs certificates.
+    """A certificate authority.
 
     Args:
-        above: the authority that has signed this one, whose certificate then comes with those that it signs; None for
-            an authority that people trust.
+        above: the issuer of an intermediate authority, whose certificate is then sent with those that it signs; None
+            for a root.
 
     Attributes:
         file: its own certificate.
-        chain: the certificates that lead from one that it signs to the highest authority; empty for that one.
+        chain: the intermediate certificates between one that it signs and the root; empty for the root.
     """
 
     def __init__(self, folder: Path, name: str, above: "Authority | None" = None) -> None:

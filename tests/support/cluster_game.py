@@ -1,4 +1,4 @@
-"""A small simulated cluster with clients, for hypothesis to play with. A referee watches, and so do the clients."""
+"""A small simulated cluster for Hypothesis to drive. Both the checker and the clients verify invariants."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -45,13 +45,13 @@ class Ask:
     """A client's write.
 
     Attributes:
-        node: the run of the node that it was sent to.
-        value: unlike all others.
-        known: the state that the write must exceed, see `Checker.known`.
-        named: the state that the write demands; None if any will do.
-        state: what was acknowledged.
-        error: why the write was refused.
-        at_once: it was refused before the journal can have seen it.
+        node: the node instance that it was sent to.
+        value: unique among all writes.
+        known: the state that the write must exceed; see `Checker.known`.
+        named: the state that the write requires; None if it is unconditional.
+        state: the acknowledged state.
+        error: why the write was rejected.
+        at_once: it was rejected before it could reach the journal.
     """
 
     node: SimNode
@@ -69,10 +69,10 @@ class Ask:
 
 
 class Clients:
-    """What clients do and see. They know each value by its writer, because all values are different.
+    """The clients' actions and observations. All values are unique, so each identifies its writer.
 
     Attributes:
-        violation: the first thing that clients must not see.
+        violation: the first anomaly that a client observed.
         acknowledged: by host, the newest state that its disk must hold.
     """
 
@@ -193,7 +193,7 @@ class Clients:
         self._must(seen <= state.generation, f"{node.name} shows {state}, which was seen at {seen}")
 
     def _must(self, holds: bool, what: str) -> None:
-        """Keep the first complaint. It is raised later, or the nodes' own guards would catch it."""
+        """Keep the first violation. It is raised later, or the nodes' own guards would catch it."""
         if not holds and self.violation is None:
             self.violation = f"at {self._cluster.clock.now:.3f} s: {what}"
 
@@ -211,7 +211,7 @@ class Clients:
 
 
 class Game:
-    """A cluster with its referee, its clients and an observer of the log. `pass_time` raises their complaints."""
+    """A cluster with its checker, clients and log observer. `pass_time` raises any violation that they found."""
 
     def __init__(self, seed: int, size: int, join: int, link: Link, configured: Settings) -> None:
         self.cluster = Cluster(seed, size, link, configured, self._starting)
@@ -250,13 +250,13 @@ class Game:
             self.check()
 
     def check(self) -> None:
-        """Raise the first complaint, if there is one."""
+        """Raise the first violation, if there is one."""
         if self.violation is not None:
             raise Violation(self.violation)
 
     @property
     def violation(self) -> str | None:
-        """The first complaint; None if there is none."""
+        """The first violation; None if there is none."""
         return self.checker.violation or self.clients.violation or next(iter(self.faults_of_ours), None)
 
     @property
@@ -301,7 +301,7 @@ class Game:
         return f"{last.value}, written on {writer.name}, is not on {' '.join(others)}: {last.error}" if others else None
 
     def wait_until(self, why_not: Callable[[], str | None], seconds: float) -> None:
-        """Let time pass until `why_not` returns None. Raise Complaint after so many seconds."""
+        """Let time pass until `why_not` returns None. Raise Violation after so many seconds."""
         began = self.cluster.clock.now
         while (why := why_not()) is not None:
             if self.cluster.clock.now - began >= seconds:
@@ -309,6 +309,6 @@ class Game:
             self.pass_time(0.5)
 
     def look(self, event: Mapping[str, Any]) -> None:
-        """Observe the log: a fault in the nodes' own code is a complaint too."""
+        """Observe the log: a fault in the nodes' own code is a violation too."""
         if (fault := own_fault(event)) is not None:
             self.faults_of_ours.append(fault)

@@ -1,4 +1,4 @@
-"""Runs the command `onevalue` in this process, at a node in memory or with answers that the test gives."""
+"""Run the `onevalue` command in this process, against an in-memory node or scripted responses."""
 
 import io
 import json
@@ -49,7 +49,7 @@ class TypedInput(io.TextIOWrapper):
 
 
 class CommandTestCase(SynchronousTestCase):
-    """Sends the requests of the command to `self.node`, or answers them by `self.script`, by method and path."""
+    """Sends the command's requests to `self.node`, or responds from `self.script`, keyed by method and path."""
 
     def setUp(self) -> None:
         self.node = WebNode(state=State(Generation(4), 42, "n2", 1_700_000_000.0))

@@ -1,4 +1,4 @@
-"""Runs the command `onevalue` as people do: in a process of its own."""
+"""Run the `onevalue` command as a subprocess."""
 
 import os
 import sys
@@ -16,7 +16,7 @@ NOBODY = "http://127.0.0.1:9"
 
 
 class Command(Process):
-    """A run of `onevalue`, with standard output and standard error apart. `prefix` may run it on another host."""
+    """A run of `onevalue`, with separate standard output and standard error. `prefix` can run it on another host."""
 
     def __init__(self, url: str, folder: Path, *arguments: str, stdin: bytes = b"", prefix: Sequence[str] = ()) -> None:
         environ = _environ(url, folder)

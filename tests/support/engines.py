@@ -1,4 +1,4 @@
-"""The two engines, embedded and beside a real agent, in this process: for tests of what both must do alike."""
+"""Run either membership engine (embedded, or attached to a real agent) in this process, for contract tests."""
 
 import random
 from collections.abc import Callable, Sequence
@@ -25,7 +25,7 @@ HTTP = HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)
 
 
 class Watched:
-    """An engine that runs, and what it has told observers."""
+    """A running engine, and the notifications that it has sent to observers."""
 
     def __init__(self, engine: GossipService | AgentEngine, host: str, agent: SerfAgent | None = None) -> None:
         self.engine = engine

@@ -1,7 +1,7 @@
-"""All options of a node that can stand together. The end-to-end tests start their nodes with them.
+"""All mutually compatible node options. End-to-end tests enable them by default.
 
-People use several options on one host, and a fault of one may show in another. A test that needs an option's absence
-says so: `@pytest.mark.without("key-file")`, with the reason beside it. What the test gives on the command line wins.
+Users combine options, and a bug in one may only show in another. A test that needs an option off declares it, with a
+reason: `@pytest.mark.without("key-file")`. Options on the test's own command line take precedence.
 """
 
 from collections.abc import Mapping, Sequence

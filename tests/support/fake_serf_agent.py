@@ -1,6 +1,6 @@
-"""A Serf agent in memory, and the engine beside it.
+"""An in-memory Serf agent, and the engine attached to it.
 
-The agent is written from docs/gossip-wire.md 6. Tests with real agents are in tests/e2e.
+The agent follows docs/gossip-wire.md 6. Tests with real agents are in tests/e2e.
 """
 
 import random
@@ -34,7 +34,7 @@ def agent_member(name: str, last: int, status: str = "alive", **tags: str) -> rp
 
 
 class Wire:
-    """A connection between a client's protocol and the agent. What one side writes, the other gets in the next turn."""
+    """A connection between a client protocol and the agent. Writes are delivered in the next reactor turn."""
 
     def __init__(self, agent: "FakeAgent", protocol: Any) -> None:
         self.open = True
@@ -102,21 +102,21 @@ class Wire:
 
 @implementer(IStreamClientEndpoint)
 class FakeAgent:
-    """The agent, and the endpoint that leads to it.
+    """The agent, and the endpoint that connects to it.
 
     Attributes:
-        name: that the agent says it has.
-        members: that it lists.
-        auth_key: that it demands.
+        name: the name that it reports.
+        members: the members that it lists.
+        auth_key: the key that it requires.
         up: it accepts connections.
         hangs: connections are neither accepted nor refused.
-        tags_max: a change to more than so many tags is refused.
-        silent: commands that it does not answer.
+        tags_max: an update that exceeds this many tags is rejected.
+        silent: commands that get no response.
         errors: by command, the error that it sends with the usual body.
         replies: by command, the body that it sends.
         requests: command and body of each request, in order.
         wires: all connections so far.
-        stats: what it says of itself in the section `serf`.
+        stats: the `serf` section of its statistics.
     """
 
     def __init__(self, reactor: GossipReactor, name: str = "n1") -> None:

@@ -1,4 +1,4 @@
-"""Stand-ins for the parts of a node that reach outside the process: the membership, and the reactor's clock."""
+"""Fakes for a node's external dependencies: the membership and the reactor's clock."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -17,7 +17,7 @@ TURN_S = 2.0**-20
 
 
 class TurnClock(Clock):
-    """A clock with turns. What is asked for in one turn is done in the next; Clock alone does it at once."""
+    """A clock with reactor turns: a call scheduled in one turn runs in the next, whereas Clock runs it immediately."""
 
     def callLater(self, delay: float, *arguments: Any, **keywords: Any) -> IDelayedCall:
         """Call in the next turn at the earliest."""
@@ -48,7 +48,7 @@ def make_member(
 
 @implementer(IMembership)
 class FakeMembership(Observable):
-    """A membership whose members the test sets, and which keeps what it is asked to send."""
+    """A membership whose members the test sets, and which records what is sent."""
 
     def __init__(self, local_name: str = "n1", members: Sequence[Member] = ()) -> None:
         self.local_name = local_name

@@ -1,6 +1,6 @@
-"""Send requests without waiting for answers: `python -m tests.support.flood HOST CONNECTIONS SECONDS`.
+"""Pipeline requests without waiting for responses: `python -m tests.support.flood HOST CONNECTIONS SECONDS`.
 
-Each connection sends `GET /nothing` as fast as the node takes it, and reads and drops the answers.
+Each connection sends `GET /nothing` as fast as the node accepts it, and discards the responses.
 """
 
 import selectors
@@ -15,7 +15,7 @@ BLOCK = b"GET /nothing HTTP/1.1\r\nHost: localhost\r\n\r\n" * 1500
 
 
 class Client:
-    """One connection; `unsent` is the rest of a block that the system did not take."""
+    """One connection. `unsent` is the remainder of a partially sent block."""
 
     def __init__(self, host: str) -> None:
         self.socket = socket.create_connection((host, HTTP_PORT), timeout=30)

@@ -1,7 +1,7 @@
-"""Real processes for end-to-end tests: our nodes, and Serf agents.
+"""Real processes for end-to-end tests: OneValue nodes and Serf agents.
 
-Each test gets addresses of its own in 127.0.0.0/8, so that tests can run side by side on the usual ports. No test
-sleeps and hopes (`tests/support/waiting.py`). When a test fails, the output of its processes is shown.
+Each test gets its own addresses in 127.0.0.0/8, so tests can run in parallel on the default ports. Tests poll instead
+of sleeping (`tests/support/waiting.py`). When a test fails, the output of its processes is shown.
 """
 
 import json
@@ -44,7 +44,7 @@ def free_address() -> str:
 
 @dataclass
 class Answer:
-    """The answer to an HTTP request."""
+    """An HTTP response."""
 
     status: int
     body: bytes
@@ -75,10 +75,10 @@ async def request(method: str, url: str, *, timeout_s: float = 5.0, **keywords: 
 
 @dataclass
 class Node:
-    """One of our nodes, on an address of its own, with every option. It can be started again after its end.
+    """A restartable OneValue node on its own address, with every option enabled.
 
     Attributes:
-        without: names of options that are to be missing (see `every_option`).
+        without: the names of options to leave out (see `every_option`).
     """
 
     name: str
@@ -215,7 +215,7 @@ async def serf(host: str, command: str, *arguments: str, prefix: Sequence[str] =
 
 @dataclass
 class SerfAgent:
-    """A real Serf agent, on an address of its own."""
+    """A real Serf agent on its own address."""
 
     name: str
     host: str
@@ -278,7 +278,7 @@ class SerfAgent:
 
 
 class House:
-    """All processes of one test. At its end they are killed, and their output is shown if the test failed."""
+    """All processes of one test. They are killed at teardown, and their output is shown if the test failed."""
 
     def __init__(self, folder: Path, *, forks: bool = True, without: Sequence[str] = ()) -> None:
         self.folder = folder

@@ -1,4 +1,4 @@
-"""Journals in memory, whose commits and readings end when a test says so."""
+"""In-memory journals whose commits and reads complete under the test's control."""
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -16,7 +16,7 @@ from onevalue.store.store import Source
 
 
 class MemoryJournal(Journal):
-    """The journal of a node with --no-journal; with `on_disk` it passes for a file."""
+    """The journal of a node with --no-journal. With `on_disk`, it claims to be persistent."""
 
     def __init__(self, *, on_disk: bool = False) -> None:
         storage = MemoryStorage(HISTORY_MAX_DEFAULT)
@@ -25,7 +25,7 @@ class MemoryJournal(Journal):
 
 
 class FailingJournal(MemoryJournal):
-    """Has trouble when the test says."""
+    """Fails on demand."""
 
     def fail(self, problem: str | None) -> None:
         """Set the trouble; None ends it."""
@@ -33,7 +33,7 @@ class FailingJournal(MemoryJournal):
 
 
 class SlowJournal(MemoryJournal):
-    """Keeps nothing, and ends commits when and as the test says."""
+    """Stores nothing. The test decides when and how each commit completes."""
 
     def __init__(self) -> None:
         super().__init__(on_disk=True)
@@ -65,10 +65,10 @@ class SlowJournal(MemoryJournal):
 
 
 class HeldStorage(MemoryStorage):
-    """A database whose transactions end when the test says so.
+    """A database whose transactions complete under the test's control.
 
     Attributes:
-        commits: the own writes of each transaction.
+        commits: the local writes of each transaction.
     """
 
     def __init__(self) -> None:

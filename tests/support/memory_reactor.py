@@ -1,4 +1,4 @@
-"""A reactor in memory for gossip: virtual time, UDP packets that are kept, and threads that run when the test says."""
+"""An in-memory reactor for gossip tests: virtual time, recorded UDP packets, and threads that run on demand."""
 
 from collections.abc import Callable
 from typing import Any
@@ -17,8 +17,8 @@ class UdpPort:
     """A datagram transport, its port and its socket.
 
     Attributes:
-        fault: raised at each write.
-        options: those of the socket.
+        fault: raised by every write.
+        options: the socket options.
     """
 
     def __init__(self, reactor: "GossipReactor", protocol: DatagramProtocol) -> None:
@@ -50,7 +50,7 @@ class UdpPort:
 
 
 class Pool:
-    """A thread pool that works only in `run`."""
+    """A thread pool that runs its jobs only in `run`."""
 
     def __init__(self) -> None:
         self._work: list[Callable[[], None]] = []
@@ -111,7 +111,7 @@ class GossipReactor(MemoryReactorClock):
 
 
 class Names:
-    """A resolver that answers when the test says."""
+    """A resolver that responds on demand."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, IResolutionReceiver]] = []

@@ -52,7 +52,7 @@ def namespace_of(process: int | str) -> Path:
 
 
 class Host:
-    """A network namespace with an IPv4 and an IPv6 address, the latter without brackets."""
+    """A network namespace with an IPv4 address and an IPv6 address (without brackets)."""
 
     def __init__(self, address: str, address6: str, holder: Process) -> None:
         self.address = address
@@ -80,7 +80,7 @@ class Host:
 
 
 class Network:
-    """A router and the hosts around it, in 10.77.0.0/16 and fd77::/16, which only they see."""
+    """A router and its hosts, in the private networks 10.77.0.0/16 and fd77::/16."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -154,7 +154,7 @@ class Network:
 
 
 class HostNode(Node):
-    """A node on such a host. Its HTTP requests come from the same host."""
+    """A node in a network namespace. HTTP requests to it originate in the same namespace."""
 
     async def call(self, method: str, path: str, **keywords: Any) -> Answer:
         """Make one HTTP request without a body. The response has no headers."""

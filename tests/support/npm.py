@@ -1,4 +1,4 @@
-"""Clients in JavaScript, from npm. They are installed once, beside the environment of Python."""
+"""JavaScript clients from npm, installed once next to the Python environment."""
 
 import hashlib
 import shutil

@@ -1,12 +1,12 @@
 """A stand-in for the original Go program: a real Serf agent, and on the same address the program's HTTP service.
 
-    any method  /get                            answers the value
-    any method  /set/{value}                    takes the value, with generation + 1; answers it
-    any method  /notify/{value}/{generation}    takes both if the generation is larger than its own; empty answer
+    any method  /get                            returns the value
+    any method  /set/{value}                    stores the value with generation + 1, and returns it
+    any method  /notify/{value}/{generation}    stores both if the generation exceeds its own; empty response
     every 2 s   POST /notify/...?notifier=NAME  to port 8080 of two random other alive members
 
-It compares generations alone, speaks only to port 8080, and never reads an answer. Tests set `value` and `generation`
-as they like.
+It compares only generations, connects only to port 8080, and never reads a response. Tests may set `value` and
+`generation` directly.
 """
 
 import contextlib

@@ -1,6 +1,6 @@
-"""What Python lacks on other systems than Linux. Tests take it away, to find code that needs it.
+"""Hide the parts of Python that other operating systems lack, to find code that depends on them.
 
-A program that begins with `as_on("Windows")` has no module and no name that Windows lacks.
+A program that starts with `as_on("Windows")` cannot use any module or name that is missing on Windows.
 """
 
 from collections.abc import Mapping

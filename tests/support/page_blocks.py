@@ -1,17 +1,17 @@
-"""Find the blocks of code of a documentation page, and how the tests run each of them.
+"""Parse the code blocks of a documentation page, and the marks that say how to test each.
 
-The pages hold no marks for the tests. The marks of docs/keys.md stand in tests/data/pages/docs/keys.txt:
+Marks are kept outside the pages. Those of docs/keys.md are in tests/data/pages/docs/keys.txt:
 
     run
         onevalue set 44
 
-That is a mark, and below it, indented, the first line of the block. The blocks stand in the order of the page. Marks:
+Each mark is followed by the first line of its block, indented. Entries are in the order of the page. Marks:
 
-    run                      run the block in the language that it names, else by bash; it must end with status 0
+    run                      run the block in the language that it names, or with bash; it must exit with status 0
     run: with OPTIONS        the same, with these options added at the end
     run: until "TEXT"        repeat it until it prints TEXT, a regular expression
     run: up to "TEXT"        start it, wait until it prints TEXT, and end it
-    run: background "TEXT"   the same, but let it run on; without a TEXT go on at once
+    run: background "TEXT"   the same, but leave it running; without a TEXT, continue immediately
     run: hosts "TEXT"        the same, on each of the hosts n1, n2 and n3 (setups/three-hosts.txt)
     run: stops NAME          interrupt the background block that has `--name NAME`, then run this one
     dry run: WHY             have make print what it would do
@@ -21,7 +21,7 @@ That is a mark, and below it, indented, the first line of the block. The blocks 
 
 Three more marks stand alone. `afresh: SETUP`, before a mark, ends what runs in the background and follows
 tests/data/pages/setups/SETUP.txt, which has whole blocks below its marks. `without: NAME NAME` takes options away from
-all later nodes; at first they have every option that can stand together. `says: TEXT`, behind a block, is the last line
+all later nodes; at first they have every option that can stand together. `says: TEXT`, after a block, is the last line
 that the block must print. Lines that begin with # are comments.
 """
 
@@ -49,7 +49,7 @@ _MARK = re.compile(
 
 
 class PageError(Exception):
-    """A page does not do what it says, or a block has no mark."""
+    """A page's example does not work, or a block has no mark."""
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,7 @@
-"""Follow one page of the documentation, as its reader would: `python -m tests.support.page_runner docs/keys.md`.
+"""Run the examples of one documentation page: `python -m tests.support.page_runner docs/keys.md`.
 
-page_blocks.py says how each block is run. The current folder is the reader's. A page may change network and mounts, and
-leave processes behind: all of these should be this program's own.
+page_blocks.py defines how each block is run. Blocks run in the current directory. A page may change the network and
+mounts and leave processes behind, so run this program in its own namespaces.
 """
 
 import os
@@ -32,7 +32,7 @@ ON_A_HOST = 'hostname "$0"; mkdir -p "$0"; cd "$0"; exec "$@"'
 
 
 class Running:
-    """A block that runs on, in a session of its own, so that all its processes can be ended."""
+    """A background block, in its own session so that all its processes can be killed."""
 
     def __init__(self, code: str, prefix: Sequence[str] = (), *, language: str = "") -> None:
         self.code = code
@@ -74,7 +74,7 @@ class Running:
 
 
 class Reader:
-    """Follows a page."""
+    """Runs the blocks of a page in order."""
 
     def __init__(self) -> None:
         self._running: list[Running] = []

@@ -1,8 +1,8 @@
-"""Measures, in a process of its own, how long nodes take to answer: `python -m tests.support.prober FILE HOST=PID...`.
+"""Measure node response times from a separate process: `python -m tests.support.prober FILE HOST=PID...`.
 
-Each host gets a ping by UDP every PING_PERIOD_S, whether it has answered the last or not, and on one connection a
-`GET /get` every GET_PERIOD_S, unless it still owes an answer. FILE gets a line for each answer; the times are those of
-the monotonic clock, which all processes share.
+Each host gets a UDP ping every PING_PERIOD_S, whether or not it responded to the last one, and a `GET /get` on one
+connection every GET_PERIOD_S, unless a request is pending. FILE gets one line per response. Times come from the
+monotonic clock, which all processes share.
 """
 
 import os
@@ -34,15 +34,14 @@ UDP, HTTP = "udp", "http"
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One question with its answer.
+    """One request and its response.
 
     Attributes:
-        host: which was asked.
+        host: the host that was probed.
         way: UDP or HTTP.
-        sent: when the question left.
-        came: when the answer came.
-        queued_s: how long threads of the process were ready meanwhile, but had no processor, or one that the host of
-            this machine had taken away.
+        sent: when the request was sent.
+        came: when the response arrived.
+        queued_s: the run queue wait and steal time of the node's threads in between.
     """
 
     host: str
@@ -66,10 +65,9 @@ def read_samples(path: Path) -> list[Sample]:
 
 
 class RunQueue:
-    """The time for which all threads of a process together were ready, but had no processor, as the system counts it.
+    """The total time that the threads of a process have waited in the kernel's run queue.
 
-    The time that the host of a virtual machine took from its processors is added, whatever ran there. It comes in steps
-    of 10 ms, mostly.
+    Steal time of a virtual machine is added, whichever process it affected. It usually has a resolution of 10 ms.
     """
 
     def __init__(self, pid: int) -> None:
@@ -100,8 +98,8 @@ class Host:
     """One host under measurement.
 
     Attributes:
-        asked: for each ping, when it left, and how long the threads had waited by then.
-        get_asked: the same for the request under way.
+        asked: for each ping, its send time and the run queue wait up to then.
+        get_asked: the same for the pending HTTP request.
     """
 
     name: str
@@ -150,7 +148,7 @@ class Host:
 
 
 class Every:
-    """A period that begins again and again."""
+    """A repeating interval."""
 
     def __init__(self, period_s: float) -> None:
         self._period_s = period_s

@@ -1,4 +1,4 @@
-"""Programs that tests start, and nodes that are forked for them."""
+"""Processes of tests, either spawned directly or forked by a fork server."""
 
 import os
 import signal
@@ -74,7 +74,7 @@ class Program(ABC):
 
 
 class Process(Program, ProcessProtocol):
-    """A program that was started here. With `terminal` it has one, which ends with `transport.loseConnection()`."""
+    """A spawned process. With `terminal`, it gets a pseudo-terminal, which `transport.loseConnection()` closes."""
 
     output = ""
     status: int | None = None

@@ -1,8 +1,8 @@
-"""What programs rely on (docs/promises.md), as lines of text that can be compared with tests/data/promised.txt.
+"""The public interface (docs/promises.md) as lines of text, for comparison with tests/data/promised.txt.
 
-Each function yields the lines of one kind, from the code or from what a node has answered. Whatever is added to the
-product adds lines, so a line that is missing means that something has gone. Only if more is promised now, as of a field
-that can no longer be missing, replace the line by hand.
+Each function yields one kind of line, from the code or from a node's responses. Additions to the product only add
+lines, so a missing line means a breaking change. Edit a line by hand only to strengthen a promise, such as when an
+optional field becomes required.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""A node in memory with its Redis protocol, and clients of that."""
+"""An in-memory node with its Redis server, and clients for it."""
 
 from collections.abc import Callable
 
@@ -18,7 +18,7 @@ from tests.support.web_node import StalledWire, WebNode
 
 
 class TurnReactor(TurnClock, MemoryReactorClock):
-    """A reactor in memory with turns."""
+    """An in-memory reactor that runs calls in turns."""
 
 
 class Client(StalledWire):

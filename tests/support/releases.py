@@ -1,4 +1,4 @@
-"""The code of earlier releases, for nodes that share a cluster with those of today."""
+"""The code of earlier releases, for mixed-version clusters."""
 
 import atexit
 import re

@@ -1,8 +1,8 @@
-"""A node without its shell, for tests of replication: the test moves the time, and keeps what the core wants to send.
+"""The replication core without I/O: the test advances time and collects the outgoing messages.
 
-`turn` does what the broadcaster does in one turn of the reactor. It also checks what holds for every turn: none leads
-to another at the same time, so no shell is kept busy without end; and whatever there is to pull was announced, by a
-wake or by the deadline that the shell knows, so a shell that sleeps until then is not late.
+`turn` does what the broadcaster does in one reactor turn, and checks two invariants. No turn schedules another at the
+same time, so the I/O shell cannot spin. All pending output was announced by a wake-up or by the deadline known to the
+shell, so a shell that sleeps until then is never late.
 """
 
 from collections.abc import Mapping

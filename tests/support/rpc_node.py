@@ -1,4 +1,4 @@
-"""A node in memory with its agent RPC, and clients of that: the whole engine runs on a reactor of the test."""
+"""An in-memory node with its Serf RPC server, and clients for it. The whole engine runs on the test's reactor."""
 
 import os
 import random
@@ -33,7 +33,7 @@ TAGS = {"http": "http:8080", "role": "web"}
 
 
 class Client:
-    """One client, and what came back to it."""
+    """One client, and the responses that it received."""
 
     def __init__(self, bench: "RpcTestCase") -> None:
         protocol = bench.rpc.buildProtocol(None)

@@ -1,4 +1,4 @@
-"""Hooks for Schemathesis: it leaves out routes that never end, and asks for moments instead of seconds."""
+"""Schemathesis hooks that skip streaming routes and shorten waits."""
 
 from typing import Any
 

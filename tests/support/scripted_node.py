@@ -1,7 +1,7 @@
-"""Nodes that answer as a test says, for tests of our clients: in memory, and on a real port.
+"""Nodes with scripted responses, for client tests, in memory or on a real port.
 
-They show what a node does rarely, or must never do. In memory, `Net` is the client's reactor, and `Peer` is the node's
-end of a connection. On a real port, `scripted_node` hands each connection to a function of the test, in a thread.
+They reproduce rare or invalid node behaviour. In memory, `Net` is the client's reactor and `Peer` is the node's end of
+a connection. On a real port, `scripted_node` passes each connection to a test function in a thread.
 """
 
 import json
@@ -97,7 +97,7 @@ class Loopback:
 
 @implementer(IReactorPluggableNameResolver)
 class Net(MemoryReactorClock):
-    """A reactor whose time the test moves, and whose connections it accepts, refuses, answers and cuts."""
+    """A reactor on which the test advances time and accepts, refuses, serves and drops connections."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -145,13 +145,13 @@ Script = Callable[[socket.socket, bytes], None]
 
 @dataclass
 class ScriptedNode:
-    """A server on a loopback port, in threads of this process.
+    """A server on a loopback port, running in threads of this process.
 
     Attributes:
-        script: called with each connection after a whole request, and with the request.
+        script: called with the connection and the request, once a request is complete.
         tls: None serves plain HTTP.
-        port: where the server listens.
-        requests: all that came.
+        port: the listening port.
+        requests: all requests received.
     """
 
     script: Script

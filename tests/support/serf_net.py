@@ -1,4 +1,4 @@
-"""Serfs on the network in memory, and single ones, with what they hear and tell."""
+"""Serf instances, alone or on the in-memory network, with helpers to feed them messages and collect their events."""
 
 import random
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""When a test is skipped: because it takes long, or because this machine lacks something."""
+"""Skip conditions: slow tests, and missing prerequisites."""
 
 import os
 from collections.abc import Callable

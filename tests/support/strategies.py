@@ -1,6 +1,6 @@
-"""Values and states that hypothesis draws for several tests, and its settings.
+"""Shared Hypothesis strategies for values and states, and its settings.
 
-With `database=None` a test that fails prints its example, and leaves no file behind.
+With `database=None`, a failing test prints its example and leaves no file behind.
 """
 
 from hypothesis import settings

@@ -1,4 +1,4 @@
-"""Rules of the voters with a bug each. The game (`strict_game`) must find every one of them."""
+"""Variants of the consensus rules, each with one injected bug. `strict_game` must detect all of them."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -25,7 +25,7 @@ class Bug:
 
 
 class VoteStays(Bug):
-    """V2: the vote is not emptied when a new era begins."""
+    """V2: the vote is not cleared when a new epoch begins."""
 
     def answer(self, vote: Vote, me: Voter, names: tuple[str, ...], held: State, era: int, call: Call) -> Any:
         new, said = super().answer(vote, me, names, held, era, call)
@@ -100,7 +100,7 @@ class _Forgetful(Proposer):
 
 
 class ForgetsItsRounds(Bug):
-    """P2: a voter does not see that another one has finished its round."""
+    """P2: a voter does not notice that another voter has finished its round."""
 
     proposer = _Forgetful
 
@@ -128,7 +128,7 @@ class _FirstYes(Proposer):
 
 
 class FirstYes(Bug):
-    """P3: the first voter that has accepted is enough."""
+    """P3: a single acceptance is enough."""
 
     proposer = _FirstYes
 
@@ -143,7 +143,7 @@ class _Presuming(Proposer):
 
 
 class TakesPromisesForGranted(Bug):
-    """P1: a round needs no promises, though the one before had no majority."""
+    """P1: a round skips the prepare phase although the previous one had no majority."""
 
     proposer = _Presuming
 
@@ -161,7 +161,7 @@ class _Few(Proposer):
 
 
 class AMajorityBegins(Bug):
-    """E2: a majority may begin."""
+    """E2: a mere majority may begin an epoch."""
 
     proposer = _Few
 
@@ -174,7 +174,7 @@ class _Again(Node):
 
 
 class WritesAgain(Bug):
-    """E4: a write that was under way when a new era began is taken for not made."""
+    """E4: a write that was in flight when a new epoch began is treated as not applied."""
 
     node = _Again
 
@@ -185,13 +185,13 @@ class _Unkept(Node):
 
 
 class WritesWhatWasWithdrawn(Bug):
-    """P2: the time of a write is up while its round asks for promises, and the round goes on with it."""
+    """P2: a write times out during the prepare phase, and the round still proposes it."""
 
     node = _Unkept
 
 
 class _Quick(Node):
-    """Answers at once, and writes its vote some steps later."""
+    """Responds immediately, and persists its vote some steps later."""
 
     written = Vote()
 
@@ -207,7 +207,7 @@ class _Quick(Node):
 
 
 class AnswersBeforeTheDisk(Bug):
-    """V1: a voter answers before its vote is on the disk."""
+    """V1: a voter responds before its vote is on disk."""
 
     node = _Quick
 
@@ -232,7 +232,7 @@ BUGS: Mapping[type[Bug], int] = {
 
 
 def play(bug: type[Bug], seed: int) -> None:
-    """Play a game with this bug. Raise Complaint if the referee finds it."""
+    """Play a game with this bug. Raise Violation if the checker finds it."""
     game = Game(seed, 3 if seed % 2 else 5, bug().answer, bug.proposer, bug.node)
     game.play(1500)
     game.settle()

@@ -16,10 +16,10 @@ VOTERS = ("n00000", "n00001", "n00002")
 
 
 class StrictCluster(SynchronousTestCase):
-    """Three voters, and some nodes that are none.
+    """Three voters and some non-voters.
 
     Attributes:
-        nodes: how many nodes there are.
+        nodes: the number of nodes.
     """
 
     nodes = 4

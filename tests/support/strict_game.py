@@ -1,7 +1,7 @@
-"""Voters in memory, whose calls and answers a random schedule delivers, repeats, reorders and loses; and a referee.
+"""In-memory voters under a random schedule that delivers, duplicates, reorders and drops messages, with a checker.
 
-Clients write and read at any voter. A voter may crash, and lose its disk. The referee complains as soon as two writes
-have one generation, a read is older than what a client had been told before, or a refused write is there.
+Clients read and write at any voter. A voter may crash and lose its disk. The checker fails as soon as two writes share
+a generation, a read is older than an earlier response, or a rejected write takes effect.
 """
 
 from collections.abc import Callable
@@ -25,18 +25,18 @@ EAGER = 0.05
 """This share of the steps lets a voter without a round begin one."""
 
 
-class Violation(AssertionError):  # noqa: N818  # what a referee makes
-    """The voters have broken a promise."""
+class Violation(AssertionError):  # noqa: N818  # what a checker makes
+    """The voters violated a guarantee."""
 
 
 @dataclass(eq=False)
 class Asked:
-    """A question under way.
+    """A request in flight.
 
     Attributes:
-        voter: who asks.
-        question: the question.
-        answers: those that have come.
+        voter: the sender.
+        question: the request.
+        answers: the responses so far.
     """
 
     voter: "Node"
@@ -46,7 +46,7 @@ class Asked:
 
 @dataclass(eq=False)
 class Message:
-    """A call on its way to a voter, or the answer on its way back."""
+    """A request on its way to a voter, or the response."""
 
     asked: Asked
     to: "Node"
@@ -55,7 +55,7 @@ class Message:
 
 
 class Node:
-    """A voter: `vote` is on its disk, all else is gone after a crash."""
+    """A voter. `vote` is on disk; everything else is lost in a crash."""
 
     def __init__(self, game: "Game", name: str) -> None:
         self.game = game
@@ -113,9 +113,9 @@ class Game:
     """A cluster of voters and its clients.
 
     Args:
-        seed: sets all chance.
-        count: number of voters.
-        answer, proposer, node: the rules, or others with a planted bug.
+        seed: determines all randomness.
+        count: the number of voters.
+        answer, proposer, node: the real rules, or variants with an injected bug.
     """
 
     def __init__(
@@ -148,7 +148,7 @@ class Game:
     # The schedule -----------------------------------------------------------------------------------------------------
 
     def play(self, steps: int = 400) -> int:
-        """Play a random schedule. Return how many operations have ended. Raise Complaint if a promise is broken."""
+        """Play a random schedule. Return how many operations have ended. Raise Violation if a promise is broken."""
         if self.rng.random() < 0.8:  # else the strict era begins among faults
             self._ask()
             self.settle()
@@ -160,7 +160,7 @@ class Game:
         return self.ended
 
     def settle(self) -> int:
-        """Let all operations end, without faults. Return how many have ended. Raise Complaint if one does not."""
+        """Let all operations end, without faults. Return how many have ended. Raise Violation if one does not."""
         for _ in range(4000):
             if self.messages:
                 self._deliver()
@@ -281,7 +281,7 @@ class Game:
             if end.value is not None:
                 self._chosen(node, end.value)
 
-    # The referee ------------------------------------------------------------------------------------------------------
+    # The checker ------------------------------------------------------------------------------------------------------
 
     def _chosen(self, node: Node, chosen: Chosen) -> None:
         for operation, outcome in chosen.outcomes.items():

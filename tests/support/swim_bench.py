@@ -1,4 +1,4 @@
-"""One Swim alone: the test encodes what it hears, decodes what it sends, and moves the time."""
+"""A single Swim instance. The test encodes its input, decodes its output and advances time."""
 
 from onevalue.common.types import Address, Incarnation
 from onevalue.gossip.settings import LAN, SwimSettings
@@ -26,7 +26,7 @@ def alive(name: str, incarnation: int = 1, *, meta: bytes = b"", addr: bytes | N
 
 
 class Bench:
-    """The Swim `a`, started at second 0, that knows these peers of one letter."""
+    """The Swim `a`, started at time 0, with peers that have one-character names."""
 
     def __init__(self, peers: str = "", settings: SwimSettings = LAN, *, vsn: bytes = VSN) -> None:
         self.delegate = QuietDelegate()

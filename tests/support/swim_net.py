@@ -1,6 +1,6 @@
-"""A network in memory and in virtual time, for Swims and Serfs: packets and streams with delays, cuts and loss.
+"""An in-memory network in virtual time for Swim and Serf: packets and streams with delay, partitions and loss.
 
-One seed gives one run. The engines see only bytes, addresses and `now`; streams are encoded and decoded as real ones.
+A seed determines the run. The engines see only bytes, addresses and `now`; streams are really encoded and decoded.
 """
 
 import heapq
@@ -39,7 +39,7 @@ class Engine(Protocol):
 
 
 class Node:
-    """An engine at an address, with its events and the count of what it sent."""
+    """An engine at an address, with its events and traffic counters."""
 
     def __init__(self, name: str, engine: Engine, address: Address, envelope: Envelope) -> None:
         self.name = name
@@ -63,7 +63,7 @@ class Node:
 
 
 class Net:
-    """The network: nodes by name, and a queue of what will happen."""
+    """The network: nodes by name, and a queue of scheduled events."""
 
     def __init__(self, seed: int = 1, delay_max_s: float = 0.002, loss: float = 0.0) -> None:
         self.rng = random.Random(seed)
@@ -226,7 +226,7 @@ def decode_stream(data: bytes | Outgoing | None) -> StreamMessage:
 
 
 class QuietDelegate:
-    """An owner of a Swim that sends only what a test puts into its lists."""
+    """A Swim delegate that sends only what the test puts in its lists."""
 
     def __init__(self) -> None:
         self.urgent: list[bytes] = []

@@ -1,4 +1,4 @@
-"""Wait in asynchronous tests. No test sleeps and hopes: `eventually` asks again and again, up to a bound."""
+"""Waiting in asynchronous tests. Instead of sleeping, `eventually` polls until a timeout."""
 
 import time
 from collections.abc import Awaitable, Callable, Coroutine
@@ -25,7 +25,7 @@ he waits for loses nothing by it.
 
 
 class HopelessError(AssertionError):
-    """What a test waits for cannot come any more."""
+    """The awaited condition can no longer become true."""
 
 
 async def pause(seconds: float) -> None:

@@ -1,4 +1,4 @@
-"""A node's HTTP service in memory, with real store, writer, routes and server; and clients, some of which watch."""
+"""A node's HTTP service in memory, with the real store, writer, routes and server, plus plain and watching clients."""
 
 import json
 import random
@@ -77,7 +77,7 @@ def logged_errors(test: SynchronousTestCase, *kinds: type[Exception]) -> list[Fa
 
 @dataclass(frozen=True)
 class Response:
-    """An answer as a client reads it. Header names are in lower case."""
+    """A response as a client reads it. Header names are in lower case."""
 
     status: int
     headers: dict[str, str]
@@ -93,7 +93,7 @@ class Wire(StringTransport):
     """A client's end of a connection.
 
     Attributes:
-        reads: False makes the server's close wait, because the client takes nothing.
+        reads: if False, the client does not read, so the server's close blocks.
     """
 
     def __init__(self, clock: Clock, peer: str) -> None:
@@ -143,7 +143,7 @@ class Wire(StringTransport):
 
 
 class PausingWire(Wire):
-    """A client that reads only what it must: after each write the transport is full until the test resumes it."""
+    """A slow client: after each write, the transport is full until the test resumes it."""
 
     def write(self, data: bytes) -> None:
         """Write, and leave no room for more."""
@@ -161,15 +161,15 @@ class PausingWire(Wire):
 
 
 class WebNode:
-    """One node; `more` goes to its Context. Its time stands still unless the test advances `clock`.
+    """One node. Time passes only when the test advances `clock`.
 
     Args:
-        more: may have `options` on the command line, such as --ofrep, for the features that they bring. Their
-            services do not run before `start_guests`.
-        serves: False leaves out the HTTP server `site`. Its routes take most of the time that a node takes to make.
+        more: passed to its Context. May include command-line `options`, such as --ofrep, to enable features. Their
+            services run only after `start_guests`.
+        serves: False omits the HTTP server `site`, whose routes dominate the construction time.
 
     Attributes:
-        known_before: what other nodes say stood before a write, by the tag of the write.
+        known_before: by tag of a write, what other nodes report as the value before it.
     """
 
     def __init__(
@@ -359,7 +359,7 @@ def start_service(node: WebNode) -> WebService:
 
 
 class StalledWire(Wire):
-    """A client that takes nothing until `drain`. Its transport pauses the producer as Twisted's does."""
+    """A client that reads nothing until `drain`. Its transport pauses the producer as Twisted's does."""
 
     bufferSize = 65536
 

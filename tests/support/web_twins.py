@@ -1,7 +1,7 @@
-"""Two nodes that get the same requests: one remembers answers, the other makes each answer anew.
+"""Differential test of the response cache: two nodes get the same requests, one with the cache and one without.
 
-Whatever clients, peers and time do, both must send the same bytes, Date included, and count the same, but for the
-remembered answers.
+Whatever clients, peers and time do, both must send the same bytes, including Date, and have the same counters apart
+from cache hits.
 """
 
 import re
@@ -20,10 +20,10 @@ _DIGITS = re.compile(rb"\d+")
 
 
 class Twins:
-    """The two nodes, with connections to both that have the same numbers.
+    """The two nodes, with identically numbered connections to both.
 
     Args:
-        kind: of the clients.
+        kind: the kind of client.
     """
 
     def __init__(self, kind: type[Wire] = Wire) -> None:

@@ -1,4 +1,4 @@
-"""The captured packets and streams in tests/data, and the messages that they hold as our dataclasses.
+"""The captured packets and streams in tests/data, and the dataclasses that they should decode to.
 
 The tables below are written from docs/gossip-wire.md, not from the schemas under test.
 """

@@ -1,1 +1,1 @@
-"""The drills, one a file: what is done to an `Exercise`, and what is looked at. `catalogue` lists them."""
+"""One module per drill, with the fault that it injects into an `Exercise` and its checks. `catalogue` lists them."""

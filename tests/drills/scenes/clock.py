@@ -1,4 +1,4 @@
-"""The wall clock of one node is set forth and back by hours while it runs (libfaketime)."""
+"""The wall clock of a running node jumps forward and back by hours (libfaketime)."""
 
 import time
 from pathlib import Path
@@ -41,7 +41,7 @@ def clock(exercise: Exercise) -> None:
     _set(offset, 0)
     one.environ = {**faked_clock(), "FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_NO_CACHE": "1"}
     exercise.open(nodes)
-    story.done("somebody writes through n1, and somebody else through n2, all the time")
+    story.done("clients write continuously through n1 and n2")
     exercise.write_through(one, two)
     exercise.work()
     for hours in JUMPS_H:
@@ -50,13 +50,13 @@ def clock(exercise: Exercise) -> None:
         exercise.work()
         ahead_s = _written_ahead_s(one)
         story.seen(
-            "n1, `time` of a write", f"{round(ahead_s / 3600, 2) + 0.0:+.2f} h beside the true time"
+            "n1, `time` of a write", f"{round(ahead_s / 3600, 2) + 0.0:+.2f} h from the true time"
         )  # + 0.0: no -0.00
         story.demand(abs(ahead_s - hours * 3600) < TOLERANCE_S, f"`time` of a write at n1 is {ahead_s:.0f} s ahead")
     exercise.all_alive()
     story.seen("all, /v1/members", "all alive")
     wrong = exercise.failed_lines()
-    story.demand(not wrong, f"a node was called failed: {wrong}")
+    story.demand(not wrong, f"a node was declared failed: {wrong}")
     exercise.judge()
 
 

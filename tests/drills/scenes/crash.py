@@ -1,4 +1,4 @@
-"""kill -9 of a node that is being written to, and its return with its disk."""
+"""A node is killed (kill -9) during writes, then restarts with its disk."""
 
 from tests.drills.exercise import Exercise
 
@@ -14,7 +14,7 @@ def crash(exercise: Exercise) -> None:
         story.seen("n2, log", two.last_line("member failed: n1"))
         story.seen("n2, /v1/members", f"n1 failed, {took_s:.1f} s after the kill")
         exercise.work(without=one)
-        story.done("n1 is started again, with its disk")
+        story.done("n1 is restarted with its disk")
         took_s = exercise.comes_back(one)
     exercise.tell_return(one, took_s)
     exercise.all_alive()

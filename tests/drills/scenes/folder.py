@@ -1,4 +1,4 @@
-"""The data folder of a node is removed while it runs (rm -r), and the node is started again."""
+"""The data directory of a running node is removed (rm -r), then the node is restarted."""
 
 import shutil
 
@@ -12,7 +12,7 @@ def folder(exercise: Exercise) -> None:
     """Remove the data folder of a node: it refuses own writes, and learns anew after a restart."""
     story = exercise.story
     one, *_ = exercise.open_written()
-    story.done("rm -r of the data folder of n1, which goes on running")
+    story.done("rm -r of the data directory of n1, which keeps running")
     shutil.rmtree(one.data_dir)
     exercise.pause()
     before = len(exercise.acknowledged_by(one))
@@ -24,7 +24,7 @@ def folder(exercise: Exercise) -> None:
     story.seen("n1, PUT /v1/value", f"{refusal.status} {refusal.json().get('detail', 'written')}")
     story.seen("n1, /readyz", one.ask("/readyz").text)
     story.seen("n1, log", one.last_line("The journal cannot write"))
-    story.done("n1 is killed, and started again without a disk; it is written to at once")
+    story.done("n1 is killed and restarted without its data; a client writes to it immediately")
     with exercise.away(one):
         one.kill()
         exercise.disk_lost(one)
@@ -40,7 +40,7 @@ def folder(exercise: Exercise) -> None:
         story.seen("n1, /v1/value", f"generation {one.state()['generation']}, {took_s:.1f} s later")
         story.demand(
             early.status == 503 or shown["generation"] > known.generation,
-            f"its first write hides behind what was acknowledged before: {known.tag}",
+            f"its first write is older than an acknowledged one: {known.tag}",
         )
         until(lambda: one.state()["generation"] >= known.generation, LEARNT_WITHIN_S, "n1 has learnt")
     exercise.work()

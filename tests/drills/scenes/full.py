@@ -1,4 +1,4 @@
-"""The disk of one node is full, and then has room again."""
+"""The disk of one node fills up, then space is freed."""
 
 from tests.drills.disks import fill, small_disk
 from tests.drills.exercise import Exercise
@@ -22,13 +22,13 @@ def full(exercise: Exercise) -> None:
     exercise.at_end.enter_context(small_disk(disk))
     one.data_dir = disk / "n1"
     exercise.open(nodes)
-    story.done("n1 keeps its value on a disk of 2 MiB; somebody writes through n1, and somebody else through n2")
+    story.done("n1 keeps its value on a disk of 2 MiB; clients write through n1 and n2")
     exercise.write_through(one, two)
     exercise.work()
-    story.done("something else fills the disk of n1 to the last byte")
+    story.done("another program fills the disk of n1 completely")
     ballast = fill(disk)
     goes_on_without_its_disk(exercise, one, two)
-    story.done("the disk has room again; nobody touches the node")
+    story.done("space is freed; the node is not restarted")
     ballast.unlink()
     took_s = until(lambda: one.ask("/readyz").text == "ready", REPAIRED_WITHIN_S, "n1 takes writes again")
     story.seen("n1, /readyz", f"ready, after {took_s:.1f} s")
@@ -51,5 +51,5 @@ def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> Non
     story.demand(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
     story.seen(f"{node.name}, log", node.last_line("The journal cannot write"))
     written = exercise.write(other)
-    took_s = until(lambda: int(node.ask("/get").body) >= written, HEARD_WITHIN_S, f"{node.name} hears of writes")
+    took_s = until(lambda: int(node.ask("/get").body) >= written, HEARD_WITHIN_S, f"{node.name} receives writes")
     story.seen(f"{node.name}, /get", f"what was written through {other.name}, {took_s:.1f} s later")

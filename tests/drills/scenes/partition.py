@@ -1,4 +1,4 @@
-"""The network is cut in two, both sides are written to, and it heals."""
+"""The network is partitioned, both sides accept writes, and the partition heals."""
 
 from functools import partial
 
@@ -28,11 +28,9 @@ def partition(exercise: Exercise) -> None:
     exercise.open(nodes)
     exercise.write(two)
     until(lambda: len({node.ask("/get").text for node in nodes}) == 1, 10.0, "all hold the same value")
-    story.done("the network is cut: n1 here, n2 and n3 there")
+    story.done("the network is partitioned: n1 is separated from n2 and n3")
     network.cut([alone.host])
-    story.done(
-        f"{WRITES_ALONE} writes through n1, then {WRITES_OF_TWO} through n2. The last one will stand: that of n2"
-    )
+    story.done(f"{WRITES_ALONE} writes through n1, then {WRITES_OF_TWO} through n2. The last write, on n2, should win")
     loser = [exercise.write(alone) for _ in range(WRITES_ALONE)][-1]
     winner = [exercise.write(two) for _ in range(WRITES_OF_TWO)][-1]
     until(partial(_holds, three, winner), 10.0, "n3 holds what was written through n2")
@@ -40,11 +38,11 @@ def partition(exercise: Exercise) -> None:
         exercise.sees(node, other, "failed")
     until(lambda: alone.state()["last_contact_s"] > STALE_S, 20.0, "n1 says how old its value may be")
     _tell_both_sides(exercise, alone, two)
-    story.done("the network is whole again")
+    story.done("the partition heals")
     network.heal([alone.host])
     took_s = max(until(partial(_holds, node, winner), HEALED_WITHIN_S, f"{node.name} holds {winner}") for node in nodes)
     back_s = exercise.all_alive(HEALED_WITHIN_S)
-    story.seen("all, /get", f"{winner}, as said before, {took_s:.1f} s after it healed")
+    story.seen("all, /get", f"{winner}, as predicted, {took_s:.1f} s after it healed")
     story.seen("all, /v1/members", f"all alive, {took_s + back_s:.1f} s after it healed")
     story.value(f"{loser} was acknowledged by n1 and has lost; `onevalue status` names it")
     exercise.judge()
@@ -59,7 +57,7 @@ def _tell_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
     story.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in alone.statuses().items()))
     other = two.state()
     story.seen("n2, /v1/value", f"value {other['value']}, last_contact_s {other['last_contact_s']:.1f}")
-    story.demand(other["last_contact_s"] < STALE_S, "n2 looks stale, though it hears n3")
+    story.demand(other["last_contact_s"] < STALE_S, "n2 looks stale, although it is in contact with n3")
 
 
 def _holds(node: Node, value: int) -> bool:

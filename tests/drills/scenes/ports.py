@@ -1,4 +1,4 @@
-"""A node is started whose port another program has."""
+"""A node starts while another program is using its port."""
 
 import socket
 from contextlib import ExitStack
@@ -20,7 +20,7 @@ def ports(exercise: Exercise) -> None:
     story = exercise.story
     nodes = exercise.new_nodes()
     exercise.open(nodes)
-    story.done("somebody writes through n1 all the time")
+    story.done("a client writes continuously through n1")
     exercise.write_through(nodes[0])
     exercise.work()
     with ExitStack() as stack:

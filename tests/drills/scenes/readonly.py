@@ -1,4 +1,4 @@
-"""The disk of one node turns read-only, as the system makes it when it finds an error there, and is repaired."""
+"""The kernel remounts the disk of one node read-only after an error, then the disk is repaired."""
 
 from tests.drills.disks import FailingDisk
 from tests.drills.exercise import Exercise
@@ -14,10 +14,10 @@ def readonly(exercise: Exercise) -> None:
     exercise.at_end.callback(disk.close)
     one.data_dir = disk.folder / "n1"
     exercise.open(nodes)
-    story.done("n1 keeps its value on a disk of its own; somebody writes through n1, and somebody else through n2")
+    story.done("n1 keeps its value on a disk of its own; clients write through n1 and n2")
     exercise.write_through(one, two)
     exercise.work()
-    story.done("the system finds an error on the disk of n1, and admits no more writes (errors=remount-ro)")
+    story.done("the kernel detects an error on the disk of n1 and makes it read-only (errors=remount-ro)")
     # If ext4 aborts during an fsync, the call can succeed although the data is lost. No program can detect that.
     with exercise.between_writes():
         disk.fail()

@@ -1,4 +1,4 @@
-"""A node that stands still for a while (SIGSTOP), as a host does that swaps, or a virtual machine that is moved."""
+"""A node stalls (SIGSTOP), as on a swapping host or during the migration of a virtual machine."""
 
 import signal
 import time
@@ -18,10 +18,10 @@ def stop(exercise: Exercise) -> None:
     nodes = exercise.new_nodes()
     one, two, three = nodes
     exercise.open(nodes)
-    story.done("somebody writes through n2 all the time")
+    story.done("a client writes continuously through n2")
     exercise.write_through(two)
     exercise.work()
-    story.done(f"n1 stands still for {stop_s:g} s (SIGSTOP)")
+    story.done(f"n1 stalls for {stop_s:g} s (SIGSTOP)")
     begun = time.monotonic()
     with exercise.away(one):
         one.signal(signal.SIGSTOP)
@@ -34,17 +34,17 @@ def stop(exercise: Exercise) -> None:
             missed = exercise.write(three)
             time.sleep(max(0.0, begun + stop_s - time.monotonic()))
         finally:
-            story.done("n1 goes on (SIGCONT)")
+            story.done("n1 resumes (SIGCONT)")
             one.signal(signal.SIGCONT)
         took_s = until(one.is_ready, START_WITHIN_S, "n1 answers again")
     caught_s = until(lambda: _value(one) >= missed, CAUGHT_UP_WITHIN_S, "n1 holds what it has missed")
-    story.seen("n1, /get", f"{one.ask('/get').text}, {took_s + caught_s:.1f} s after it went on")
+    story.seen("n1, /get", f"{one.ask('/get').text}, {took_s + caught_s:.1f} s after it resumed")
     back_s = exercise.all_alive()
     story.seen("n2, log", two.last_line("member joined: n1"))
-    story.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it went on")
+    story.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
     exercise.work()
     wrong = exercise.failed_lines(one)
-    story.demand(not wrong, f"a node that was well was called failed: {wrong}")
+    story.demand(not wrong, f"a healthy node was declared failed: {wrong}")
     exercise.judge()
 
 

@@ -1,4 +1,4 @@
-"""`python -m tests.simulation.merging`: random schedules of merging nodes, and planted bugs that must be found."""
+"""`python -m tests.simulation.merging`: run random merge schedules, or verify that injected bugs are detected."""
 
 import argparse
 import secrets
@@ -14,9 +14,11 @@ from tests.simulation.merging.schedules import play
 def main() -> int:
     """Run what the arguments say. Return 1 if a promise was broken, or a bug was not found."""
     parser = argparse.ArgumentParser(prog="python -m tests.simulation.merging", description=__doc__)
-    parser.add_argument("--seeds", type=int, default=1000, help="number of schedules (1000)")
-    parser.add_argument("--first", type=int, help="the first seed (a random one)")
-    parser.add_argument("--bugs", action="store_true", help="plant each bug in place of that")
+    parser.add_argument("--seeds", type=int, default=1000, help="number of schedules (default: 1000)")
+    parser.add_argument("--first", type=int, help="the first seed (default: random)")
+    parser.add_argument(
+        "--bugs", action="store_true", help="inject each bug instead, and search for a seed that detects it"
+    )
     options = parser.parse_args()
     first = secrets.randbelow(10**9) if options.first is None else options.first
     seeds = range(first, first + options.seeds)

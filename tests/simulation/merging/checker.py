@@ -42,16 +42,17 @@ TICK_S = 0.0011
 
 
 class Checker:
-    """Knows all writes.
+    """Tracks all writes and checks each step against them.
 
     Args:
-        initial: the value before the first one.
-        exact: no bound is passed, all nodes merge, and every context can be fetched. Otherwise only the end is checked.
-        deep: the cluster has deep contexts, or will have.
+        initial: the value before the first write.
+        exact: no bound is exceeded, all nodes merge, and every context can be fetched. Otherwise only the final state
+            is checked.
+        deep: the cluster has or will have deep contexts.
         paths: all paths that writes may use.
 
     Attributes:
-        whole: merged values are too large, so whole ones win, and only the reporting of conflicts is checked.
+        whole: merged values are too large, so whole values win, and only the reporting of conflicts is checked.
     """
 
     def __init__(self, initial: Any, *, exact: bool = True, deep: bool = True, paths: Collection[Path] = ()) -> None:

@@ -1,4 +1,4 @@
-"""Plants bugs into the merging of states, to see that the referee finds them."""
+"""Inject bugs into the merge code, to verify that the checker detects them."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
@@ -20,7 +20,7 @@ _merge, _winner, _start, _deep = merging.merge, merging._winner, Node.start, loc
 
 @dataclass(frozen=True)
 class Bug:
-    """What is replaced, and by what. Not all bugs are found quickly."""
+    """A mutation and its target. Some bugs take many seeds to detect."""
 
     target: Any
     name: str

@@ -1,4 +1,4 @@
-"""The checkers' own model of documents and writes. It shares no code with the product, whose faults must show."""
+"""The checkers' reference model of documents and writes. It shares no code with the product, so it shares no bugs."""
 
 import json
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,4 +1,4 @@
-"""Nodes that merge, without network, clock or files: only states, events, and a disk that a crash may cut short."""
+"""Minimal nodes for merge tests: states, events and a disk that may lose a write in a crash, with no real I/O."""
 
 from dataclasses import dataclass, field, replace
 
@@ -15,7 +15,7 @@ from onevalue.store.validation import with_checked_context, with_rollout
 
 @dataclass(frozen=True)
 class Held:
-    """A state, and the numbers of all writes that led to it, which only the referee knows."""
+    """A state, and the numbers of all writes that led to it. Only the checker sees those."""
 
     state: State
     truth: frozenset[int] = frozenset()
@@ -23,7 +23,7 @@ class Held:
 
 @dataclass(frozen=True)
 class Event:
-    """An event: the state without its past, and how to derive that; an old node says nothing of it."""
+    """A gossip event: the state without its causal context, and how to derive the context. Old nodes omit that."""
 
     held: Held
     basis: DeltaBase | None
@@ -48,17 +48,17 @@ class Node:
     """One host.
 
     Attributes:
-        current: what it shows.
+        current: the state that it serves.
         old: it runs a version that does not merge.
         deepens: it writes deep contexts.
         ignores_deep: it runs release 0.2, which merges two-level contexts and drops deep ones.
         meets_whole_values: states without a context occur in its cluster, and a loss to one of them is only logged.
         skew: the error of its clock, in seconds.
         disk: what survives a crash.
-        under_way: an own write that the disk does not have yet.
-        unsent: an own write whose event has not left.
-        merged: how often it has merged.
-        doubted: writes that it had, or got, when it could not tell what is lost.
+        under_way: a local write that is not on disk yet.
+        unsent: a local write whose event has not been sent.
+        merged: the number of merges.
+        doubted: writes that it had or received when it could not determine what was lost.
         promised: writes that it has acknowledged.
         dropped: writes that one of its merges skipped, each time with the result and the floor that both sides had.
     """

@@ -1,4 +1,4 @@
-"""Schedules of merging nodes: random ones, and those that have broken earlier designs."""
+"""Merge schedules: random ones, and regression cases that broke earlier designs."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -52,13 +52,13 @@ WITH_IDS = 0.3
 
 
 class Cluster:
-    """Nodes, the events between them, and the referee.
+    """Nodes, the events in flight between them, and the checker.
 
     Args:
-        rng: all chance.
-        names: of the nodes, one letter each.
+        rng: the only source of randomness.
+        names: the node names, one character each.
         kind: one of KINDS.
-        clocks: all clocks are right.
+        clocks: all clocks are accurate.
         first: the value before the first write.
 
     Attributes:
@@ -91,7 +91,7 @@ class Cluster:
         self.has_ids = False
 
     def do(self, node: Node, action: Callable[..., Any], *arguments: Any) -> Any:
-        """Call a method of a node, and have the referee judge what the node shows then."""
+        """Call a method of a node, and have the checker judge what the node shows then."""
         old = node.current
         result = action(*arguments)
         self.log.append((node.name, action.__name__, node.current.state.tag, node.current.state.text.decode()))

@@ -1,4 +1,4 @@
-"""Merging nodes: schedules that have broken earlier designs, random ones, and planted bugs that must be found."""
+"""Merge tests: regression schedules, random schedules, and injected bugs that must be detected."""
 
 from random import Random
 from typing import Any
@@ -18,7 +18,7 @@ SEEDS = 150
 
 
 class Story:
-    """Three nodes, and what people do."""
+    """Three nodes, with helpers to script user actions."""
 
     def __init__(self, kind: str = "exact", **first: Any) -> None:
         self.cluster = Cluster(Random(0), "ABC", kind, first=first or {"a": 0, "b": 0})
