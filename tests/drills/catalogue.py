@@ -7,6 +7,7 @@ from pathlib import Path
 
 from tests.drills import disks, network
 from tests.drills.exercise import Exercise, Pace
+from tests.drills.report import Report
 from tests.drills.scenes.clock import clock, why_no_clock
 from tests.drills.scenes.crash import crash
 from tests.drills.scenes.folder import folder
@@ -15,11 +16,10 @@ from tests.drills.scenes.partition import partition
 from tests.drills.scenes.ports import ports
 from tests.drills.scenes.readonly import readonly
 from tests.drills.scenes.stop import stop
-from tests.drills.story import Story
 from tests.drills.waiting import DrillError
 
 LOG_SHOWN = 15
-"""Lines of each node's log that are told when something did not hold."""
+"""The number of log lines shown per node when a check fails."""
 
 
 def _nothing() -> str | None:
@@ -55,17 +55,17 @@ DRILLS = (
 )
 
 
-def run(drill: Drill, pace: Pace, tell: Callable[[str], None]) -> list[str]:
+def run(drill: Drill, pace: Pace, emit: Callable[[str], None]) -> list[str]:
     """Carry out the drill on a cluster of its own, clean up, and return what did not hold."""
     with tempfile.TemporaryDirectory(prefix="onevalue-drill-") as place:
-        story = Story(tell, Path(place))
-        exercise = Exercise(Path(place), story, pace)
+        report = Report(emit, Path(place))
+        exercise = Exercise(Path(place), report, pace)
         try:
             with exercise:
                 drill.scene(exercise)
         except DrillError as error:
-            story.fault(str(error))
-        if story.faults:
+            report.fault(str(error))
+        if report.faults:
             for node in exercise.nodes:
-                tell(f"  --- last log lines of {node.name}\n" + "\n".join(node.lines(all_runs=True)[-LOG_SHOWN:]))
-        return story.faults
+                emit(f"  --- last log lines of {node.name}\n" + "\n".join(node.lines(all_runs=True)[-LOG_SHOWN:]))
+        return report.faults

@@ -18,7 +18,7 @@ from tests.drills.waiting import DrillError
 FULL_DISK_SIZE = "2m"
 EXT4_SIZE = 16 * 1024 * 1024
 _CORRECTED = 1
-"""With this status `e2fsck` tells that it found errors and mended them."""
+"""The exit status of `e2fsck` when it has corrected errors."""
 
 
 def _command(name: str) -> str | None:
@@ -46,7 +46,7 @@ def why_no_failing_disk() -> str | None:
 
 
 def _reason(disk: Callable[[Path], AbstractContextManager[object]]) -> str | None:
-    """Why the disk cannot be made in a folder, or None: some containers let root do less."""
+    """Return why the disk cannot be mounted, or None. Some containers restrict root."""
     try:
         with TemporaryDirectory(prefix="onevalue-drill-") as folder, disk(Path(folder)):
             return None
@@ -56,7 +56,7 @@ def _reason(disk: Callable[[Path], AbstractContextManager[object]]) -> str | Non
 
 @contextmanager
 def small_disk(folder: Path) -> Iterator[None]:
-    """Make the folder a disk in memory of 2 MiB, until the writers there have ended."""
+    """Mount a 2 MiB in-memory disk at the directory. It lasts until its writers have exited."""
     folder.mkdir()
     run(["mount", "-t", "tmpfs", "-o", f"size={FULL_DISK_SIZE}", "tmpfs", str(folder)])
     try:
@@ -66,7 +66,7 @@ def small_disk(folder: Path) -> Iterator[None]:
 
 
 def fill(folder: Path) -> Path:
-    """Not a byte is left on the disk of the folder; returns the file that holds them."""
+    """Fill the directory's disk completely, and return the filler file."""
     path = folder / "ballast"
     with path.open("wb", buffering=0) as ballast:
         for size in (65536, 512, 1):
@@ -114,7 +114,7 @@ class FailingDisk:
             raise DrillError(f"{self._trigger}: {error.strerror}") from None
 
     def repair(self) -> None:
-        """Unmounted, checked and mended, and mounted again; nobody uses it meanwhile."""
+        """Unmount, check, repair and remount the disk. It must not be in use."""
         run(["umount", str(self.folder)])
         run([_command("e2fsck") or "e2fsck", "-fp", str(self._image)], admitted=(0, _CORRECTED))
         self.mount()
@@ -126,5 +126,5 @@ class FailingDisk:
 
 
 def _unmount(folder: Path) -> None:
-    """Unmount the folder. Processes that use it keep it until they end."""
+    """Unmount lazily: processes that use the disk keep it until they exit."""
     run(["umount", "--lazy", str(folder)])

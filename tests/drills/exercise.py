@@ -14,13 +14,13 @@ from functools import partial
 from pathlib import Path
 from typing import Self
 
-from tests.drills.judging import Evidence, Restart, faults
+from tests.drills.invariants import Evidence, Restart, faults
 from tests.drills.nodes import Node, free_address
-from tests.drills.reading import Reader
+from tests.drills.reader import Reader
 from tests.drills.records import Written
-from tests.drills.story import Story
+from tests.drills.report import Report
 from tests.drills.waiting import DrillError, until
-from tests.drills.writing import Writer, Writes
+from tests.drills.writer import Writer, Writes
 
 HISTORY_MAX = 10000
 START_WITHIN_S = 30.0
@@ -28,7 +28,7 @@ AGREE_WITHIN_S = 10.0
 """After the writes have ended, and all reach each other: two rounds of anti-entropy, and time for a busy machine."""
 
 NOTICE_WITHIN_S = 40.0
-"""A member that does not answer is called failed; some 6 s with the settings for a LAN."""
+"""The time allowed to detect a failed member, which takes about 6 s with LAN timing."""
 
 VALUES_BEGIN = 1000
 _HELD = re.compile(r"holds (-?\d+) at generation (\d+),")
@@ -72,13 +72,13 @@ class Exercise:
 
     Args:
         folder: an empty directory for logs and data.
-        story: receives the results of checks.
+        report: receives the results of checks.
         pace: how long the drill waits and writes.
     """
 
-    def __init__(self, folder: Path, story: Story, pace: Pace) -> None:
+    def __init__(self, folder: Path, report: Report, pace: Pace) -> None:
         self.folder = folder
-        self.story = story
+        self.report = report
         self.pace = pace
         self.nodes: list[Node] = []
         self.at_end = ExitStack()  # what a scene has made, and is to be undone when the nodes are gone
@@ -135,25 +135,25 @@ class Exercise:
         return until(lambda: node.statuses().get(other.name) == status, within_s, what)
 
     def write_through(self, *nodes: Node) -> None:
-        """Somebody writes through each of them from now on, some 15 times a second."""
+        """Start writing through each of these nodes, about 15 times per second."""
         for node in nodes:
             writer = Writer(node, self._values)
             writer.start()
             self._writers.append(writer)
 
     def open_written(self) -> list[Node]:
-        """Three nodes run, are read, and two of them are written to, for a while."""
+        """Start three nodes, read from all, and write to two of them for a while."""
         nodes = self.new_nodes()
         self.open(nodes)
-        self.story.done("clients write continuously through n1 and n2")
+        self.report.done("clients write continuously through n1 and n2")
         self.write_through(*nodes[:2])
         self.work()
         return nodes
 
-    def tell_return(self, node: Node, took_s: float) -> None:
-        """Tell what a node said that was started again, and after how many seconds it was ready."""
-        self.story.seen(f"{node.name}, log", node.first_line())
-        self.story.seen(f"{node.name}, /readyz", f"{node.ask('/readyz').text}, {took_s:.1f} s after its start")
+    def report_restart(self, node: Node, took_s: float) -> None:
+        """Report what a restarted node logged, and how long it took to become ready."""
+        self.report.seen(f"{node.name}, log", node.first_line())
+        self.report.seen(f"{node.name}, /readyz", f"{node.ask('/readyz').text}, {took_s:.1f} s after its start")
 
     def write(self, node: Node) -> int:
         """One write was acknowledged by the node; returns its value. DrillError if it was not."""
@@ -171,12 +171,12 @@ class Exercise:
             yield
 
     def end_writers(self) -> None:
-        """Nobody writes any more."""
+        """Stop all writers."""
         for writer in self._writers:
             writer.end()
 
     def pause(self) -> None:
-        """Wait, while readers and writers go on."""
+        """Wait while readers and writers continue."""
         time.sleep(self.pace.spell_s)
 
     def work(self, *, without: Node | None = None) -> None:
@@ -192,7 +192,7 @@ class Exercise:
 
     @contextmanager
     def away(self, node: Node) -> Iterator[None]:
-        """Within, the node is taken down by intention; at the end it has to answer reads again."""
+        """Declare planned downtime for a node. Afterwards it must serve reads again."""
         self._readers[node].expect_silence()
         yield
         self._readers[node].expect_answers()
@@ -210,7 +210,7 @@ class Exercise:
             newest = (acknowledged.generation, acknowledged.value)
             self._restarts.append(Restart(node.name, held, newest))
         if shown is not None and held < shown:
-            self.story.value(
+            self.report.value(
                 f"{node.name} had served generation {shown[0]} and restarted with {held[0]}: what it had received from "
                 "others was not on its disk yet"
             )
@@ -252,8 +252,8 @@ class Exercise:
     def _all_writes(self) -> list[Writes]:
         return [*(writer.writes for writer in self._writers), self._writes]
 
-    def judge(self, *, within_s: float = AGREE_WITHIN_S) -> None:
-        """End the writes, wait for one state everywhere, and tell whether the cluster kept its promises."""
+    def verify(self, *, within_s: float = AGREE_WITHIN_S) -> None:
+        """Stop the writers, wait for convergence, and report whether the guarantees held."""
         self.end_writers()
         took_s = until(self._agree, within_s, "all nodes hold the same state")
         final = {node.name: _written(node) for node in self.nodes}
@@ -262,20 +262,20 @@ class Exercise:
         acknowledged = self.acknowledged
         found = faults(Evidence(acknowledged, histories, final, self._restarts, reads))
         one = next(iter(final.values()))
-        self.story.value(
+        self.report.value(
             f"all nodes hold {one.value} at generation {one.generation}, {took_s:.1f} s after the last write"
         )
         counts = ", ".join(
             f"{sum(each.node == node.name for each in acknowledged)} by {node.name}" for node in self.nodes
         )
         if not found:
-            self.story.value(f"{len(acknowledged)} writes were acknowledged ({counts}); none is lost")
+            self.report.value(f"{len(acknowledged)} writes were acknowledged ({counts}); none is lost")
         slowest = ", ".join(
             f"{name} {each.answered} (slowest {each.slowest_s * 1000:.0f} ms)" for name, each in reads.items()
         )
-        self.story.value(f"reads answered: {slowest}")
+        self.report.value(f"reads answered: {slowest}")
         for fault in found:
-            self.story.fault(fault)
+            self.report.fault(fault)
 
     def _agree(self) -> bool:
         return len({node.state()["tag"] for node in self.nodes}) == 1

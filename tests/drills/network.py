@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from threading import Thread
 
-from tests.drills.asking import Place
+from tests.drills.http_client import Place
 from tests.drills.waiting import DrillError
 
 SBIN = "/usr/sbin:/sbin"
@@ -103,11 +103,11 @@ class Network:
         return address, partial(Namespace.inside, host)
 
     def cut(self, addresses: Sequence[str]) -> None:
-        """Cut these hosts off from the others, without a word to either side."""
+        """Partition these hosts from the others, dropping packets silently."""
         self._plug(addresses, "right")
 
     def heal(self, addresses: Sequence[str]) -> None:
-        """`cut` is undone."""
+        """Undo `cut`."""
         self._plug(addresses, "left")
 
     def close(self) -> None:

@@ -13,7 +13,7 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from tests.drills.asking import ANSWER_TIME_MAX_S, HERE, HTTP_PORT, Answer, Place, ask
+from tests.drills.http_client import ANSWER_TIME_MAX_S, HERE, HTTP_PORT, Answer, Place, ask
 from tests.drills.waiting import DrillError
 
 GOSSIP_PORT = 7946
@@ -103,7 +103,7 @@ class Node:
             self.process.send_signal(number)
 
     def ended(self, within_s: float = END_TIME_MAX_S) -> int:
-        """Its exit status, or minus the signal; DrillError if it goes on running."""
+        """Return the exit status, or the negated signal number. Raise DrillError if the node keeps running."""
         assert self.process is not None
         try:
             return self.process.wait(within_s)

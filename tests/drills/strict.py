@@ -37,12 +37,12 @@ class Checker:
     def __init__(self) -> None:
         self.violations: list[str] = []
         self.answers: dict[int, int] = {}  # by HTTP status; 0: none came
-        self.reported = 0  # the largest generation that a client was told
+        self.reported = 0  # the largest generation returned to a client
         self._written: dict[int, object] = {}
         self._refused: dict[object, None] = {}
         self._lock = Lock()
 
-    def judge(self, status: int, state: dict[str, object], value: object, floor: int, base: int | None) -> None:
+    def verify(self, status: int, state: dict[str, object], value: object, floor: int, base: int | None) -> None:
         """Judge an answer.
 
         Args:
@@ -137,9 +137,9 @@ class Drill:
                 else:
                     body = json.dumps(value).encode()
                     answer = node.ask("/v1/value", "PUT", body, timeout_s=ANSWER_TIME_MAX_S, headers=headers)
-                self.checker.judge(answer.status, answer.json() if answer.status == 200 else {}, value, floor, base)
+                self.checker.verify(answer.status, answer.json() if answer.status == 200 else {}, value, floor, base)
             except (OSError, HTTPException, ValueError):
-                self.checker.judge(0, {}, None, floor, None)  # open
+                self.checker.verify(0, {}, None, floor, None)  # open
 
     # Faults -----------------------------------------------------------------------------------------------------------
 

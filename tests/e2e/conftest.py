@@ -10,7 +10,7 @@ import pytest_twisted
 
 from tests.support.browser import Browser
 from tests.support.every_option import OF_AGENTS
-from tests.support.harness import SERF, House
+from tests.support.harness import SERF, Sandbox
 from tests.support.namespaces import Network, why_not
 from tests.support.skips import demand
 from tests.support.waiting import started
@@ -21,19 +21,19 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     """When a test has failed, what its processes printed stands in the report."""
     outcome = yield
     report = outcome.get_result()
-    house = getattr(item, "house", None)
-    if report.when == "call" and report.failed and house is not None:
-        report.sections.append(("processes", house.report()))
+    sandbox = getattr(item, "sandbox", None)
+    if report.when == "call" and report.failed and sandbox is not None:
+        report.sections.append(("processes", sandbox.report()))
 
 
 @pytest.fixture
-def house(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[House, None, None]:
+def sandbox(request: pytest.FixtureRequest, tmp_path: Path) -> Generator[Sandbox, None, None]:
     """Return a place for real processes, and end them all with the test."""
     without = [name for mark in request.node.iter_markers("without") for name in mark.args]
     if request.node.get_closest_marker("interop"):
         without += OF_AGENTS
-    place = House(tmp_path, forks=request.node.get_closest_marker("alone") is None, without=without)
-    request.node.house = place
+    place = Sandbox(tmp_path, forks=request.node.get_closest_marker("alone") is None, without=without)
+    request.node.sandbox = place
     yield place
     pytest_twisted.blockon(started(place.close()))
 
@@ -55,9 +55,9 @@ def browser(chromium: Browser) -> Generator[Browser, None, None]:
 
 
 @pytest.fixture
-def network(house: House) -> Generator[Network, None, None]:
+def network(sandbox: Sandbox) -> Generator[Network, None, None]:
     """Hosts of their own, or a skip with the reason; where CI runs as root they must be there."""
-    place, reason = Network(house.folder), why_not()
+    place, reason = Network(sandbox.folder), why_not()
     try:
         if reason is None:
             pytest_twisted.blockon(started(place.open()))
@@ -67,7 +67,7 @@ def network(house: House) -> Generator[Network, None, None]:
         pytest_twisted.blockon(started(place.close()))
         demand(reason)
     yield place
-    pytest_twisted.blockon(started(house.close()))
+    pytest_twisted.blockon(started(sandbox.close()))
     pytest_twisted.blockon(started(place.close()))
 
 

@@ -17,7 +17,7 @@ from onevalue.store.state import GENERATION_MAX, State
 from onevalue.web.server.connection import LINGER_TIME_MAX_S, REQUEST_TIME_MAX_S
 from onevalue.web.server.factory import SWEEP_INTERVAL_S
 from onevalue.web.server.request import BODY_SIZE_MAX
-from tests.support.harness import GOSSIP_PORT, HTTP_PORT, House, Node
+from tests.support.harness import GOSSIP_PORT, HTTP_PORT, Node, Sandbox
 from tests.support.raw import Raw, connect, exchange, processor_s, send_datagrams
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started
 
@@ -51,9 +51,9 @@ def value_event(state: State) -> bytes:
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_an_unauthenticated_client_cannot_freeze_the_value(house: House) -> None:
+async def test_an_unauthenticated_client_cannot_freeze_the_value(sandbox: Sandbox) -> None:
     """Generations at the end of the range, and absurdly far ahead, change nothing on any way in; writes go on."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     await one.set(5)
     await two.holds(5)
     before = await tag_of(one)
@@ -87,14 +87,14 @@ async def test_an_unauthenticated_client_cannot_freeze_the_value(house: House) -
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_states_far_ahead_are_learnt_when_they_are_pulled(house: House) -> None:
+async def test_states_far_ahead_are_learnt_when_they_are_pulled(sandbox: Sandbox) -> None:
     """A fresh node learns a state 2**32 and more ahead when it joins, and later when a push that it refuses says so."""
-    ahead = await house.node("ahead", options=QUIET).start()
+    ahead = await sandbox.node("ahead", options=QUIET).start()
     for step in (1, 2, 3):
         assert (await ahead.call("GET", f"/notify/{step}/{step * LEAP}")).json()["changed"]
     assert not (await ahead.call("GET", f"/notify/666/{4 * LEAP + 1}")).json()["changed"]
 
-    fresh = await house.node("fresh", join=[ahead], options=QUIET).start()
+    fresh = await sandbox.node("fresh", join=[ahead], options=QUIET).start()
     assert (await fresh.value())["generation"] == 3 * LEAP
     await fresh.set(4)
     await ahead.holds(4)
@@ -118,9 +118,9 @@ async def test_states_far_ahead_are_learnt_when_they_are_pulled(house: House) ->
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_a_clock_at_the_end_of_time_does_not_stop_the_value(house: House) -> None:
+async def test_a_clock_at_the_end_of_time_does_not_stop_the_value(sandbox: Sandbox) -> None:
     """Forged intents and events fill the last slot of time, so that no event is taken any more: values arrive still."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     bodies = [
         encode_serf(JoinIntent(LAMPORT_TIME_MAX, "n2")),
         encode_serf(LeaveIntent(LAMPORT_TIME_MAX, "n1")),
@@ -224,9 +224,9 @@ def spelt_out(request: bytes) -> bytes:
 
 @pytest.mark.without("key-file", "label")  # the states and packets of the test are not signed
 @ensure_deferred
-async def test_bad_requests_are_answered_with_the_reason_and_change_nothing(house: House) -> None:
+async def test_bad_requests_are_answered_with_the_reason_and_change_nothing(sandbox: Sandbox) -> None:
     """Each gets its status and the reason, in text or JSON, and the state tag stays; none is a fault in the log."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     await node.set(41)
     before = await tag_of(node)
     for request, status, content_type in BAD_REQUESTS:
@@ -252,9 +252,9 @@ async def drip(raw: Raw, data: bytes) -> None:
 
 
 @ensure_deferred
-async def test_half_sent_requests_are_closed_and_others_are_answered(house: House) -> None:
+async def test_half_sent_requests_are_closed_and_others_are_answered(sandbox: Sandbox) -> None:
     """200 half-sent requests, others that drip in, and half streams of gossip all end in bounded time; /get goes on."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     halves = [
         b"GET /get HTTP/1.1\r\nHos",
         b"GET /g",

@@ -12,7 +12,7 @@ from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionP
 from onevalue import Nodes
 from tests.e2e.test_encryption import key_file, new_key
 from tests.support.certificates import Authority, Pair
-from tests.support.harness import HTTP_PORT, Answer, House, Node, free_address, run_twistd
+from tests.support.harness import HTTP_PORT, Answer, Node, Sandbox, free_address, run_twistd
 from tests.support.raw import connect, exchange
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, reactor
 
@@ -24,9 +24,9 @@ def bearer(token: str) -> dict[str, str]:
     return {"Authorization": f"Bearer {token}"}
 
 
-def token_file(house: House, *lines: str) -> Path:
+def token_file(sandbox: Sandbox, *lines: str) -> Path:
     """Write a file for `--token-file`."""
-    path = house.folder / "tokens"
+    path = sandbox.folder / "tokens"
     path.write_text("".join(f"{line}\n" for line in lines))
     path.chmod(0o600)
     return path
@@ -41,19 +41,21 @@ async def shown(node: Node, words: str) -> None:
     await eventually(check, 10, f"{words!r} in the log of {node.name}")
 
 
-def assert_silent(house: House) -> None:
+def assert_silent(sandbox: Sandbox) -> None:
     """No token is in what any process printed."""
     for token in (WRITE, READ, OTHER):
-        assert token not in house.report()
+        assert token not in sandbox.report()
 
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_cluster_with_tokens_and_a_key(house: House) -> None:
+async def test_a_cluster_with_tokens_and_a_key(sandbox: Sandbox) -> None:
     """Writes need a token to write, reads one of either kind; the nodes themselves need none; no log shows one."""
-    path = token_file(house, f"write {WRITE} deploys", f"read {READ}", "# end")
-    options = ["--token-file", str(path), "--key-file", key_file(house, new_key())]
-    n1, n2 = (house.node(f"n{i}", host=host, options=options) for i, host in enumerate([free_address() for _ in "ab"]))
+    path = token_file(sandbox, f"write {WRITE} deploys", f"read {READ}", "# end")
+    options = ["--token-file", str(path), "--key-file", key_file(sandbox, new_key())]
+    n1, n2 = (
+        sandbox.node(f"n{i}", host=host, options=options) for i, host in enumerate([free_address() for _ in "ab"])
+    )
     n2.join = [n1.host]
     for node in (n1, n2):
         await node.start()  # /healthz and /readyz are open
@@ -76,15 +78,15 @@ async def test_a_cluster_with_tokens_and_a_key(house: House) -> None:
     assert status["exposure"] == []  # on loopback, with a key
     keys = await n2.call("GET", "/v1/keys", headers=bearer(WRITE))
     assert (keys.status, keys.json()["answers"]) == (200, 2)
-    assert_silent(house)
+    assert_silent(sandbox)
 
 
 @pytest.mark.without("key-file")  # the warning is about /notify, which a key closes
 @ensure_deferred
-async def test_tokens_are_read_again_at_sighup(house: House) -> None:
+async def test_tokens_are_read_again_at_sighup(sandbox: Sandbox) -> None:
     """A good file counts at once; a broken one is told, and changes nothing; the node goes on in any case."""
-    path = token_file(house, f"write {WRITE}", f"read {READ}")
-    node = await house.node("n", options=["--token-file", str(path)]).start()
+    path = token_file(sandbox, f"write {WRITE}", f"read {READ}")
+    node = await sandbox.node("n", options=["--token-file", str(path)]).start()
     assert node.process is not None
 
     async def statuses() -> list[int]:
@@ -117,14 +119,14 @@ async def test_tokens_are_read_again_at_sighup(house: House) -> None:
     assert "--key-file" in sentence
     assert sentence in node.output
     await node.stop()
-    assert_silent(house)
+    assert_silent(sandbox)
 
 
 @ensure_deferred
-async def test_cached_responses_and_streams_end_with_their_token(house: House) -> None:
+async def test_cached_responses_and_streams_end_with_their_token(sandbox: Sandbox) -> None:
     """A stream that is open, and an answer that is remembered, when the token counts no more."""
-    path = token_file(house, f"write {WRITE}", f"read {READ}")
-    node = await house.node("n", options=["--token-file", str(path)]).start()
+    path = token_file(sandbox, f"write {WRITE}", f"read {READ}")
+    node = await sandbox.node("n", options=["--token-file", str(path)]).start()
     assert node.process is not None
     head = f"HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {READ}\r\n\r\n".encode()
     stream = await connect(node.host, HTTP_PORT, b"GET /v1/watch " + head)
@@ -145,9 +147,9 @@ async def test_cached_responses_and_streams_end_with_their_token(house: House) -
 
 
 @ensure_deferred
-async def test_sighup_does_not_end_a_node_without_tokens(house: House) -> None:
+async def test_sighup_does_not_end_a_node_without_tokens(sandbox: Sandbox) -> None:
     """Systemctl reload is harmless."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     assert node.process is not None
     node.process.signal("HUP")
     await shown(node, "SIGHUP")
@@ -155,9 +157,9 @@ async def test_sighup_does_not_end_a_node_without_tokens(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_page_that_rebinds_its_name_is_misdirected(house: House) -> None:
+async def test_a_page_that_rebinds_its_name_is_misdirected(sandbox: Sandbox) -> None:
     """At a loopback address the Host header must name this host; --host-names adds to what does."""
-    node = await house.node("n", options=["--host-names", "db.example, db2.example"]).start()
+    node = await sandbox.node("n", options=["--host-names", "db.example, db2.example"]).start()
     for host, status in [
         ("evil.example:8080", 421),
         ("evil.example", 421),
@@ -191,26 +193,28 @@ class TlsNode(Node):
         return Answer(response.code, await treq.content(response), response.headers)
 
 
-def tls_node(house: House, authority: Authority, name: str, pair_for: str | None = None, **keywords: Any) -> TlsNode:
+def tls_node(
+    sandbox: Sandbox, authority: Authority, name: str, pair_for: str | None = None, **keywords: Any
+) -> TlsNode:
     """Return a node with a certificate of this authority, for its own address unless `pair_for` is another."""
     host = free_address()
     pair = authority.pair(name, pair_for or host)
     options = ["--http", pair.endpoint(host, 8443), *keywords.pop("options", [])]
-    node = TlsNode(name, host, house.folder, options=options, without=house.without, **keywords)
+    node = TlsNode(name, host, sandbox.folder, options=options, without=sandbox.without, **keywords)
     node.authority = authority
-    house.nodes.append(node)
+    sandbox.nodes.append(node)
     return node
 
 
 @pytest.mark.without("key-file")  # with a key nodes call each other at the port of gossip, without TLS
 @ensure_deferred
-async def test_nodes_exchange_states_over_tls(house: House) -> None:
+async def test_nodes_exchange_states_over_tls(sandbox: Sandbox) -> None:
     """Under the authority of --ca-file, or one that it has signed; no exchange fails."""
-    authority = Authority.new(house.folder / "ca")
+    authority = Authority.new(sandbox.folder / "ca")
     trusting = ["--ca-file", str(authority.file), "--broadcast-interval", "0.2"]
-    n1 = tls_node(house, authority, "n1", options=trusting)
-    between = Authority(house.folder / "ca", "between", above=authority)
-    n2 = tls_node(house, between, "n2", options=trusting, join=[n1.host])
+    n1 = tls_node(sandbox, authority, "n1", options=trusting)
+    between = Authority(sandbox.folder / "ca", "between", above=authority)
+    n2 = tls_node(sandbox, between, "n2", options=trusting, join=[n1.host])
     n2.authority = authority
     for node in (n1, n2):
         await node.start()
@@ -235,18 +239,18 @@ async def test_nodes_exchange_states_over_tls(house: House) -> None:
 @pytest.mark.without("key-file")  # as above
 @pytest.mark.parametrize("fault", ["stranger", "address", "platform"])
 @ensure_deferred
-async def test_a_certificate_that_does_not_verify_is_refused(house: House, fault: str) -> None:
+async def test_a_certificate_that_does_not_verify_is_refused(sandbox: Sandbox, fault: str) -> None:
     """Another authority, another address, or no --ca-file: the log says why, and what it answers does not count."""
-    authority, stranger = (Authority.new(house.folder / name, name) for name in ("ours", "strangers"))
+    authority, stranger = (Authority.new(sandbox.folder / name, name) for name in ("ours", "strangers"))
     good = tls_node(
-        house,
+        sandbox,
         authority,
         "good",
         options=["--broadcast-interval", "0.2", "--join-timeout", "1"]
         + ([] if fault == "platform" else ["--ca-file", str(authority.file)]),
     )
     bad = tls_node(
-        house,
+        sandbox,
         stranger if fault == "stranger" else authority,
         "bad",
         pair_for="127.0.0.1" if fault == "address" else None,
@@ -263,16 +267,16 @@ async def test_a_certificate_that_does_not_verify_is_refused(house: House, fault
 
 
 @ensure_deferred
-async def test_an_unusable_file_gives_a_one_line_error(house: House) -> None:
+async def test_an_unusable_file_gives_a_one_line_error(sandbox: Sandbox) -> None:
     """Certificates, keys, authorities, tokens: the last line names option and file; no traceback, and no token."""
-    one, other = (Authority.new(house.folder / "ca").pair(name, "127.0.0.1") for name in "ab")
-    loose = token_file(house, f"write {WRITE}")
+    one, other = (Authority.new(sandbox.folder / "ca").pair(name, "127.0.0.1") for name in "ab")
+    loose = token_file(sandbox, f"write {WRITE}")
     loose.chmod(0o644)
-    broken = house.folder / "broken"
+    broken = sandbox.folder / "broken"
     broken.write_text(f"wrote {WRITE}\n")
     broken.chmod(0o600)
     cases: Sequence[tuple[str, str, str]] = [
-        ("--http", Pair(one.certificate, house.folder / "none").endpoint("127.0.0.1", 8443), "No such file"),
+        ("--http", Pair(one.certificate, sandbox.folder / "none").endpoint("127.0.0.1", 8443), "No such file"),
         ("--http", Pair(one.key, one.key).endpoint("127.0.0.1", 8443), "certKey="),
         ("--http", Pair(one.certificate, other.key).endpoint("127.0.0.1", 8443), "do not match"),
         ("--ca-file", str(one.key), str(one.key)),
@@ -280,7 +284,7 @@ async def test_an_unusable_file_gives_a_one_line_error(house: House) -> None:
         ("--token-file", str(broken), "line 1"),
     ]
     for option, value, words in cases:
-        status, output = await run_twistd(house.folder, "--no-journal", f"{option}={value}")
+        status, output = await run_twistd(sandbox.folder, "--no-journal", f"{option}={value}")
         assert status == 1, output
         assert option in output.splitlines()[-1], output
         assert words in output.splitlines()[-1], output

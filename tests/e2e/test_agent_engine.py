@@ -9,7 +9,7 @@ import pytest
 from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from tests.support.every_option import BESIDE_AGENT, OF_AGENTS
-from tests.support.harness import HTTP_PORT, House, Node, SerfAgent
+from tests.support.harness import HTTP_PORT, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 pytestmark = pytest.mark.interop
@@ -39,20 +39,20 @@ class Beside(Node):
         return found
 
 
-async def beside(house: House, name: str, *join: str, options: Sequence[str] = ()) -> Beside:
+async def beside(sandbox: Sandbox, name: str, *join: str, options: Sequence[str] = ()) -> Beside:
     """Start a node with these options beside a new agent, which joins these hosts."""
-    agent = await house.agent(name, *(f"-join={host}" for host in join), "-tag", "kind=agent").start()
-    node = Beside(name, agent.host, house.folder, options=["--debug-interval", "0", *options])
+    agent = await sandbox.agent(name, *(f"-join={host}" for host in join), "-tag", "kind=agent").start()
+    node = Beside(name, agent.host, sandbox.folder, options=["--debug-interval", "0", *options])
     node.agent = agent
-    house.nodes.append(node)
+    sandbox.nodes.append(node)
     await node.start()
     return node
 
 
-async def three(house: House, *options: str) -> list[Beside]:
+async def three(sandbox: Sandbox, *options: str) -> list[Beside]:
     """Three nodes with these options on three agents, which see each other with the tag for HTTP."""
-    first = await beside(house, "a1", options=options)
-    nodes = [first, *[await beside(house, name, first.host, options=options) for name in ("a2", "a3")]]
+    first = await beside(sandbox, "a1", options=options)
+    nodes = [first, *[await beside(sandbox, name, first.host, options=options) for name in ("a2", "a3")]]
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in nodes))
     return nodes
 
@@ -69,9 +69,9 @@ async def all_tagged(node: Node, names: Sequence[str]) -> None:
 
 
 @ensure_deferred
-async def test_a_write_spreads_among_nodes_beside_agents(house: House) -> None:
+async def test_a_write_spreads_among_nodes_beside_agents(sandbox: Sandbox) -> None:
     """To all, without anti-entropy; agents keep their own tags, and tell of the node."""
-    nodes = await three(house, *NO_ANTI_ENTROPY)
+    nodes = await three(sandbox, *NO_ANTI_ENTROPY)
     for value, writer in enumerate(nodes, 100):
         await writer.set(value)
         await at_once(*(node.holds(value) for node in nodes))
@@ -87,11 +87,11 @@ async def test_a_write_spreads_among_nodes_beside_agents(house: House) -> None:
 
 
 @ensure_deferred
-async def test_an_agent_that_dies_and_comes_back_is_lived_with(house: House) -> None:
+async def test_an_agent_that_dies_and_comes_back_is_lived_with(sandbox: Sandbox) -> None:
     """Meanwhile the node serves, takes writes and exchanges states; then it recovers by itself, though nobody has the
     agent join again.
     """
-    nodes = await three(house)
+    nodes = await three(sandbox)
     lonely, other = nodes[1], nodes[2]
     await lonely.agent.kill()
 
@@ -121,9 +121,9 @@ async def test_an_agent_that_dies_and_comes_back_is_lived_with(house: House) -> 
 
 
 @ensure_deferred
-async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(house: House) -> None:
+async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_last_run(sandbox: Sandbox) -> None:
     """So it learns before it writes, and has an agent that comes up alone join them."""
-    nodes = await three(house)
+    nodes = await three(sandbox)
     lonely, other = nodes[1], nodes[2]
     await lonely.stop()
     await lonely.agent.kill()
@@ -139,9 +139,9 @@ async def test_a_node_that_starts_without_its_agent_contacts_the_members_of_its_
 
 
 @ensure_deferred
-async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(house: House) -> None:
+async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(sandbox: Sandbox) -> None:
     """It answers nothing, though its port is open; the node serves meanwhile."""
-    node = await beside(house, "a1")
+    node = await beside(sandbox, "a1")
     assert node.agent.process is not None
     node.agent.process.signal("STOP")
 
@@ -159,11 +159,11 @@ async def test_a_stalled_agent_counts_as_unavailable_until_it_resumes(house: Hou
 
 
 @ensure_deferred
-async def test_a_cluster_of_both_engines_holds_one_value(house: House) -> None:
+async def test_a_cluster_of_both_engines_holds_one_value(sandbox: Sandbox) -> None:
     """Whoever writes, without anti-entropy; and each sees all others alive."""
-    first = await beside(house, "a1", options=NO_ANTI_ENTROPY)
-    second = await beside(house, "a2", first.host, options=NO_ANTI_ENTROPY)
-    members = [await house.node(name, join=[first.host], options=NO_ANTI_ENTROPY).start() for name in ("m1", "m2")]
+    first = await beside(sandbox, "a1", options=NO_ANTI_ENTROPY)
+    second = await beside(sandbox, "a2", first.host, options=NO_ANTI_ENTROPY)
+    members = [await sandbox.node(name, join=[first.host], options=NO_ANTI_ENTROPY).start() for name in ("m1", "m2")]
     nodes = [first, second, *members]
     await at_once(*(all_tagged(node, ["a1", "a2", "m1", "m2"]) for node in nodes))
     for value, writer in enumerate(nodes, 300):
@@ -181,15 +181,15 @@ async def test_a_cluster_of_both_engines_holds_one_value(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_node_goes_over_to_the_embedded_engine_and_back(house: House) -> None:
+async def test_a_node_goes_over_to_the_embedded_engine_and_back(sandbox: Sandbox) -> None:
     """With its name, address and disk; the others take it up each time."""
-    nodes = await three(house)
+    nodes = await three(sandbox)
     await nodes[0].set(400)
     await at_once(*(node.holds(400) for node in nodes))
     moved = nodes[2]
     await moved.stop()
     assert (await moved.agent.run("leave"))[1] == 0
-    embedded = house.node("a3", host=moved.host, join=[nodes[0].host])
+    embedded = sandbox.node("a3", host=moved.host, join=[nodes[0].host])
     await embedded.start()
     await at_once(*(all_tagged(node, ["a1", "a2", "a3"]) for node in (*nodes[:2], embedded)))
     assert await embedded.get() == "400"
@@ -204,28 +204,28 @@ async def test_a_node_goes_over_to_the_embedded_engine_and_back(house: House) ->
 
 
 @ensure_deferred
-async def test_the_agent_is_notified_when_its_node_stops(house: House) -> None:
+async def test_the_agent_is_notified_when_its_node_stops(sandbox: Sandbox) -> None:
     """And runs on without our tag."""
-    node = await beside(house, "a1")
+    node = await beside(sandbox, "a1")
     await node.stop()
     assert (await node.agent.members())["a1"]["tags"] == {"kind": "agent"}
 
 
 @ensure_deferred
-async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(house: House) -> None:
+async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: Sandbox) -> None:
     """In the status and in the log; with the right key and name it works."""
-    config = house.folder / "agent.json"
+    config = sandbox.folder / "agent.json"
     config.write_text(json.dumps({"rpc_auth": "s3cret"}))
-    key = house.folder / "rpc.key"
+    key = sandbox.folder / "rpc.key"
     key.write_text("s3cret\n")
     key.chmod(0o600)
-    agent = house.agent("a1", f"-config-file={config}")
+    agent = sandbox.agent("a1", f"-config-file={config}")
     agent.auth = "s3cret"
     await agent.start()
 
     def node(name: str, *options: str) -> Beside:
-        made = Beside(name, agent.host, house.folder, options=options, keep=False)
-        house.nodes.append(made)
+        made = Beside(name, agent.host, sandbox.folder, options=options, keep=False)
+        sandbox.nodes.append(made)
         return made
 
     async def problem(made: Beside) -> str:

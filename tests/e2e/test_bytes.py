@@ -32,7 +32,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from tests.support.harness import GOSSIP_PORT, HTTP_PORT, House, Node
+from tests.support.harness import GOSSIP_PORT, HTTP_PORT, Node, Sandbox
 from tests.support.raw import connect, drawn, exchange, mutated, processor_s, resident_mb, send_datagrams
 from tests.support.waiting import ensure_deferred, eventually, pause
 from tests.support.wire_vectors import vectors
@@ -92,9 +92,9 @@ class Watched:
         return counters["malformed"] + counters["serf_malformed"]
 
 
-async def watched(house: House, *, members: int = 1) -> Watched:
+async def watched(sandbox: Sandbox, *, members: int = 1) -> Watched:
     """Start a node that holds a value, alone or with others."""
-    node = (await house.cluster(members))[0] if members > 1 else await house.node("n1").start()
+    node = (await sandbox.cluster(members))[0] if members > 1 else await sandbox.node("n1").start()
     await node.set(41)
     return Watched(node, (await node.call("GET", "/v1/value")).header("ETag"))
 
@@ -128,9 +128,9 @@ def crashing_streams() -> list[bytes]:
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
-async def test_input_that_crashes_a_real_agent_is_harmless(house: House) -> None:
+async def test_input_that_crashes_a_real_agent_is_harmless(sandbox: Sandbox) -> None:
     """The six inputs, as packets and as streams, are counted as malformed, and nothing else happens."""
-    node = await watched(house)
+    node = await watched(sandbox)
     packets, streams = crashing_packets(), crashing_streams()
     expected = len(packets) + 1  # the message beside the empty part of the compound is none of Serf's
     await send_datagrams(node.node.host, packets)
@@ -149,9 +149,9 @@ async def test_input_that_crashes_a_real_agent_is_harmless(house: House) -> None
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
-async def test_any_bytes_at_the_udp_port_do_nothing(house: House) -> None:
+async def test_any_bytes_at_the_udp_port_do_nothing(sandbox: Sandbox) -> None:
     """Random datagrams, mutated captured ones, and large ones: the node answers, and is alive for the other."""
-    node = await watched(house, members=2)
+    node = await watched(sandbox, members=2)
     rng = random.Random(1)
     captured = [moved(vector.data) for vector in vectors("udp") if vector.key is None]
     random_bytes = drawn(st.binary(max_size=300), 300)
@@ -165,7 +165,7 @@ async def test_any_bytes_at_the_udp_port_do_nothing(house: House) -> None:
         return await node.malformed() > len(mutations) / 10
 
     await eventually(counted, 10, "many packets are counted as malformed")
-    other = house.nodes[1]
+    other = sandbox.nodes[1]
     await other.sees({"n1": "alive"})
     await node.node.sees({"n2": "alive"})
     await other.set(42)
@@ -174,9 +174,9 @@ async def test_any_bytes_at_the_udp_port_do_nothing(house: House) -> None:
 
 @pytest.mark.without("key-file", "label")  # the packets are plain
 @ensure_deferred
-async def test_any_bytes_at_the_tcp_gossip_port_do_nothing(house: House) -> None:
+async def test_any_bytes_at_the_tcp_gossip_port_do_nothing(sandbox: Sandbox) -> None:
     """Random streams and mutated captured ones, whole and cut off: the node answers."""
-    node = await watched(house)
+    node = await watched(sandbox)
     rng = random.Random(2)
     captured = [moved(vector.data) for vector in vectors("tcp") if vector.key is None]
     streams = [*drawn(st.binary(max_size=400), STREAMS), *(mutated(rng.choice(captured), rng) for _ in range(STREAMS))]
@@ -218,9 +218,9 @@ def http_requests(rng: random.Random) -> list[bytes]:
 
 
 @ensure_deferred
-async def test_any_bytes_at_the_http_port_do_nothing(house: House) -> None:
+async def test_any_bytes_at_the_http_port_do_nothing(sandbox: Sandbox) -> None:
     """Random bytes, malformed requests and mutations: each connection gets an answer or an end, and the value stays."""
-    node = await watched(house)
+    node = await watched(sandbox)
     requests = http_requests(random.Random(3))
     for start in range(0, len(requests), 20):
         raws = [await connect(node.node.host, HTTP_PORT, data) for data in requests[start : start + 20]]
@@ -250,9 +250,9 @@ def flood(rng: random.Random) -> list[bytes]:
 
 @pytest.mark.alone
 @ensure_deferred
-async def test_a_flood_of_packets_leaves_the_node_answering(house: House) -> None:
+async def test_a_flood_of_packets_leaves_the_node_answering(sandbox: Sandbox) -> None:
     """20,000 packets of every kind in some seconds: /get is answered in time throughout, and memory stays bounded."""
-    node = await watched(house, members=2)
+    node = await watched(sandbox, members=2)
     process = node.node.process
     assert process is not None
     before = resident_mb(process.pid)
@@ -268,5 +268,5 @@ async def test_a_flood_of_packets_leaves_the_node_answering(house: House) -> Non
     assert (await node.counters())["packets_in"] > FLOOD / 4  # the system drops what no buffer holds
     assert resident_mb(process.pid) - before < GROWTH_MAX_MB
     assert (await node.node.set(42)).status == 200
-    await house.nodes[1].holds(42, within_s=20)
-    await house.nodes[1].sees({"n1": "alive"})
+    await sandbox.nodes[1].holds(42, within_s=20)
+    await sandbox.nodes[1].sees({"n1": "alive"})

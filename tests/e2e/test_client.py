@@ -23,7 +23,7 @@ from onevalue.client import http as wire
 from onevalue.client.failover import Lost, NotSent, Request
 from onevalue.client.responses import Response
 from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, run
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.scripted_node import STREAM_HEAD, Script, answer, certified, event, scripted_node, state_json
@@ -32,74 +32,77 @@ from tests.support.waiting import ensure_deferred, eventually, reactor
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_get_and_set_at_a_node(house: House) -> None:
+async def test_get_and_set_at_a_node(sandbox: Sandbox) -> None:
     """As docs/python-client.md shows it: value, tag, condition, failed condition."""
-    node = await house.node("n").start()
-    assert (await run(node, house, "get"))[:2] == (0, "42\n")
-    status, tag, err = await run(node, house, "set", "43")
+    node = await sandbox.node("n").start()
+    assert (await run(node, sandbox, "get"))[:2] == (0, "42\n")
+    status, tag, err = await run(node, sandbox, "set", "43")
     assert (status, err) == (0, "")
-    told = json.loads((await run(node, house, "get", "--json"))[1])
+    told = json.loads((await run(node, sandbox, "get", "--json"))[1])
     assert (told["value"], told["tag"], told["origin"]) == (43, tag.strip(), "n")
-    assert (await run(node, house, "set", "44", "--if-match", tag.strip()))[0] == 0
-    status, out, err = await run(node, house, "set", "45", "--if-match", tag.strip())
+    assert (await run(node, sandbox, "set", "44", "--if-match", tag.strip()))[0] == 0
+    status, out, err = await run(node, sandbox, "set", "45", "--if-match", tag.strip())
     assert (status, out) == (3, "")
     assert "412" in err
-    assert (await run(node, house, "set", "-", stdin=b"46\n"))[0] == 0
+    assert (await run(node, sandbox, "set", "-", stdin=b"46\n"))[0] == 0
     assert await node.get() == "46"
 
 
 @ensure_deferred
-async def test_whatever_a_node_holds_can_be_written_back(house: House) -> None:
+async def test_whatever_a_node_holds_can_be_written_back(sandbox: Sandbox) -> None:
     """The size of the value counts, and not how somebody spells it: with six bytes for a letter, or indented."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     flags = {f"host{number:05}": {"on": True, "percent": number} for number in range(1500)}
     for value in ({"notice": "Обслуживание " * 2200}, flags):
         for text in (json.dumps(value, indent=4), json.dumps(value, ensure_ascii=False)):
-            assert (await run(node, house, "set", "-", stdin=text.encode()))[::2] == (0, "")
-            assert (await run(node, house, "set", ".percent=5"))[::2] == (0, "onevalue: written, and .percent is new\n")
-            assert (await run(node, house, "set", "5"))[::2] == (0, "")
-            assert (await run(node, house, "undo", "--yes"))[0] == 0
+            assert (await run(node, sandbox, "set", "-", stdin=text.encode()))[::2] == (0, "")
+            assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (
+                0,
+                "onevalue: written, and .percent is new\n",
+            )
+            assert (await run(node, sandbox, "set", "5"))[::2] == (0, "")
+            assert (await run(node, sandbox, "undo", "--yes"))[0] == 0
             assert (await node.value())["value"] == {**value, "percent": 5}
             answer = await node.call("PUT", "/v1/value", data=text.encode())
             assert (answer.status, answer.json()["value"]) == (200, value)
 
 
 @ensure_deferred
-async def test_unwritable_output_is_reported(house: House) -> None:
+async def test_unwritable_output_is_reported(sandbox: Sandbox) -> None:
     """On one line, by a process that ends with 1, and not with what Python says at its end."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     assert (await node.set(7)).status == 200  # or `get` would say that nobody has written yet
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
     line = f"{sys.executable} -m onevalue get > /dev/full"
-    process = Process("onevalue", ["/bin/sh", "-c", line], environ, house.folder)
+    process = Process("onevalue", ["/bin/sh", "-c", line], environ, sandbox.folder)
     assert await process.ended(COMMAND_TIME_MAX_S) == 1
     assert process.output == "onevalue: standard output: No space left on device\n"
 
 
 @ensure_deferred
-async def test_a_proxy_in_the_environment_is_not_asked(house: House) -> None:
+async def test_a_proxy_in_the_environment_is_not_asked(sandbox: Sandbox) -> None:
     """By the command, and by the health check of deploy/Dockerfile: it would not know 127.0.0.1."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     [line] = re.findall(r"^    CMD (.*)$", (ROOT / "deploy" / "Dockerfile").read_text(), re.MULTILINE)
     check = [word.replace("http://127.0.0.1:8080", node.url) for word in json.loads(line)]
     environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "http_proxy": NOBODY}
     for words in (["-m", "onevalue", "get"], check[1:]):
-        process = Process("python", [sys.executable, *words], environ, house.folder)
+        process = Process("python", [sys.executable, *words], environ, sandbox.folder)
         assert await process.ended(COMMAND_TIME_MAX_S) == 0, process.output
 
 
 @ensure_deferred
-async def test_the_cluster_is_shown_and_asked(house: House) -> None:
+async def test_the_cluster_is_shown_and_asked(sandbox: Sandbox) -> None:
     """Members, status, query, event, force-leave."""
-    one, other = await house.cluster(2)
-    text = (await run(one, house, "members"))[1]
+    one, other = await sandbox.cluster(2)
+    text = (await run(one, sandbox, "members"))[1]
     assert [line.split()[::2][:2] for line in text.splitlines()[1:]] == [["n1", "alive"], ["n2", "alive"]]
-    members = json.loads((await run(one, house, "members", "--json"))[1])["members"]
+    members = json.loads((await run(one, sandbox, "members", "--json"))[1])["members"]
     assert {member["address"] for member in members} == {one.host, other.host}
-    assert "2 of 2 have the value" in (await run(one, house, "status"))[1]
-    status, text, _ = await run(one, house, "query", "onevalue", "--ack")
+    assert "2 of 2 have the value" in (await run(one, sandbox, "status"))[1]
+    status, text, _ = await run(one, sandbox, "query", "onevalue", "--ack")
     assert (status, sorted(line.split()[0] for line in text.splitlines()[1:])) == (0, ["heard", "n1", "n2"])
-    assert (await run(one, house, "event", "deploy", "7"))[:2] == (0, "sent deploy\n")
+    assert (await run(one, sandbox, "event", "deploy", "7"))[:2] == (0, "sent deploy\n")
 
     async def heard() -> bool:
         return "user event deploy" in other.output
@@ -107,61 +110,61 @@ async def test_the_cluster_is_shown_and_asked(house: House) -> None:
     await eventually(heard, 5, "the other node has the event")
     await other.kill()
     await one.sees({"n2": "failed"}, 20)
-    assert (await run(one, house, "force-leave", "n2"))[:2] == (0, "n2 counts as left\n")
+    assert (await run(one, sandbox, "force-leave", "n2"))[:2] == (0, "n2 counts as left\n")
     await one.sees({"n2": "left"})
-    assert (await run(one, house, "force-leave", "nobody"))[0] == 1
+    assert (await run(one, sandbox, "force-leave", "nobody"))[0] == 1
 
 
 @ensure_deferred
-async def test_keys_rotate_by_the_command(house: House) -> None:
+async def test_keys_rotate_by_the_command(sandbox: Sandbox) -> None:
     """Install, use, remove; from a file and from standard input, and no process shows a key to `ps`."""
-    old, new = house.folder / "old.key", house.folder / "new.key"
+    old, new = sandbox.folder / "old.key", sandbox.folder / "new.key"
     for path, byte in [(old, "A"), (new, "B")]:
         path.write_text(byte * 43 + "=\n")
         path.chmod(0o600)
-    node = await house.node("n", options=["--key-file", str(old)]).start()
-    assert (await run(node, house, "keys", "install", "--key-file", str(new)))[:2] == (0, "done by all 1 members\n")
-    assert (await run(node, house, "keys", "use", stdin=new.read_bytes()))[0] == 0
-    assert len((await run(node, house, "keys", "list"))[1].splitlines()) == 3
-    assert (await run(node, house, "keys", "remove", "--key-file", str(old)))[0] == 0
-    keys = json.loads((await run(node, house, "keys", "list", "--json"))[1])
+    node = await sandbox.node("n", options=["--key-file", str(old)]).start()
+    assert (await run(node, sandbox, "keys", "install", "--key-file", str(new)))[:2] == (0, "done by all 1 members\n")
+    assert (await run(node, sandbox, "keys", "use", stdin=new.read_bytes()))[0] == 0
+    assert len((await run(node, sandbox, "keys", "list"))[1].splitlines()) == 3
+    assert (await run(node, sandbox, "keys", "remove", "--key-file", str(old)))[0] == 0
+    keys = json.loads((await run(node, sandbox, "keys", "list", "--json"))[1])
     assert list(keys["keys"].values()) == list(keys["primary_keys"].values()) == [1]
-    status, _, err = await run(node, house, "keys", "remove", "--key-file", str(new))
+    status, _, err = await run(node, sandbox, "keys", "remove", "--key-file", str(new))
     assert (status, "409" in err) == (1, True)
 
 
 @ensure_deferred
-async def test_another_node_is_asked_when_one_is_down(house: House) -> None:
+async def test_another_node_is_asked_when_one_is_down(sandbox: Sandbox) -> None:
     """Reads and writes; when all are, the status is 1 and each is named."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     urls = f"{NOBODY},{node.url}"
-    assert (await run(urls, house, "set", "7"))[0] == 0
-    assert await run(urls, house, "get") == (0, "7\n", "")
-    status, out, err = await run(f"{NOBODY},http://127.0.0.2:9", house, "set", "8")
+    assert (await run(urls, sandbox, "set", "7"))[0] == 0
+    assert await run(urls, sandbox, "get") == (0, "7\n", "")
+    status, out, err = await run(f"{NOBODY},http://127.0.0.2:9", sandbox, "set", "8")
     assert (status, out) == (1, "")
     assert NOBODY in err
     assert "http://127.0.0.2:9" in err
 
 
 @ensure_deferred
-async def test_an_interrupted_write_has_an_unknown_outcome(house: House) -> None:
+async def test_an_interrupted_write_has_an_unknown_outcome(sandbox: Sandbox) -> None:
     """Status 5, and no other node is asked; upon one state it is, and is done."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     with scripted_node(lambda _connection, _request: None) as cutting:
         urls = f"{cutting.url},{node.url}"
-        status, out, err = await run(urls, house, "set", "7")
+        status, out, err = await run(urls, sandbox, "set", "7")
         assert (status, out) == (5, "")
         assert "unknown whether" in err
         assert await node.get() == "42"
         tag = (await node.call("GET", "/v1/value")).header("ETag")
         assert tag is not None
-        assert (await run(urls, house, "set", "7", "--if-match", tag))[0] == 0
+        assert (await run(urls, sandbox, "set", "7", "--if-match", tag))[0] == 0
         assert await node.get() == "7"
         assert len(cutting.requests) == 2
 
 
 @ensure_deferred
-async def test_confirmation_history_and_undo(house: House) -> None:
+async def test_confirmation_history_and_undo(sandbox: Sandbox) -> None:
     """Too few that confirm is 4, another winner 3; an old value is written upon the present state."""
 
     def script(connection: socket.socket, request: bytes) -> None:
@@ -182,21 +185,21 @@ async def test_confirmation_history_and_undo(house: House) -> None:
                 connection.sendall(answer(200, state_json(6, {"a": 1})))
 
     with scripted_node(script) as node:
-        assert (await run(node.url, house, "set", "7", "--ack", "all", "--ack-timeout", "1"))[0] == 4
-        status, out, _ = await run(node.url, house, "set", "7", "--ack", "2", "--json")
+        assert (await run(node.url, sandbox, "set", "7", "--ack", "all", "--ack-timeout", "1"))[0] == 4
+        status, out, _ = await run(node.url, sandbox, "set", "7", "--ack", "2", "--json")
         assert (status, json.loads(out)["winner"]["value"]) == (3, 8)
-        text = (await run(node.url, house, "history"))[1]
+        text = (await run(node.url, sandbox, "history"))[1]
         assert [row.split()[-1] for row in text.splitlines()] == ["CHANGED", "1", "1}"]
         node.requests.clear()
         tag = state_json(4, {"a": 1})["tag"]
-        assert (await run(node.url, house, "set", "--from-history", tag))[0] == 0
+        assert (await run(node.url, sandbox, "set", "--from-history", tag))[0] == 0
         put = next(request for request in node.requests if request.startswith(b"PUT"))
         assert f'if-match: "{state_json(5, 1)["tag"]}"'.encode() in put.lower()
         assert put.endswith(b'\r\n\r\n{"a":1}')
 
 
 @ensure_deferred
-async def test_an_exchange_is_bounded(house: House) -> None:  # noqa: ARG001  # its report
+async def test_an_exchange_is_bounded(sandbox: Sandbox) -> None:  # noqa: ARG001  # its report
     """In time and size, whatever comes; what may have arrived is told from what was surely not sent."""
     stop = threading.Event()
 
@@ -278,17 +281,17 @@ async def in_thread(url: str, request: Request, timeout_s: float) -> Any:
 
 
 @ensure_deferred
-async def test_https_is_for_nodes_that_are_trusted(house: House) -> None:
+async def test_https_is_for_nodes_that_are_trusted(sandbox: Sandbox) -> None:
     """Nothing is sent to another; --ca-file names whom to trust, for the client as a policy."""
-    tls, ca_file = certified(house.folder)
+    tls, ca_file = certified(sandbox.folder)
     told = answer(200, state_json(5, 1))
     with scripted_node(lambda connection, _: connection.sendall(told), tls) as node:
-        status, _, err = await run(node.url, house, "set", "7")
+        status, _, err = await run(node.url, sandbox, "set", "7")
         assert (status, node.requests) == (1, [])
         assert "its certificate is not trusted: " in err
         assert "--ca-file" in err
-        assert await run(node.url, house, "get", "--ca-file", str(ca_file)) == (0, "1\n", "")
-        assert (await run(node.url, house, "get", "--ca-file", "/nonexistent"))[0] == 2
+        assert await run(node.url, sandbox, "get", "--ca-file", str(ca_file)) == (0, "1\n", "")
+        assert (await run(node.url, sandbox, "get", "--ca-file", "/nonexistent"))[0] == 2
         doubting = Client(reactor, [node.url])
         with pytest.raises(UnreachableError, match="verify failed"):
             await doubting.get()
@@ -301,9 +304,9 @@ async def test_https_is_for_nodes_that_are_trusted(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_twisted_program_gets_and_sets(house: House) -> None:
+async def test_a_twisted_program_gets_and_sets(sandbox: Sandbox) -> None:
     """Also when the first node is down."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     client = Client(reactor, [NOBODY, node.url])
     before: Reading = await client.get()
     assert (before.value, before.generation) == (42, 0)
@@ -317,7 +320,7 @@ async def test_a_twisted_program_gets_and_sets(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_twisted_program_watches(house: House) -> None:  # noqa: ARG001  # its report
+async def test_a_twisted_program_watches(sandbox: Sandbox) -> None:  # noqa: ARG001  # its report
     """The value is in memory, through a lost connection; after stop no connection is left."""
     gone = threading.Event()
 
@@ -341,7 +344,7 @@ async def test_a_twisted_program_watches(house: House) -> None:  # noqa: ARG001 
 
 
 @ensure_deferred
-async def test_the_example_of_the_documentation_runs(house: House) -> None:
+async def test_the_example_of_the_documentation_runs(sandbox: Sandbox) -> None:
     """As it stands there, at another address."""
 
     def script(connection: socket.socket, request: bytes) -> None:
@@ -353,11 +356,11 @@ async def test_the_example_of_the_documentation_runs(house: House) -> None:
             connection.sendall(answer(200, state_json(6, 43) if line.startswith(b"PUT") else state_json(5, 42)))
 
     [example] = [each.code for each in blocks_of("docs/python-client.md") if "react(main)" in each.code]
-    path = house.folder / "example.py"
+    path = sandbox.folder / "example.py"
     with scripted_node(script) as node:
         path.write_text(example.replace("http://127.0.0.1:8080", node.url))
         environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT)}
-        process = Process("example", [sys.executable, str(path)], environ, house.folder)
+        process = Process("example", [sys.executable, str(path)], environ, sandbox.folder)
         assert await process.ended(20) == 0, process.output
     tag = state_json(6, 43)["tag"]
     written, changed, kept = process.output.splitlines()

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from twisted.internet.defer import gatherResults
 
-from tests.support.harness import House, Node, free_address
+from tests.support.harness import Node, Sandbox, free_address
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
 CONCURRENT_ROUNDS = 15
@@ -25,9 +25,9 @@ async def all_hold_one_state(nodes: list[Node], within_s: float) -> Any:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_write_on_one_is_read_on_all(house: House) -> None:
+async def test_a_write_on_one_is_read_on_all(sandbox: Sandbox) -> None:
     """A write on any of three nodes is soon read on all of them."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     for value, writer in enumerate(nodes, start=100):
         assert (await writer.set(value)).text == str(value)
         for node in nodes:
@@ -36,9 +36,9 @@ async def test_a_write_on_one_is_read_on_all(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_killed_node_returns_with_what_was_written_meanwhile(house: House) -> None:
+async def test_a_killed_node_returns_with_what_was_written_meanwhile(sandbox: Sandbox) -> None:
     """After `kill -9` the others list it as failed; it restarts and holds what was written while it was down."""
-    one, two, three = await house.cluster(3)
+    one, two, three = await sandbox.cluster(3)
     await three.kill()
     await one.sees({"n3": "failed"}, within_s=30)
     await two.sees({"n3": "failed"}, within_s=30)
@@ -52,9 +52,9 @@ async def test_a_killed_node_returns_with_what_was_written_meanwhile(house: Hous
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_the_value_survives_the_death_of_all(house: House) -> None:
+async def test_the_value_survives_the_death_of_all(sandbox: Sandbox) -> None:
     """All three are killed and restarted: the value is still there, with its generation."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     await nodes[0].set(5)
     await nodes[1].holds(5)
     await nodes[1].set(6)
@@ -73,21 +73,21 @@ async def test_the_value_survives_the_death_of_all(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_node_joins_one_that_starts_later(house: House) -> None:
+async def test_a_node_joins_one_that_starts_later(sandbox: Sandbox) -> None:
     """A node started with the address of one that starts 5 s later joins it. (The original never does.)"""
     late = free_address()
-    early = await house.node("early", join=[late]).start()  # ready: its join timeout of 5 s has passed
+    early = await sandbox.node("early", join=[late]).start()  # ready: its join timeout of 5 s has passed
     await early.set(9)
-    node = await house.node("late", host=late).start()
+    node = await sandbox.node("late", host=late).start()
     await early.sees({"late": "alive"}, within_s=40)
     await node.sees({"early": "alive"}, within_s=5)
     await node.holds(9, within_s=10)
 
 
 @ensure_deferred
-async def test_concurrent_writes_leave_one_value(house: House) -> None:
+async def test_concurrent_writes_leave_one_value(sandbox: Sandbox) -> None:
     """Two nodes written to at the same moment, repeatedly: always one value on all within 5 s."""
-    nodes = await house.cluster(3, options=["--debug-interval", "0"])
+    nodes = await sandbox.cluster(3, options=["--debug-interval", "0"])
     for i in range(CONCURRENT_ROUNDS):
         both = [started(nodes[0].set(1000 + i)), started(nodes[1].set(2000 + i))]
         answers: list[Any] = await gatherResults(both)
@@ -97,9 +97,9 @@ async def test_concurrent_writes_leave_one_value(house: House) -> None:
 
 
 @ensure_deferred
-async def test_two_writes_during_one_commit_get_two_generations(house: House) -> None:
+async def test_two_writes_during_one_commit_get_two_generations(sandbox: Sandbox) -> None:
     """Writes that are sent together to one node are all acknowledged, each with a generation of its own."""
-    node = await house.node("alone").start()
+    node = await sandbox.node("alone").start()
     puts = [started(node.call("PUT", "/v1/value", data=str(i).encode())) for i in range(20)]
     answers: list[Any] = await gatherResults(puts)
     assert sorted(answer.json()["generation"] for answer in answers) == list(range(1, 21))
@@ -107,9 +107,9 @@ async def test_two_writes_during_one_commit_get_two_generations(house: House) ->
 
 
 @ensure_deferred
-async def test_a_node_without_its_disk_loses_no_acknowledged_write(house: House) -> None:
+async def test_a_node_without_its_disk_loses_no_acknowledged_write(sandbox: Sandbox) -> None:
     """Restarted without its disk and written to at once, it refuses the write, or all keep it."""
-    one, two, three = await house.cluster(3)
+    one, two, three = await sandbox.cluster(3)
     for value in range(10, 20):
         await one.set(value)
     for node in (one, two, three):
@@ -130,17 +130,17 @@ async def test_a_node_without_its_disk_loses_no_acknowledged_write(house: House)
 
 
 @ensure_deferred
-async def test_a_node_that_can_only_ask_itself_is_ready_at_once(house: House) -> None:
+async def test_a_node_that_can_only_ask_itself_is_ready_at_once(sandbox: Sandbox) -> None:
     """A join list that names only the node itself does not keep it from writing."""
     host = free_address()
-    await house.node("self", host=host, join=[host], options=["--join-timeout", "3600"]).start()
+    await sandbox.node("self", host=host, join=[host], options=["--join-timeout", "3600"]).start()
 
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_stopped_node_leaves(house: House) -> None:
+async def test_a_stopped_node_leaves(sandbox: Sandbox) -> None:
     """SIGTERM: the others list it as left, within its budget, and it ends cleanly."""
-    one, two, three = await house.cluster(3)
+    one, two, three = await sandbox.cluster(3)
     # Twisted ends a program that a signal stopped by that same signal, after all has been shut down.
     assert await three.stop(within_s=10) == -signal.SIGTERM
     assert "Server Shut Down" in three.output
@@ -152,9 +152,9 @@ async def test_a_stopped_node_leaves(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_cluster_that_was_stopped_at_once_finds_itself_again(house: House) -> None:
+async def test_a_cluster_that_was_stopped_at_once_finds_itself_again(sandbox: Sandbox) -> None:
     """Two nodes stopped at the same moment and started without --join are one cluster: the journal knows the peers."""
-    nodes = await house.cluster(2)
+    nodes = await sandbox.cluster(2)
     await nodes[0].set(5)
     await nodes[1].holds(5)
     await at_once(*(node.stop() for node in nodes))
@@ -167,9 +167,9 @@ async def test_a_cluster_that_was_stopped_at_once_finds_itself_again(house: Hous
 
 
 @ensure_deferred
-async def test_an_isolated_node_does_not_look_fresh(house: House) -> None:
+async def test_an_isolated_node_does_not_look_fresh(sandbox: Sandbox) -> None:
     """last_contact_s is null when alone, small in a cluster, and grows when nobody is heard."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     assert (await one.value())["last_contact_s"] < 3
     await two.kill()
 
@@ -177,5 +177,5 @@ async def test_an_isolated_node_does_not_look_fresh(house: House) -> None:
         return bool((await one.value())["last_contact_s"] > 4)
 
     await eventually(stale, 10, "its last contact is long ago")
-    alone = await house.node("alone").start()
+    alone = await sandbox.node("alone").start()
     assert (await alone.value())["last_contact_s"] is None

@@ -4,7 +4,7 @@ import pytest
 
 from tests.e2e.test_agent_engine import Beside
 from tests.support.command_process import run
-from tests.support.harness import House, Node, free_address
+from tests.support.harness import Node, Sandbox, free_address
 from tests.support.releases import code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -13,11 +13,11 @@ PRODUCTION = ("--cluster-name", "production", *FAST)
 STAGING = ("--cluster-name", "staging", *FAST)
 
 
-async def reports(house: House, node: Node, text: str) -> None:
+async def reports(sandbox: Sandbox, node: Node, text: str) -> None:
     """Wait until both `onevalue status` and the log of a node contain `text`."""
 
     async def check() -> bool:
-        return text in node.output and text in (await run(node, house, "status"))[1]
+        return text in node.output and text in (await run(node, sandbox, "status"))[1]
 
     await eventually(check, 20, f"{node.name} reports: {text}")
 
@@ -35,24 +35,24 @@ async def is_blocked(node: Node) -> None:
 
 @pytest.mark.without("cluster-name")
 @ensure_deferred
-async def test_staging_hosts_with_a_production_address_stay_out(house: House) -> None:
+async def test_staging_hosts_with_a_production_address_stay_out(sandbox: Sandbox) -> None:
     """One has a higher generation and joins directly. A new one joins through a production node without a name."""
-    production = await house.node("prod", options=PRODUCTION).start()
+    production = await sandbox.node("prod", options=PRODUCTION).start()
     assert (await production.set(1)).status == 200
     unnamed, staging = await at_once(
-        house.node("unnamed", join=[production], options=FAST).start(), house.node("stage", options=STAGING).start()
+        sandbox.node("unnamed", join=[production], options=FAST).start(), sandbox.node("stage", options=STAGING).start()
     )
     for value in (7, 8, 9):
         assert (await staging.set(value)).status == 200
     await staging.kill()
     staging.join = [production.host]
-    _, new = await at_once(staging.start(), house.node("new", join=[unnamed], options=STAGING).start(ready=False))
+    _, new = await at_once(staging.start(), sandbox.node("new", join=[unnamed], options=STAGING).start(ready=False))
 
-    await reports(house, production, f"refused stage ({staging.host}), which belongs to another cluster, staging")
-    await reports(house, unnamed, f"refused new ({new.host}), which belongs to another cluster, staging")
-    await reports(house, staging, "belongs to another cluster, production")
+    await reports(sandbox, production, f"refused stage ({staging.host}), which belongs to another cluster, staging")
+    await reports(sandbox, unnamed, f"refused new ({new.host}), which belongs to another cluster, staging")
+    await reports(sandbox, staging, "belongs to another cluster, production")
     await is_blocked(new)
-    assert (await run(production, house, "status", "--check"))[0] != 0
+    assert (await run(production, sandbox, "status", "--check"))[0] != 0
     assert [await each.get() for each in (production, unnamed, staging)] == ["1", "1", "9"]
     assert [sorted(await each.members()) for each in (production, staging)] == [["prod", "unnamed"], ["stage"]]
 
@@ -60,20 +60,20 @@ async def test_staging_hosts_with_a_production_address_stay_out(house: House) ->
 @pytest.mark.interop
 @pytest.mark.without("cluster-name", "key-file", "label")
 @ensure_deferred
-async def test_a_serf_agent_does_not_connect_two_clusters(house: House) -> None:
+async def test_a_serf_agent_does_not_connect_two_clusters(sandbox: Sandbox) -> None:
     """The agents relay the members and events of both. The staging node runs beside one of them."""
-    production = await house.node("prod", options=PRODUCTION).start()
+    production = await sandbox.node("prod", options=PRODUCTION).start()
     assert (await production.set(1)).status == 200
     bridge, agent = await at_once(
-        house.agent("bridge", f"-join={production.host}").start(), house.agent("stage").start()
+        sandbox.agent("bridge", f"-join={production.host}").start(), sandbox.agent("stage").start()
     )
-    staging = Beside("stage", agent.host, house.folder, options=STAGING)
-    house.nodes.append(staging)
+    staging = Beside("stage", agent.host, sandbox.folder, options=STAGING)
+    sandbox.nodes.append(staging)
     await staging.start()
     assert (await staging.set(7)).status == 200
     await agent.join(bridge.host)
-    await reports(house, production, "belongs to another cluster, staging")
-    await reports(house, staging, "belongs to another cluster, production")
+    await reports(sandbox, production, "belongs to another cluster, staging")
+    await reports(sandbox, staging, "belongs to another cluster, production")
     for value in (8, 9):
         assert (await staging.set(value)).status == 200
 
@@ -81,8 +81,8 @@ async def test_a_serf_agent_does_not_connect_two_clusters(house: House) -> None:
         return bool((await production.call("GET", "/v1/status")).json()["spread"]["events_malformed"])
 
     await eventually(relayed, 10, "production has dropped an event of staging")
-    new = await house.node("new", join=[bridge], options=("--cluster-name", "test", *FAST)).start(ready=False)
-    await reports(house, new, "belongs to another cluster")
+    new = await sandbox.node("new", join=[bridge], options=("--cluster-name", "test", *FAST)).start(ready=False)
+    await reports(sandbox, new, "belongs to another cluster")
     assert (await new.set(5)).status == 503
     assert [await each.get() for each in (production, staging, new)] == ["1", "9", "42"]
     assert ("stage" in await production.members(), "prod" in await staging.members()) == (False, False)
@@ -91,11 +91,11 @@ async def test_a_serf_agent_does_not_connect_two_clusters(house: House) -> None:
 @pytest.mark.slow
 @pytest.mark.without("cluster-name")
 @ensure_deferred
-async def test_a_cluster_with_several_names_survives_its_upgrade(house: House) -> None:
+async def test_a_cluster_with_several_names_survives_its_upgrade(sandbox: Sandbox) -> None:
     """Through a rolling upgrade, a restart of all nodes, and the addition of a host."""
     hosts, old = [free_address(), free_address()], {"PYTHONPATH": code_of("acaf664")}
     nodes = [
-        house.node(name, host=host, join=hosts, options=("--cluster-name", name, *FAST), environ=dict(old))
+        sandbox.node(name, host=host, join=hosts, options=("--cluster-name", name, *FAST), environ=dict(old))
         for name, host in zip(("eu", "us"), hosts, strict=True)
     ]
 
@@ -114,17 +114,17 @@ async def test_a_cluster_with_several_names_survives_its_upgrade(house: House) -
     await at_once(*(node.kill() for node in nodes))
     await at_once(*(node.start() for node in nodes))
     await replicate(4)
-    nodes.append(await house.node("us2", join=hosts, options=("--cluster-name", "us", *FAST)).start())
+    nodes.append(await sandbox.node("us2", join=hosts, options=("--cluster-name", "us", *FAST)).start())
     await replicate(5)
-    await reports(house, nodes[0], "cluster names are not enforced, as the members have several (eu, us)")
-    assert "belongs to another cluster" not in (await run(nodes[0], house, "status"))[1]
+    await reports(sandbox, nodes[0], "cluster names are not enforced, as the members have several (eu, us)")
+    assert "belongs to another cluster" not in (await run(nodes[0], sandbox, "status"))[1]
 
 
 @pytest.mark.without("cluster-name")
 @ensure_deferred
-async def test_unnamed_clusters_that_meet_report_unrelated_histories(house: House) -> None:
+async def test_unnamed_clusters_that_meet_report_unrelated_histories(sandbox: Sandbox) -> None:
     """The reported command restores the value, and that write ends the report."""
-    one, other = await at_once(*(house.node(name, options=FAST).start() for name in ("one", "other")))
+    one, other = await at_once(*(sandbox.node(name, options=FAST).start() for name in ("one", "other")))
     before = (await one.call("PUT", "/v1/value", data=b'{"db":"production"}')).json()["tag"]
     for data in (b'{"db":"staging"}', b'{"db":"staging","debug":true}'):
         assert (await other.call("PUT", "/v1/value", data=data)).status == 200
@@ -133,16 +133,16 @@ async def test_unnamed_clusters_that_meet_report_unrelated_histories(house: Hous
     await other.start()
 
     async def fails_check() -> bool:  # either node may merge first
-        status, out, err = await run(one, house, "status", "--check")
+        status, out, err = await run(one, sandbox, "status", "--check")
         return status != 0 and "unrelated histories" in out + err and before in out + err
 
     await eventually(fails_check, 10, "the check fails, and names the tag to roll back to")
     assert "unrelated histories" in one.output + other.output
-    assert (await run(one, house, "set", "--from-history", before))[0] == 0
+    assert (await run(one, sandbox, "set", "--from-history", before))[0] == 0
     await other.holds('{"db":"production"}')
 
     async def is_cleared() -> bool:
-        return "unrelated" not in (await run(one, house, "status"))[1]
+        return "unrelated" not in (await run(one, sandbox, "status"))[1]
 
     await eventually(is_cleared, 10, "the write has ended the report")
 
@@ -150,9 +150,9 @@ async def test_unnamed_clusters_that_meet_report_unrelated_histories(house: Hous
 @pytest.mark.slow
 @pytest.mark.without("cluster-name")
 @ensure_deferred
-async def test_renaming_a_cluster(house: House) -> None:
+async def test_renaming_a_cluster(sandbox: Sandbox) -> None:
     """By two rolling restarts, as docs/cluster-names.md describes. Writes replicate after each restart."""
-    nodes = await house.cluster(2, options=PRODUCTION)
+    nodes = await sandbox.cluster(2, options=PRODUCTION)
     assert (await nodes[0].call("PUT", "/v1/value?ack=all", data=b"99")).status == 200
     steps = [(node, options) for options in (FAST, ("--cluster-name", "shop", *FAST)) for node in nodes]
     for value, (node, options) in enumerate(steps):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import TWISTD, House, Node, free_address, run_twistd
+from tests.support.harness import TWISTD, Node, Sandbox, free_address, run_twistd
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -47,11 +47,11 @@ async def test_a_wrong_value_is_a_usage_error(tmp_path: Path, option: str, value
 
 
 @ensure_deferred
-async def test_options_come_from_the_environment(house: House) -> None:
+async def test_options_come_from_the_environment(sandbox: Sandbox) -> None:
     """ONEVALUE_... stands for an option, and the original's variables are understood."""
     host = free_address()
     environ = {"ADVERTISE_ADDR": host, "ONEVALUE_INITIAL": "77", "ONEVALUE_NO_JOURNAL": "1", "ONEVALUE_NAME": "env"}
-    node = house.node("env", host=host)
+    node = sandbox.node("env", host=host)
     node.command = lambda: [TWISTD, "--nodaemon", "--pidfile=", "onevalue"]
     node.environ = environ
     await node.start()
@@ -60,9 +60,9 @@ async def test_options_come_from_the_environment(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_taken_port_is_one_clear_line(house: House, tmp_path: Path) -> None:
+async def test_a_taken_port_is_one_clear_line(sandbox: Sandbox, tmp_path: Path) -> None:
     """The second node on the same address says which port is taken, and ends with status 1."""
-    node = await house.node("first").start()
+    node = await sandbox.node("first").start()
     status, output = await run_twistd(tmp_path, "--advertise", node.host, "--name", "second", "--no-journal")
     assert status == 1, output
     (line,) = [line for line in output.splitlines() if "cannot listen" in line]
@@ -71,9 +71,9 @@ async def test_a_taken_port_is_one_clear_line(house: House, tmp_path: Path) -> N
 
 
 @ensure_deferred
-async def test_a_daemon_with_a_taken_port_ends_too(house: House, tmp_path: Path) -> None:
+async def test_a_daemon_with_a_taken_port_ends_too(sandbox: Sandbox, tmp_path: Path) -> None:
     """The command does not wait for its child for ever; it says why, and so does the log."""
-    node = await house.node("first").start()
+    node = await sandbox.node("first").start()
     command = [TWISTD, "--pidfile=", "onevalue", "--advertise", node.host, "--name", "second", "--no-journal"]
     process = Process("twistd", command, {"PATH": os.environ["PATH"], "HOME": str(tmp_path)}, tmp_path)
     assert await process.ended(20) == 1
@@ -84,11 +84,11 @@ async def test_a_daemon_with_a_taken_port_ends_too(house: House, tmp_path: Path)
 
 
 @ensure_deferred
-async def test_a_second_process_on_one_data_dir_is_refused(house: House) -> None:
+async def test_a_second_process_on_one_data_dir_is_refused(sandbox: Sandbox) -> None:
     """It says whose folder it is, and ends with status 1; the first goes on."""
-    node = await house.node("first").start()
-    folder = house.folder / "first"
-    status, output = await run_twistd(house.folder, "--advertise", free_address(), "--data-dir", str(folder))
+    node = await sandbox.node("first").start()
+    folder = sandbox.folder / "first"
+    status, output = await run_twistd(sandbox.folder, "--advertise", free_address(), "--data-dir", str(folder))
     assert status == 1, output
     assert str(folder) in output
     assert "Traceback" not in output
@@ -96,15 +96,15 @@ async def test_a_second_process_on_one_data_dir_is_refused(house: House) -> None
 
 
 @ensure_deferred
-async def test_a_damaged_journal_stops_the_start(house: House) -> None:
+async def test_a_damaged_journal_stops_the_start(sandbox: Sandbox) -> None:
     """The message names the file, and the file is left as it was."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     await node.set(5)
     await node.kill()
-    path = house.folder / "n" / "journal.sqlite"
+    path = sandbox.folder / "n" / "journal.sqlite"
     path.write_bytes(b"garbage" * 1000)
     status, output = await run_twistd(
-        house.folder, "--advertise", node.host, "--name", "n", "--data-dir", str(house.folder / "n")
+        sandbox.folder, "--advertise", node.host, "--name", "n", "--data-dir", str(sandbox.folder / "n")
     )
     assert status == 1, output
     assert str(path) in output
@@ -113,16 +113,16 @@ async def test_a_damaged_journal_stops_the_start(house: House) -> None:
 
 
 @ensure_deferred
-async def test_the_log_is_for_people(house: House) -> None:
+async def test_the_log_is_for_people(sandbox: Sandbox) -> None:
     """From start to stop: who this node is, whom it cannot reach yet, whom it found; no names of Python objects."""
-    late = house.node("late")
-    node = await house.node("n", options=["--join", late.host, "--initial", "7"]).start()
+    late = sandbox.node("late")
+    node = await sandbox.node("n", options=["--join", late.host, "--initial", "7"]).start()
     await eventually(lambda: seen(node, f"nobody to join at {late.host} yet"), 5, "silence is told")
     await late.start()
     await eventually(lambda: seen(node, f"joined at {late.host}"), 10, "the join is told")
     await eventually(lambda: seen(node, f"Open http://{node.host}:8080/"), 10, "the log names the page")
     await node.stop()
-    first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {house.folder / 'n'}"
+    first = f"n, reachable at {node.host}:7946, holds 7 at generation 0, stored in {sandbox.folder / 'n'}"
     joined = f"member joined: late at {late.host}"
     for words in [first, "not accepting writes yet", joined]:
         assert words in node.output
@@ -136,9 +136,9 @@ async def seen(node: Node, words: str) -> bool:
 
 
 @ensure_deferred
-async def test_the_debug_line_shows_members_and_state(house: House) -> None:
+async def test_the_debug_line_shows_members_and_state(sandbox: Sandbox) -> None:
     """Every --debug-interval seconds the members and the state are printed, as the original does."""
-    node = await house.node("n", options=["--debug-interval", "0.2"]).start()
+    node = await sandbox.node("n", options=["--debug-interval", "0.2"]).start()
     await node.set(44)
 
     async def printed() -> bool:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from onevalue.document.paths import value_at_path
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred
 
 FOLDERS = Path(__file__).parents[1] / "data" / "folders"
@@ -16,12 +16,12 @@ FOLDERS = Path(__file__).parents[1] / "data" / "folders"
 @pytest.mark.parametrize("name", sorted(path.stem for path in FOLDERS.glob("*.json")))
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_data_directory_of_an_earlier_version_opens_intact(house: House, name: str) -> None:
+async def test_a_data_directory_of_an_earlier_version_opens_intact(sandbox: Sandbox, name: str) -> None:
     """Find the value, history, TTLs and keys that the earlier node had, and join the members that it knew."""
     told = json.loads((FOLDERS / f"{name}.json").read_text(encoding="utf-8"))
-    folder = shutil.copytree(FOLDERS / name, house.folder / "n1")
+    folder = shutil.copytree(FOLDERS / name, sandbox.folder / "n1")
     (folder / "keyring.json").chmod(0o600)  # git does not keep that others may not read it
-    node = await house.node("n1", options=told["options"]).start(ready=False)
+    node = await sandbox.node("n1", options=told["options"]).start(ready=False)
     assert told["value"].items() <= (await node.value()).items()
     history = (await node.call("GET", "/v1/history")).json()["history"]
     assert len(history) == len(told["history"])
@@ -38,16 +38,16 @@ async def test_a_data_directory_of_an_earlier_version_opens_intact(house: House,
 
 
 @ensure_deferred
-async def test_a_host_from_an_image_learns_the_value(house: House) -> None:
+async def test_a_host_from_an_image_learns_the_value(sandbox: Sandbox) -> None:
     """Not the other way round, though more was written on the machine of the image."""
-    image = await house.node("image").start()
+    image = await sandbox.node("image").start()
     for value in (1, 2, 3):
         await image.set(value)
     await image.stop()
-    shutil.copytree(house.folder / "image", house.folder / "web-9", ignore=shutil.ignore_patterns("lock"))
-    production = await house.node("web-1").start()
+    shutil.copytree(sandbox.folder / "image", sandbox.folder / "web-9", ignore=shutil.ignore_patterns("lock"))
+    production = await sandbox.node("web-1").start()
     await production.set(7)
-    host = await house.node("web-9", join=[production]).start()
+    host = await sandbox.node("web-9", join=[production]).start()
     assert (await host.get(), await production.get()) == ("7", "7")
     history = (await host.call("GET", "/v1/history")).json()["history"]
     assert [each["value"] for each in history if each["source"] == "copy"] == [3, 2, 1]

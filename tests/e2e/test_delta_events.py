@@ -4,7 +4,7 @@ import pytest
 
 from onevalue.document.values import canonical
 from onevalue.simulation.key_change import flag_document
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.releases import code_of
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -27,9 +27,9 @@ async def fetches(node: Node) -> int:
 
 @pytest.mark.without("value-dir")
 @ensure_deferred
-async def test_only_old_nodes_fetch_the_document(house: House) -> None:
+async def test_only_old_nodes_fetch_the_document(sandbox: Sandbox) -> None:
     """With a deep context, also during a rollout, and beside an old node."""
-    writer, reader = await house.cluster(2, options=EVENTS_ONLY)
+    writer, reader = await sandbox.cluster(2, options=EVENTS_ONLY)
     document = flag_document(20_000)
     assert (await writer.call("PUT", "/v1/value", data=canonical(document))).status == 200
     await has_counter(reader, 0)
@@ -44,7 +44,7 @@ async def test_only_old_nodes_fetch_the_document(house: House) -> None:
     assert (await writer.call("GET", "/v1/value.json?pointer=/release")).text == '"v2"'
 
     environ = {"PYTHONPATH": code_of("acaf664")}
-    old = await house.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
+    old = await sandbox.node("old", join=[writer], options=EVENTS_ONLY, environ=environ).start()
     await writer.sees({"old": "alive"})
     assert (await writer.call("PATCH", "/v1/value", data=b'{"counter":3}')).status == 200
     for node in reader, old:

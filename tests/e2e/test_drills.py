@@ -1,6 +1,6 @@
 """The failure drills that operators rehearse (docs/drills.md): what a cluster promises holds while one does this to it.
 
-Each starts three nodes of its own that are written to and read all the time, and is judged as tests/drills/judging.py
+Each starts three nodes that are written to and read all the time, and is checked as tests/drills/invariants.py
 says: all come to one state, no acknowledged write is lost on a disk that survives, no node goes back while it runs, and
 all answer reads throughout but the one that is down. What a test names comes on top of that.
 """

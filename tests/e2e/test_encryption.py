@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from onevalue.common.key_text import fingerprint
-from tests.support.harness import House, Node, SerfAgent, free_address, request
+from tests.support.harness import Node, Sandbox, SerfAgent, free_address, request
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 KEEP_NO_KEYRING = "-keyring-file="
@@ -22,17 +22,17 @@ def new_key() -> str:
     return base64.b64encode(os.urandom(32)).decode()
 
 
-def key_file(house: House, *keys: str, mode: int = 0o600) -> str:
+def key_file(sandbox: Sandbox, *keys: str, mode: int = 0o600) -> str:
     """Write a file for `--key-file`."""
-    path = house.folder / "keys"
+    path = sandbox.folder / "keys"
     path.write_text("".join(f"{key}\n" for key in keys))
     path.chmod(mode)
     return str(path)
 
 
-def kept_keyring(house: House, name: str) -> tuple[list[str], int]:
+def kept_keyring(sandbox: Sandbox, name: str) -> tuple[list[str], int]:
     """Return the keys that a node keeps, and the permissions of their file."""
-    path = house.folder / name / "keyring.json"
+    path = sandbox.folder / name / "keyring.json"
     return json.loads(path.read_text()), stat.S_IMODE(path.stat().st_mode)
 
 
@@ -46,13 +46,13 @@ async def all_see(watchers: Sequence[Member], wanted: dict[str, str], within_s: 
     await at_once(*(each.sees(wanted, within_s) for each in watchers))
 
 
-async def mixed(house: House, key: str) -> tuple[list[Node], list[SerfAgent]]:
+async def mixed(sandbox: Sandbox, key: str) -> tuple[list[Node], list[SerfAgent]]:
     """Two nodes and two agents of one key, which know each other."""
-    agents = [house.agent(f"a{i}", f"-encrypt={key}", f"-tag=role=agent{i}") for i in (1, 2)]
+    agents = [sandbox.agent(f"a{i}", f"-encrypt={key}", f"-tag=role=agent{i}") for i in (1, 2)]
     await at_once(*(agent.start() for agent in agents))
     await agents[1].join(agents[0].host)
-    options = ["--key-file", key_file(house, key), "--tag", "role=node"]
-    nodes = [house.node(f"n{i}", join=agents, options=options) for i in (1, 2)]
+    options = ["--key-file", key_file(sandbox, key), "--tag", "role=node"]
+    nodes = [sandbox.node(f"n{i}", join=agents, options=options) for i in (1, 2)]
     await at_once(*(node.start() for node in nodes))
     everybody: list[Member] = [*nodes, *agents]
     await all_see(everybody, {each.name: "alive" for each in everybody})
@@ -74,10 +74,10 @@ async def change(node: Node, action: str, key: str) -> None:
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_keys_rotate_from_either_side_with_nothing_lost(house: House) -> None:
+async def test_keys_rotate_from_either_side_with_nothing_lost(sandbox: Sandbox) -> None:
     """Install, use and remove, begun at nodes and agents by turns; values pass all the time; the ring is kept."""
     first, second, third = new_key(), new_key(), new_key()
-    nodes, agents = await mixed(house, first)
+    nodes, agents = await mixed(sandbox, first)
     n1, n2 = nodes
     value = 100
 
@@ -115,7 +115,7 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(house: House) -> N
     everybody: list[Member] = [*nodes, *agents]
     await all_see(everybody, {each.name: "alive" for each in everybody})
 
-    assert kept_keyring(house, "n1") == ([third], 0o600)
+    assert kept_keyring(sandbox, "n1") == ([third], 0o600)
     await n1.stop()
     await n1.start()  # with the same, now outdated, --key-file
     await all_see(everybody, {each.name: "alive" for each in everybody})
@@ -130,9 +130,9 @@ async def test_keys_rotate_from_either_side_with_nothing_lost(house: House) -> N
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_queries_acks_and_relays_cross_an_encrypted_mix(house: House) -> None:
+async def test_queries_acks_and_relays_cross_an_encrypted_mix(sandbox: Sandbox) -> None:
     """`serf query`, `reachability` and `rtt` at agents know our nodes; our queries are acked by agents."""
-    nodes, agents = await mixed(house, new_key())
+    nodes, agents = await mixed(sandbox, new_key())
     assert (await nodes[0].set(4711)).status == 200
     await nodes[1].holds(4711)
     for options in ([], ["-relay-factor=2"]):
@@ -176,10 +176,10 @@ async def test_queries_acks_and_relays_cross_an_encrypted_mix(house: House) -> N
 @pytest.mark.long
 @ensure_deferred
 @pytest.mark.extended
-async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(house: House) -> None:
+async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(sandbox: Sandbox) -> None:
     """The three steps of docs/keys.md, one node after the other; values pass all the time, also across restarts."""
-    nodes = await house.cluster(3)
-    keys = ["--key-file", key_file(house, new_key())]
+    nodes = await sandbox.cluster(3)
+    keys = ["--key-file", key_file(sandbox, new_key())]
     value = 0
 
     async def a_value_passes() -> None:
@@ -205,7 +205,7 @@ async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(h
         status = (await node.call("GET", "/v1/status")).json()
         assert status["engine"]["encryption"]["verify_incoming"] is True
         assert status["spread"]["answers_unauthenticated"] == 0
-    stranger = await house.node("stranger", join=[nodes[0]]).start(ready=False)
+    stranger = await sandbox.node("stranger", join=[nodes[0]]).start(ready=False)
     assert len(await stranger.members()) == 1
     pushed = await nodes[0].call("GET", "/notify/666/99?notifier=stranger")
     assert pushed.status == 403
@@ -214,18 +214,18 @@ async def test_a_cluster_moves_from_plain_to_encrypted_without_a_failed_member(h
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_a_mixed_cluster_moves_from_plain_to_encrypted(house: House) -> None:
+async def test_a_mixed_cluster_moves_from_plain_to_encrypted(sandbox: Sandbox) -> None:
     """Agents know no step between: they leave before ours encrypt, and come back with the key; nobody fails."""
-    agents = [house.agent(f"a{i}", KEEP_NO_KEYRING) for i in (1, 2)]
+    agents = [sandbox.agent(f"a{i}", KEEP_NO_KEYRING) for i in (1, 2)]
     await at_once(*(agent.start() for agent in agents))
     await agents[1].join(agents[0].host)
     hosts = [free_address(), free_address()]
-    nodes = [house.node(f"n{i + 1}", host=hosts[i], join=[*hosts, agents[0]]) for i in (0, 1)]
+    nodes = [sandbox.node(f"n{i + 1}", host=hosts[i], join=[*hosts, agents[0]]) for i in (0, 1)]
     await at_once(*(node.start() for node in nodes))
     everybody: list[Member] = [*nodes, *agents]
     await all_see(everybody, {each.name: "alive" for each in everybody})
     key = new_key()
-    keys = ["--key-file", key_file(house, key)]
+    keys = ["--key-file", key_file(sandbox, key)]
 
     async def restart(options: list[str]) -> None:
         for node in nodes:
@@ -250,14 +250,14 @@ async def test_a_mixed_cluster_moves_from_plain_to_encrypted(house: House) -> No
 
 
 @ensure_deferred
-async def test_labels_keep_clusters_apart(house: House) -> None:
+async def test_labels_keep_clusters_apart(sandbox: Sandbox) -> None:
     """Nodes that dial each other under different labels, with and without keys, stay two clusters."""
-    keys = ["--key-file", key_file(house, new_key())]
+    keys = ["--key-file", key_file(sandbox, new_key())]
     for more in ([], keys):
         hosts = [free_address() for _ in range(4)]
         labels = ["blue", "blue", "red", ""]
         nodes = [
-            house.node(f"{label or 'none'}{i}", host=host, join=hosts, options=[*more, "--label", label])
+            sandbox.node(f"{label or 'none'}{i}", host=host, join=hosts, options=[*more, "--label", label])
             for i, (label, host) in enumerate(zip(labels, hosts, strict=True))
         ]
         blue = nodes[:2]
@@ -281,10 +281,10 @@ async def test_labels_keep_clusters_apart(house: House) -> None:
 
 
 @ensure_deferred
-async def test_invalid_key_operations_are_refused(house: House) -> None:
+async def test_invalid_key_operations_are_refused(sandbox: Sandbox) -> None:
     """Wrong keys, fields, actions and senders are refused by name, and nothing changes."""
     key = new_key()
-    node = await house.node("n", options=["--key-file", key_file(house, key)]).start()
+    node = await sandbox.node("n", options=["--key-file", key_file(sandbox, key)]).start()
     for body, status, words in [
         ({"key": "nonsense"}, 400, "key"),
         ({}, 400, "key is missing"),
@@ -304,14 +304,14 @@ async def test_invalid_key_operations_are_refused(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_file_of_keys_that_others_may_read_ends_the_start(house: House) -> None:
+async def test_a_file_of_keys_that_others_may_read_ends_the_start(sandbox: Sandbox) -> None:
     """One line says what to do; the same for what is no key, and no line shows it."""
-    path = key_file(house, key := new_key(), mode=0o644)
-    node = house.node("n", options=["--key-file", path])
+    path = key_file(sandbox, key := new_key(), mode=0o644)
+    node = sandbox.node("n", options=["--key-file", path])
     process = node.spawn()
     assert await process.ended() != 0
     assert f"chmod 600 {path}" in node.output
-    key_file(house, key[:-3])
+    key_file(sandbox, key[:-3])
     process = node.spawn()
     assert await process.ended() != 0
     assert "--key-file" in node.output

@@ -15,7 +15,7 @@ from tests.e2e.test_access import tls_node, token_file
 from tests.e2e.test_feature_flags import demand_package
 from tests.support.certificates import Authority
 from tests.support.command_process import ROOT, run
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.npm import node_modules
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
@@ -72,17 +72,17 @@ done
 """
 
 
-def program(house: House, node: Node, name: str, command: Sequence[str], **environ: str) -> Process:
+def program(sandbox: Sandbox, node: Node, name: str, command: Sequence[str], **environ: str) -> Process:
     """Start a program on the host of a node, in a session of its own."""
     own = {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
     places = {"URL": node.url, "HOST": node.host, "FILE": f"{node.name}.value", "FOLDER": f"{node.name}.values"}
     filled = [re.sub("|".join(places), lambda found: places[found[0]], each) for each in command]
-    return Process(name, ["setsid", *filled], {**own, "ONEVALUE_URL": node.url, **environ}, house.folder)
+    return Process(name, ["setsid", *filled], {**own, "ONEVALUE_URL": node.url, **environ}, sandbox.folder)
 
 
-def shell(house: House, node: Node, name: str, code: str, **environ: str) -> Process:
+def shell(sandbox: Sandbox, node: Node, name: str, code: str, **environ: str) -> Process:
     """Start a script there."""
-    return program(house, node, name, ["bash", "-c", code], **environ)
+    return program(sandbox, node, name, ["bash", "-c", code], **environ)
 
 
 async def sees(program: Process, word: str) -> float:
@@ -97,12 +97,12 @@ async def sees(program: Process, word: str) -> float:
     return float(found[1])
 
 
-async def all_see_the_switch(house: House, node: Node, programs: Sequence[Process], **environ: str) -> None:
+async def all_see_the_switch(sandbox: Sandbox, node: Node, programs: Sequence[Process], **environ: str) -> None:
     """Close the checkout at a node, and demand that all programs see it in time."""
     try:
         await at_once(*(sees(each, "true") for each in programs))
         command = [sys.executable, "-m", "onevalue.cli.main", "set", ".checkout=false", "--json"]
-        switch = program(house, node, "onevalue set", command, **environ)
+        switch = program(sandbox, node, "onevalue set", command, **environ)
         assert await switch.ended() == 0, switch.output
         written_s = json.loads(switch.output)["time"]
         late_s = {each.name: await sees(each, "false") - written_s for each in programs}
@@ -114,58 +114,58 @@ async def all_see_the_switch(house: House, node: Node, programs: Sequence[Proces
 
 
 @ensure_deferred
-async def test_a_switch_reaches_every_kind_of_program(house: House) -> None:
+async def test_a_switch_reaches_every_kind_of_program(sandbox: Sandbox) -> None:
     """On three nodes with all options."""
     missing = [each for each in ("redis-cli", "haproxy", "socat", "node") if shutil.which(each) is None]
     demand(f"install Debian's packages for {' '.join(missing)}" if missing else None)
     demand_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
-    (house.folder / "node_modules").symlink_to(node_modules())
-    n1, n2, n3 = await house.cluster(3)
-    assert (await run(n1, house, "set", '{"checkout": true}', "--ack", "all"))[0] == 0
+    (sandbox.folder / "node_modules").symlink_to(node_modules())
+    n1, n2, n3 = await sandbox.cluster(3)
+    assert (await run(n1, sandbox, "set", '{"checkout": true}', "--ack", "all"))[0] == 0
     for block in blocks_of("docs/recipes/haproxy.md"):
         if "END" in block.code:
-            made = shell(house, n3, "recipe", block.code.replace("127.0.0.1:8000", f"{n3.host}:8000"))
+            made = shell(sandbox, n3, "recipe", block.code.replace("127.0.0.1:8000", f"{n3.host}:8000"))
             assert await made.ended() == 0, made.output
     python = [sys.executable, "-c"]
     await all_see_the_switch(
-        house,
+        sandbox,
         n1,
         [
-            shell(house, n2, "watch --exec", EXEC),
-            program(house, n2, "onevalue.watch()", [*python, PYTHON]),
-            program(house, n3, "OpenFeature in Python", [*python, OPENFEATURE_PYTHON]),
-            program(house, n3, "OpenFeature in Node.js", ["node", "--input-type=module", "-e", OPENFEATURE_JS]),
-            shell(house, n2, "Redis", REDIS),
-            shell(house, n3, "a reader of the value folder", FILE),
-            shell(house, n3, "HAProxy", HAPROXY),
+            shell(sandbox, n2, "watch --exec", EXEC),
+            program(sandbox, n2, "onevalue.watch()", [*python, PYTHON]),
+            program(sandbox, n3, "OpenFeature in Python", [*python, OPENFEATURE_PYTHON]),
+            program(sandbox, n3, "OpenFeature in Node.js", ["node", "--input-type=module", "-e", OPENFEATURE_JS]),
+            shell(sandbox, n2, "Redis", REDIS),
+            shell(sandbox, n3, "a reader of the value folder", FILE),
+            shell(sandbox, n3, "HAProxy", HAPROXY),
         ],
     )
 
 
 @ensure_deferred
-async def test_a_switch_in_a_closed_and_strict_cluster(house: House) -> None:
+async def test_a_switch_in_a_closed_and_strict_cluster(sandbox: Sandbox) -> None:
     """With tokens, TLS and voters, too, the clients that can have a token hear of it."""
     demand(None if shutil.which("redis-cli") else "install Debian's package redis-tools")
-    authority = Authority.new(house.folder / "ca")
-    tokens = token_file(house, f"write {TOKEN}")
+    authority = Authority.new(sandbox.folder / "ca")
+    tokens = token_file(sandbox, f"write {TOKEN}")
     options = ["--token-file", str(tokens), "--ca-file", str(authority.file), "--voters", "n1,n2,n3"]
-    n1, n2, n3 = nodes = [tls_node(house, authority, f"n{number}", options=options) for number in (1, 2, 3)]
+    n1, n2, n3 = nodes = [tls_node(sandbox, authority, f"n{number}", options=options) for number in (1, 2, 3)]
     for node in nodes:
         node.join = [each.host for each in nodes]
         node.spawn()
     for node in nodes:
         await eventually(node.is_ready, STARTED_WITHIN_S, f"{node.name} is ready: the voters decide")
     may = {"ONEVALUE_TOKEN": TOKEN, "ONEVALUE_CA_FILE": str(authority.file), "REDISCLI_AUTH": TOKEN}
-    first = shell(house, n1, "onevalue set", "exec onevalue set '{\"checkout\": true}' --ack all", **may)
+    first = shell(sandbox, n1, "onevalue set", "exec onevalue set '{\"checkout\": true}' --ack all", **may)
     assert await first.ended() == 0, first.output
     await all_see_the_switch(
-        house,
+        sandbox,
         n1,
         [
-            shell(house, n2, "watch --exec", EXEC, **may),
-            program(house, n3, "onevalue.watch()", [sys.executable, "-c", PYTHON], **may),
-            shell(house, n3, "Redis", REDIS, **may),
-            shell(house, n3, "a reader of the value folder", FILE),
+            shell(sandbox, n2, "watch --exec", EXEC, **may),
+            program(sandbox, n3, "onevalue.watch()", [sys.executable, "-c", PYTHON], **may),
+            shell(sandbox, n3, "Redis", REDIS, **may),
+            shell(sandbox, n3, "a reader of the value folder", FILE),
         ],
         **may,
     )

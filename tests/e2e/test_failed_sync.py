@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.command_process import run
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.skips import demand
 from tests.support.waiting import at_once, ensure_deferred
 
@@ -38,13 +38,13 @@ int fdatasync(int descriptor) { return sync_by(SYS_fdatasync, descriptor); }
 class FailingSync:
     """The node on a disk that can refuse to sync."""
 
-    def __init__(self, house: House) -> None:
+    def __init__(self, sandbox: Sandbox) -> None:
         demand(None if shutil.which("gcc") else "the command gcc is missing: install Debian's package gcc")
-        source, library = house.folder / "sync.c", house.folder / "sync.so"
+        source, library = sandbox.folder / "sync.c", sandbox.folder / "sync.so"
         source.write_text(SOURCE)
         subprocess.run(["gcc", "-shared", "-fPIC", "-o", str(library), str(source)], check=True)
-        self._sign: Path = house.folder / "sync-fails"
-        self.node: Node = house.node("n")
+        self._sign: Path = sandbox.folder / "sync-fails"
+        self.node: Node = sandbox.node("n")
         self.node.environ = {"LD_PRELOAD": str(library), "FAILING_SYNC": str(self._sign)}
 
     def fail(self) -> None:
@@ -64,13 +64,13 @@ class FailingSync:
 
 
 @pytest.fixture
-def disk(house: House) -> FailingSync:
+def disk(sandbox: Sandbox) -> FailingSync:
     """With a node that does not run yet."""
-    return FailingSync(house)
+    return FailingSync(sandbox)
 
 
 @ensure_deferred
-async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, house: House) -> None:
+async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, sandbox: Sandbox) -> None:
     """504 without `written`, 503 for who waited behind it; `onevalue set` ends with 5; a kill brings nothing back."""
     node = await disk.node.start()
     assert (await node.set(5)).status == 200
@@ -87,7 +87,7 @@ async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, house: Hou
         assert ("is open" in answer.json()["detail"]) == (answer.status == 504), answer.text
         assert "written" not in answer.json()
     assert (await node.set(950)).status == 504
-    assert (await run(node, house, "set", "960"))[0] == 5
+    assert (await run(node, sandbox, "set", "960"))[0] == 5
     assert await node.get() == "5"
     assert await disk.restart() == 5
 

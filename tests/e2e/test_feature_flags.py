@@ -15,7 +15,7 @@ import pytest
 
 from tests.support.browser import CHROMEDRIVER, CHROMIUM, Browser
 from tests.support.command_process import run
-from tests.support.harness import House, Node, free_address
+from tests.support.harness import Node, Sandbox, free_address
 from tests.support.npm import node_modules
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
@@ -46,7 +46,7 @@ BLOCK
 """
 
 
-def program(house: House, name: str, first_line: str, node: Node, *, file: str = "flags.json") -> Process:
+def program(sandbox: Sandbox, name: str, first_line: str, node: Node, *, file: str = "flags.json") -> Process:
     """Start a program of the page against this node, or with this file."""
     [block] = [each for each in blocks_of("docs/feature-flags.md") if first_line in each.code]
     code = block.code.replace(URL, node.url).replace("flags.json", file)
@@ -54,7 +54,7 @@ def program(house: House, name: str, first_line: str, node: Node, *, file: str =
         command = ["node", "--input-type=module", "-e", code]
     else:
         command = [sys.executable, "-u", "-c", code]
-    return Process(name, command, {"PATH": os.environ["PATH"]}, house.folder)
+    return Process(name, command, {"PATH": os.environ["PATH"]}, sandbox.folder)
 
 
 async def shows(program: Process, text: str) -> None:
@@ -73,54 +73,54 @@ def demand_package(name: str, package: str) -> None:
 
 
 @ensure_deferred
-async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(house: House) -> None:
+async def test_programs_in_two_languages_ask_the_nodes_of_their_hosts(sandbox: Sandbox) -> None:
     """They see a switch on another host, go on when that host is gone, and see that the switch is undone."""
     demand_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
-    (house.folder / "node_modules").symlink_to(node_modules())
-    one = await house.node("n1", options=["--ofrep"]).start()
-    two = await house.node("n2", join=[one], options=["--ofrep"]).start()
-    assert (await run(two, house, "set", '{"sale": true}'))[0] == 0
+    (sandbox.folder / "node_modules").symlink_to(node_modules())
+    one = await sandbox.node("n1", options=["--ofrep"]).start()
+    two = await sandbox.node("n2", join=[one], options=["--ofrep"]).start()
+    assert (await run(two, sandbox, "set", '{"sale": true}'))[0] == 0
     programs = [
-        program(house, "Python", "import OFREPProvider\n", one),
-        program(house, "Node.js", "import { OFREPProvider }", one),
+        program(sandbox, "Python", "import OFREPProvider\n", one),
+        program(sandbox, "Node.js", "import { OFREPProvider }", one),
     ]
     try:
         await at_once(*(shows(each, "true") for each in programs))
-        assert (await run(two, house, "set", ".sale=false"))[0] == 0
+        assert (await run(two, sandbox, "set", ".sale=false"))[0] == 0
         await at_once(*(shows(each, "false") for each in programs))
         assert two.process is not None
         await two.process.kill()
-        assert (await run(one, house, "undo", "--yes"))[0] == 0
+        assert (await run(one, sandbox, "undo", "--yes"))[0] == 0
         await at_once(*(shows(each, "true") for each in programs))
     finally:
         await at_once(*(each.kill() for each in programs))
 
 
 @ensure_deferred
-async def test_a_web_page_of_another_site_is_notified_of_a_switch(house: House) -> None:
+async def test_a_web_page_of_another_site_is_notified_of_a_switch(sandbox: Sandbox) -> None:
     """Its site is named, so the browser lets it read. It polls once a minute, so it has heard of the switch.
 
     It is opened before anybody has written a flag.
     """
     if not (CHROMIUM and CHROMEDRIVER):
         demand("no browser on this machine: install Debian's packages chromium and chromium-driver")
-    site = house.folder / "site"
+    site = sandbox.folder / "site"
     site.mkdir()
     (site / "node_modules").symlink_to(node_modules())
     [block] = [each for each in blocks_of("docs/feature-flags.md") if "OFREPWebProvider({" in each.code]
     host = free_address()
-    node = await house.node("n1", options=["--ofrep", "--cors-origin", f"http://{host}:8000"]).start()
+    node = await sandbox.node("n1", options=["--ofrep", "--cors-origin", f"http://{host}:8000"]).start()
     (site / "index.html").write_text(PAGE.replace("BLOCK", block.code.replace(URL, node.url)), encoding="utf-8")
     serve = [sys.executable, "-u", "-m", "http.server", "8000", "--bind", host, "--directory", str(site)]
-    server = Process("site", serve, {}, house.folder)
-    browser = Browser(house.folder / "chromium")
+    server = Process("site", serve, {}, sandbox.folder)
+    browser = Browser(sandbox.folder / "chromium")
     try:
         await eventually(lambda: served(server), SEEN_WITHIN_S, "the site is there")
         browser.open(f"http://{host}:8000/")
         await browser.says("sale", "sale: false")  # the default in the page
-        assert (await run(node, house, "set", '{"sale": true}'))[0] == 0
+        assert (await run(node, sandbox, "set", '{"sale": true}'))[0] == 0
         await browser.says("sale", "sale: true")
-        assert (await run(node, house, "set", ".sale=false"))[0] == 0
+        assert (await run(node, sandbox, "set", ".sale=false"))[0] == 0
         await browser.says("sale", "sale: false")
         assert browser.console_errors() == []
     finally:
@@ -134,48 +134,48 @@ async def served(server: Process) -> bool:
 
 
 @ensure_deferred
-async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(house: House) -> None:
+async def test_programs_on_all_hosts_see_that_a_flag_is_switched_in_their_file(sandbox: Sandbox) -> None:
     """The programs run on, and each reads only the file of its own host."""
     demand_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
-    files = [house.folder / "flags1.json", house.folder / "flags2.json"]
-    one = await house.node("n1", options=["--value-file", str(files[0])]).start()
-    await house.node("n2", join=[one], options=["--value-file", str(files[1])]).start()
+    files = [sandbox.folder / "flags1.json", sandbox.folder / "flags2.json"]
+    one = await sandbox.node("n1", options=["--value-file", str(files[0])]).start()
+    await sandbox.node("n2", join=[one], options=["--value-file", str(files[1])]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-    assert (await run(one, house, "set", json.dumps({"flags": {"sale": flag}})))[0] == 0
+    assert (await run(one, sandbox, "set", json.dumps({"flags": {"sale": flag}})))[0] == 0
     await eventually(lambda: written(files), SEEN_WITHIN_S, "both files hold the flags")
-    programs = [program(house, file.name, "import FlagdProvider\n", one, file=str(file)) for file in files]
+    programs = [program(sandbox, file.name, "import FlagdProvider\n", one, file=str(file)) for file in files]
     try:
         await at_once(*(shows(each, "true") for each in programs))
-        assert (await run(one, house, "set", '.flags.sale.defaultVariant="off"'))[0] == 0
+        assert (await run(one, sandbox, "set", '.flags.sale.defaultVariant="off"'))[0] == 0
         await at_once(*(shows(each, "false") for each in programs))
     finally:
         await at_once(*(each.kill() for each in programs))
 
 
 @ensure_deferred
-async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_every_program(house: House) -> None:
+async def test_the_line_that_the_command_shows_switches_a_flag_with_rules_for_every_program(sandbox: Sandbox) -> None:
     """Programs that ask the node, and those that read the file: after a write beside the flag, and in its place."""
     demand_package("openfeature.contrib.provider.flagd", "openfeature-provider-flagd")
     demand_package("openfeature.contrib.provider.ofrep", "openfeature-provider-ofrep")
-    file = house.folder / "flags.json"
-    node = await house.node("n1", options=["--ofrep", "--value-file", str(file)]).start()
+    file = sandbox.folder / "flags.json"
+    node = await sandbox.node("n1", options=["--ofrep", "--value-file", str(file)]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off"}
     with_rules = json.dumps({"flags": {"sale": {**flag, "targeting": {"if": [True, "on"]}}}})
-    assert (await run(node, house, "set", with_rules))[0] == 0
+    assert (await run(node, sandbox, "set", with_rules))[0] == 0
     await eventually(lambda: written([file]), SEEN_WITHIN_S, "the file holds the flags")
     programs = [
-        program(house, "file", "import FlagdProvider\n", node, file=str(file)),
-        program(house, "OFREP", "import OFREPProvider\n", node),
+        program(sandbox, "file", "import FlagdProvider\n", node, file=str(file)),
+        program(sandbox, "OFREP", "import OFREPProvider\n", node),
     ]
     try:
         for wrong in (".sale=false", ".flags.sale=false"):
             await at_once(*(shows(each, "true") for each in programs))
-            status, _, errors = await run(node, house, "set", wrong)
+            status, _, errors = await run(node, sandbox, "set", wrong)
             line = shlex.split(errors.partition("onevalue set ")[2])
             assert (status, bool(line)) == (0, True)
-            assert (await run(node, house, "set", *line))[::2] == (0, "")
+            assert (await run(node, sandbox, "set", *line))[::2] == (0, "")
             await at_once(*(shows(each, "false") for each in programs))
-            assert (await run(node, house, "set", with_rules))[0] == 0
+            assert (await run(node, sandbox, "set", with_rules))[0] == 0
     finally:
         await at_once(*(each.kill() for each in programs))
 

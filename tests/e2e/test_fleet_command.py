@@ -5,31 +5,31 @@ import sys
 
 from tests.e2e.test_access import READ, WRITE, token_file
 from tests.support.command_process import COMMAND_TIME_MAX_S, ROOT, run
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
 
-async def shell(node: Node, house: House, line: str) -> tuple[int, str]:
+async def shell(node: Node, sandbox: Sandbox, line: str) -> tuple[int, str]:
     """Run a line of docs/command.md at a node. Return exit status and output."""
     [found] = [block.code.strip() for block in blocks_of("docs/command.md") if line in block.code]
     words = found.removeprefix("*/5 * * * * ").replace("onevalue", f"{sys.executable} -m onevalue")
     environ = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url}
-    process = Process("sh", ["/bin/sh", "-c", words], environ, house.folder)
+    process = Process("sh", ["/bin/sh", "-c", words], environ, sandbox.folder)
     return await process.ended(COMMAND_TIME_MAX_S), process.output
 
 
 @ensure_deferred
-async def test_each_problem_is_reported_to_people_cron_and_monitoring(house: House) -> None:
+async def test_each_problem_is_reported_to_people_cron_and_monitoring(sandbox: Sandbox) -> None:
     """All is well; then one of three hosts is down; then two are, and this one is alone."""
-    one, two, three = await house.cluster(3)
+    one, two, three = await sandbox.cluster(3)
 
     async def is_well() -> bool:
         told = (
-            await run(one, house, "status", "--check"),
-            await shell(one, house, "exit $(("),
-            await shell(one, house, "*/5"),
+            await run(one, sandbox, "status", "--check"),
+            await shell(one, sandbox, "exit $(("),
+            await shell(one, sandbox, "*/5"),
         )
         return told == ((0, "healthy\n", ""), (0, "healthy\n"), (0, ""))
 
@@ -37,38 +37,38 @@ async def test_each_problem_is_reported_to_people_cron_and_monitoring(house: Hou
 
     await three.kill()
     await one.sees({"n3": "failed"}, 20)
-    status, out, _ = await run(one, house, "status", "--check")
+    status, out, _ = await run(one, sandbox, "status", "--check")
     assert (status, out.startswith("not healthy: n3 "), out.count("\n")) == (6, True, 1)
-    assert (await shell(one, house, "exit $(("))[0] == 1
-    assert "n3" in (await shell(one, house, "*/5"))[1]
-    assert "\nmend     check whether n3" in (await run(one, house, "status"))[1]
-    rows = (await run(one, house, "members"))[1].splitlines()
+    assert (await shell(one, sandbox, "exit $(("))[0] == 1
+    assert "n3" in (await shell(one, sandbox, "*/5"))[1]
+    assert "\nmend     check whether n3" in (await run(one, sandbox, "status"))[1]
+    rows = (await run(one, sandbox, "members"))[1].splitlines()
     assert [row.split()[0] for row in rows] == ["NAME", "n1", "n2", "n3"]
-    status, _, err = await run(one, house, "set", '{"a": 7}', "--ack", "3", "--ack-timeout", "0.5")
+    status, _, err = await run(one, sandbox, "set", '{"a": 7}', "--ack", "3", "--ack-timeout", "0.5")
     assert (status, "(n3 " in err) == (4, True)
 
     await two.kill()
-    assert (await shell(two, house, "exit $(("))[0] == 2
+    assert (await shell(two, sandbox, "exit $(("))[0] == 2
 
     async def warns() -> bool:
-        return "no other host is reachable" in (await run(one, house, "set", '{"a": 8}'))[2]
+        return "no other host is reachable" in (await run(one, sandbox, "set", '{"a": 8}'))[2]
 
     await eventually(warns, 20, "a write that reaches nobody says so")
 
     async def is_cut_off() -> bool:
-        return (await run(one, house, "status", "--check"))[0] == 1
+        return (await run(one, sandbox, "status", "--check"))[0] == 1
 
     await eventually(is_cut_off, 20, "this host itself is in trouble")
 
 
 @ensure_deferred
-async def test_a_token_that_reads_is_enough(house: House) -> None:
+async def test_a_token_that_reads_is_enough(sandbox: Sandbox) -> None:
     """Cron on each host has no other one, and the node refuses nothing."""
-    tokens = token_file(house, f"write {WRITE}", f"read {READ}")
-    node = await house.node("n", options=["--token-file", str(tokens)]).start()
-    mine = house.folder / "mine"
+    tokens = token_file(sandbox, f"write {WRITE}", f"read {READ}")
+    node = await sandbox.node("n", options=["--token-file", str(tokens)]).start()
+    mine = sandbox.folder / "mine"
     mine.touch(0o600)
     mine.write_text(f"read {READ}\n")
     for words in (["members"], ["status"], ["status", "--check"], ["status", "--json"]):
-        assert (await run(node, house, *words, "--token-file", str(mine)))[::2] == (0, "")
+        assert (await run(node, sandbox, *words, "--token-file", str(mine)))[::2] == (0, "")
     assert "refused" not in node.output

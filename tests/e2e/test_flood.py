@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import HTTP_PORT, House
+from tests.support.harness import HTTP_PORT, Sandbox
 from tests.support.processes import Process
 from tests.support.raw import exchange, resident_mb
 from tests.support.waiting import ensure_deferred
@@ -24,13 +24,13 @@ GROWTH_MAX_MB = 100.0
 
 @pytest.mark.parametrize("flood_s", [7, pytest.param(20, marks=pytest.mark.extended)])
 @ensure_deferred
-async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(house: House, flood_s: int) -> None:
+async def test_unauthenticated_pipelined_requests_do_not_stall_a_node(sandbox: Sandbox, flood_s: int) -> None:
     """300 connections: the node stays healthy, and no other member suspects it."""
-    node, other = await house.cluster(2)
+    node, other = await sandbox.cluster(2)
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)
     command = [sys.executable, "-m", "tests.support.flood", node.host, str(CONNECTIONS), str(flood_s)]
-    flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, house.folder)
+    flood = Process("flood", command, {"PYTHONPATH": str(Path(__file__).parents[2])}, sandbox.folder)
     times = []
     end = time.monotonic() + flood_s - 1
     while time.monotonic() < end:

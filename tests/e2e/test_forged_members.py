@@ -13,7 +13,7 @@ from onevalue.gossip.wire.memberlist_messages import Dead, NodeState, NodeStatus
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import encode_tags
 from onevalue.gossip.wire.streams import encode_stream
-from tests.support.harness import GOSSIP_PORT, House, Node
+from tests.support.harness import GOSSIP_PORT, Node, Sandbox
 from tests.support.raw import exchange, send_datagrams
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -37,16 +37,16 @@ async def gossip(node: Node) -> Any:
 @pytest.mark.parametrize("has_key", [False, True])
 @ensure_deferred
 @pytest.mark.extended
-async def test_members_agree_again_soon_after_an_attacker_has_left(house: House, has_key: bool) -> None:
+async def test_members_agree_again_soon_after_an_attacker_has_left(sandbox: Sandbox, has_key: bool) -> None:
     """Also if the attacker had their key, and called them dead with the largest incarnation; nobody is restarted."""
     key = os.urandom(32)
-    path = house.folder / "keys"
+    path = sandbox.folder / "keys"
     path.write_bytes(base64.b64encode(key))
     path.chmod(0o600)
     options = ["--key-file", str(path)] if has_key else []
     envelope = Envelope(b"", Keyring([key], os.urandom)) if has_key else Envelope()
-    first = await house.node("n1", options=options).start()
-    nodes = [first, *[await house.node(name, options=options, join=[first]).start() for name in ("n2", "n3")]]
+    first = await sandbox.node("n1", options=options).start()
+    nodes = [first, *[await sandbox.node(name, options=options, join=[first]).start() for name in ("n2", "n3")]]
     all_alive = {node.name: "alive" for node in nodes}
     await at_once(*(node.sees(all_alive) for node in nodes))
 

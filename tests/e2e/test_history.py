@@ -16,7 +16,7 @@ from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State, state_from_json
 from tests.e2e.test_cluster import all_hold_one_state
 from tests.e2e.test_encryption import key_file, new_key
-from tests.support.harness import Answer, House, Node
+from tests.support.harness import Answer, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 
@@ -56,9 +56,9 @@ async def reads(path: Path, text: str, within_s: float = 5.0) -> None:
 
 
 @ensure_deferred
-async def test_each_node_lists_what_it_has_accepted(house: House) -> None:
+async def test_each_node_lists_what_it_has_accepted(sandbox: Sandbox) -> None:
     """Own writes as set, those of others by the way that they came; the same states, where none was left out."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     for value in (5, 6):
         await one.set(value)
         await two.holds(value)
@@ -76,9 +76,9 @@ async def test_each_node_lists_what_it_has_accepted(house: House) -> None:
 
 
 @ensure_deferred
-async def test_the_configured_number_of_entries_is_kept(house: House) -> None:
+async def test_the_configured_number_of_entries_is_kept(sandbox: Sandbox) -> None:
     """Over a restart; fewer from the next write on; none with 0, nor without a journal."""
-    node = house.node("alone", options=["--history-max", "3"])
+    node = sandbox.node("alone", options=["--history-max", "3"])
     await node.start()
     for value in range(5):
         await node.set(value)
@@ -93,7 +93,7 @@ async def test_the_configured_number_of_entries_is_kept(house: House) -> None:
         await node.set(5 if kept == "2" else 6)
         assert await values(node) == expected
     assert (await node.call("GET", "/v1/history")).json()["history_max"] == 0
-    bare = await house.node("bare", keep=False).start()
+    bare = await sandbox.node("bare", keep=False).start()
     await bare.set(1)
     assert await values(bare) == [1]
     assert (await bare.call("GET", "/v1/history")).json()["history_max"] == 100  # in memory
@@ -102,9 +102,9 @@ async def test_the_configured_number_of_entries_is_kept(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_write_can_be_undone(house: House) -> None:
+async def test_a_write_can_be_undone(sandbox: Sandbox) -> None:
     """The value before is in the history, and is written upon the state that was wrong (docs/undo-and-reset.md)."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     await one.set(41)
     await one.set(666)
     wrong, right = await history(one, "?limit=2")
@@ -119,11 +119,11 @@ async def test_a_write_can_be_undone(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_the_value_file_follows_writes_on_another_node(house: House) -> None:
+async def test_the_value_file_follows_writes_on_another_node(sandbox: Sandbox) -> None:
     """It is there from the start, for everybody to read, also after a crash, and has what was held last at a stop."""
-    path = house.folder / "run" / "value"
+    path = sandbox.folder / "run" / "value"
     path.parent.mkdir()
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     await two.stop()
     two.options = ["--value-file", str(path)]
     await two.start()
@@ -150,11 +150,11 @@ async def test_the_value_file_follows_writes_on_another_node(house: House) -> No
 
 
 @ensure_deferred
-async def test_a_value_file_that_cannot_be_written_stops_nothing(house: House) -> None:
+async def test_a_value_file_that_cannot_be_written_stops_nothing(sandbox: Sandbox) -> None:
     """The status tells, the log once; when the folder is back, so is the file."""
-    path = house.folder / "run" / "value"
+    path = sandbox.folder / "run" / "value"
     path.parent.mkdir()
-    node = await house.node("alone", options=["--value-file", str(path)]).start()
+    node = await sandbox.node("alone", options=["--value-file", str(path)]).start()
     await reads(path, "42\n")
     shutil.rmtree(path.parent)
     assert (await node.set(5)).status == 200
@@ -171,12 +171,12 @@ async def test_a_value_file_that_cannot_be_written_stops_nothing(house: House) -
 
 
 @ensure_deferred
-async def test_a_value_file_that_cannot_be_is_one_line(house: House) -> None:
+async def test_a_value_file_that_cannot_be_is_one_line(sandbox: Sandbox) -> None:
     """The process ends, and names the option."""
-    node = house.node("alone", options=["--value-file", str(house.folder)])
+    node = sandbox.node("alone", options=["--value-file", str(sandbox.folder)])
     process = node.spawn()
     assert await process.ended() == 1
-    assert f"--value-file: {str(house.folder)!r} is a directory" in process.output
+    assert f"--value-file: {str(sandbox.folder)!r} is a directory" in process.output
     assert "Traceback" not in process.output
 
 
@@ -200,10 +200,10 @@ async def start_all(nodes: Sequence[Node]) -> None:
 
 
 @ensure_deferred
-async def test_a_cluster_is_reset(house: House) -> None:
+async def test_a_cluster_is_reset(sandbox: Sandbox) -> None:
     """Without data folders, with a new key, it begins anew, and recorded calls do nothing (docs/undo-and-reset.md)."""
     old, new = new_key(), new_key()
-    nodes = await house.cluster(3, options=["--key-file", key_file(house, old)])
+    nodes = await sandbox.cluster(3, options=["--key-file", key_file(sandbox, old)])
     for value in (5, 6, 7):
         await nodes[0].set(value)
     for node in nodes:
@@ -211,8 +211,8 @@ async def test_a_cluster_is_reset(house: House) -> None:
     call = recorded(state_from_json(await nodes[0].value()), old)
     await at_once(*(node.stop() for node in nodes))
     for node in nodes:
-        shutil.rmtree(house.folder / node.name)
-    key_file(house, new)
+        shutil.rmtree(sandbox.folder / node.name)
+    key_file(sandbox, new)
     await start_all(nodes)
     answer = await nodes[1].call("POST", "/notify", **call)
     assert answer.status == 403
@@ -226,14 +226,14 @@ async def test_a_cluster_is_reset(house: House) -> None:
 
 @pytest.mark.without("label")  # the test signs for a cluster without one
 @ensure_deferred
-async def test_without_a_new_key_a_recorded_call_undoes_a_reset(house: House) -> None:
+async def test_without_a_new_key_a_recorded_call_undoes_a_reset(sandbox: Sandbox) -> None:
     """Why docs/undo-and-reset.md asks for one."""
     key = new_key()
-    node = await house.node("n1", options=["--key-file", key_file(house, key)]).start()
+    node = await sandbox.node("n1", options=["--key-file", key_file(sandbox, key)]).start()
     await node.set(5)
     call = recorded(state_from_json(await node.value()), key)
     await node.stop()
-    shutil.rmtree(house.folder / node.name)
+    shutil.rmtree(sandbox.folder / node.name)
     await node.start()
     assert await node.get() == "42"
     assert json.loads((await node.call("POST", "/notify", **call)).body)["changed"] is True
@@ -241,9 +241,9 @@ async def test_without_a_new_key_a_recorded_call_undoes_a_reset(house: House) ->
 
 
 @ensure_deferred
-async def test_a_reset_can_keep_the_value_of_one_node(house: House) -> None:
+async def test_a_reset_can_keep_the_value_of_one_node(sandbox: Sandbox) -> None:
     """Its data folder stays, but for the keyring: the others learn from it, also under a new key."""
-    nodes = await house.cluster(3, options=["--key-file", key_file(house, new_key())])
+    nodes = await sandbox.cluster(3, options=["--key-file", key_file(sandbox, new_key())])
     on_all_disks = await nodes[0].call("PUT", "/v1/value?ack=all", data=b"5")
     assert on_all_disks.status == 200, on_all_disks.text
     await nodes[2].kill()
@@ -251,9 +251,9 @@ async def test_a_reset_can_keep_the_value_of_one_node(house: House) -> None:
     await nodes[1].holds(6)
     await at_once(*(node.stop() for node in nodes[:2]))
     for node in nodes[:2]:
-        shutil.rmtree(house.folder / node.name)
-    (house.folder / nodes[2].name / "keyring.json").unlink(missing_ok=True)
-    key_file(house, new_key())
+        shutil.rmtree(sandbox.folder / node.name)
+    (sandbox.folder / nodes[2].name / "keyring.json").unlink(missing_ok=True)
+    key_file(sandbox, new_key())
     await start_all(nodes)
     for node in nodes:
         await node.holds(5)

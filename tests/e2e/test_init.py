@@ -6,28 +6,28 @@ import shlex
 import pytest
 
 from tests.support.command_process import NOBODY, run
-from tests.support.harness import House, free_address
+from tests.support.harness import Sandbox, free_address
 from tests.support.waiting import ensure_deferred, eventually
 
 
 @ensure_deferred
-async def test_a_cluster_is_closed_by_what_init_prints(house: House) -> None:
+async def test_a_cluster_is_closed_by_what_init_prints(sandbox: Sandbox) -> None:
     """With the printed options two nodes are a cluster. Writes need the token, reads do not, and strangers stay out."""
     hosts = [free_address(), free_address()]
-    status, told, _ = await run(NOBODY, house, "init", "--dir", str(house.folder), "--join", ",".join(hosts))
+    status, told, _ = await run(NOBODY, sandbox, "init", "--dir", str(sandbox.folder), "--join", ",".join(hosts))
     start, write = (shlex.split(line) for line in told.splitlines() if line.startswith("    "))
     assert (status, start[:2], write[:2]) == (0, ["onevalue", "run"], ["onevalue", "set"])
-    one, other = (house.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
+    one, other = (sandbox.node(f"n{i}", host=host, options=start[2:]) for i, host in enumerate(hosts))
     one.spawn()
     other.spawn()
     for node in (one, other):
         await eventually(node.is_ready, 20, f"{node.name} is ready")
         await node.sees({"n0": "alive", "n1": "alive"})
-    assert (await run(one, house, *write[1:]))[0] == 0
+    assert (await run(one, sandbox, *write[1:]))[0] == 0
     await other.holds(43)
-    status, _, err = await run(one, house, "set", "44")
+    status, _, err = await run(one, sandbox, "set", "44")
     assert (status, "--token-file" in err) == (1, True)
-    stranger = await house.node("stranger", join=[one]).start(ready=False)
+    stranger = await sandbox.node("stranger", join=[one]).start(ready=False)
 
     async def is_refused() -> bool:
         response = await stranger.call("GET", "/readyz")
@@ -37,23 +37,25 @@ async def test_a_cluster_is_closed_by_what_init_prints(house: House) -> None:
     assert (await stranger.set(5)).status == 503
     assert list(await stranger.members()) == ["stranger"]
     assert sorted(await one.members()) == ["n0", "n1"]
-    secrets = re.findall(r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in house.folder.glob("onevalue.*")))
+    secrets = re.findall(
+        r"[A-Za-z0-9+/=]{40,}", "".join(path.read_text() for path in sandbox.folder.glob("onevalue.*"))
+    )
     assert len(secrets) == 3
-    assert not any(secret in told + house.report() for secret in secrets)
+    assert not any(secret in told + sandbox.report() for secret in secrets)
 
 
 @pytest.mark.without("key-file", "value-dir")  # the test gives a key; a number has no members for a folder
 @ensure_deferred
-async def test_status_names_what_is_wrong(house: House) -> None:
+async def test_status_names_what_is_wrong(sandbox: Sandbox) -> None:
     """First all is well, then a host is down."""
-    one, other = await house.cluster(2)
+    one, other = await sandbox.cluster(2)
     assert (await one.set(43)).status == 200
     await other.holds(43)
-    status, told, _ = await run(one, house, "status")
+    status, told, _ = await run(one, sandbox, "status")
     lines = told.splitlines()
     assert (status, lines[:2]) == (0, ["health   healthy", "value    43"])
     await other.kill()
     await one.sees({other.name: "failed"}, 30)
-    status, told, _ = await run(one, house, "status")
+    status, told, _ = await run(one, sandbox, "status")
     assert status == 0
     assert re.match(r"health   not healthy: .* down\n", told)

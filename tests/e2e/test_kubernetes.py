@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from tests.support.every_option import KEY
-from tests.support.harness import START_WITHIN_S, TWISTD, House, Node, free_address
+from tests.support.harness import START_WITHIN_S, TWISTD, Node, Sandbox, free_address
 from tests.support.skips import demand
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -62,19 +62,19 @@ def tell_names(file: Path, pods: Sequence[Pod]) -> None:
 
 @pytest.mark.without("key-file")  # the manifest names one
 @ensure_deferred
-async def test_pods_find_each_other_and_keep_the_value(house: House) -> None:
+async def test_pods_find_each_other_and_keep_the_value(sandbox: Sandbox) -> None:
     """At the first start, in an update of one after the other, and when all hosts start again at once."""
     if os.geteuid() != 0 or shutil.which("unshare") is None:
         demand("a name server of its own needs root and unshare")
-    (secret := house.folder / "secret").mkdir()
+    (secret := sandbox.folder / "secret").mkdir()
     for name, text in SECRET.items():
         (secret / name).touch(0o400)
         (secret / name).write_text(text)
-    names = house.folder / "names"
+    names = sandbox.folder / "names"
     names.touch()  # a new service has no address yet
     prefix = (*WITH_ITS_OWN_NAMES, str(names))
-    pods = [Pod(f"host-{i}", "", house.folder, prefix=prefix, without=house.without) for i in range(2)]
-    house.nodes += pods
+    pods = [Pod(f"host-{i}", "", sandbox.folder, prefix=prefix, without=sandbox.without) for i in range(2)]
+    sandbox.nodes += pods
     everybody = {pod.name: "alive" for pod in pods}
     for pod in pods:
         pod.move()

@@ -17,7 +17,7 @@ from onevalue.common.key_text import fingerprint
 from onevalue.common.members import KEYS_TAG, VERSION_TAG, QueryRequest, Status
 from onevalue.common.membership import IMembership
 from tests.support.engines import ENGINES, Watched
-from tests.support.harness import RPC_PORT, SERF, House, SerfAgent
+from tests.support.harness import RPC_PORT, SERF, Sandbox, SerfAgent
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -28,14 +28,14 @@ Make = Callable[..., Awaitable[tuple[Watched, SerfAgent]]]
 
 
 @pytest.fixture(params=list(ENGINES))
-def make(request: pytest.FixtureRequest, house: House) -> Generator[Make, None, None]:
+def make(request: pytest.FixtureRequest, sandbox: Sandbox) -> Generator[Make, None, None]:
     """Make an engine named `mine` that has found an agent named `partner`."""
     running: list[Watched] = []
 
     async def make_one(key: bytes | None = None) -> tuple[Watched, SerfAgent]:
         encrypt = [] if key is None else [f"-encrypt={base64.b64encode(key).decode()}"]
-        partner = await house.agent("partner", "-tag", "role=db", *encrypt).start()
-        watched = await ENGINES[request.param](house, "mine", partner, key)
+        partner = await sandbox.agent("partner", "-tag", "role=db", *encrypt).start()
+        watched = await ENGINES[request.param](sandbox, "mine", partner, key)
         running.append(watched)
         await sees(watched, mine="alive", partner="alive")
         await until(lambda: watched.engine.problem() is None, "the engine can do its work")
@@ -90,12 +90,12 @@ async def _has_tag(partner: SerfAgent) -> bool:
 
 
 @ensure_deferred
-async def test_members_come_fail_are_forced_out_and_leave(make: Make, house: House) -> None:
+async def test_members_come_fail_are_forced_out_and_leave(make: Make, sandbox: Sandbox) -> None:
     """Each is seen, and told in words; a failed one that is forced out has left, and can be forgotten."""
     mine, partner = await make()
-    guest = await house.agent("guest", f"-join={partner.host}").start()
+    guest = await sandbox.agent("guest", f"-join={partner.host}").start()
     await sees(mine, mine="alive", partner="alive", guest="alive")
-    leaver = await house.agent("leaver", f"-join={partner.host}").start()
+    leaver = await sandbox.agent("leaver", f"-join={partner.host}").start()
     await sees(mine, mine="alive", partner="alive", guest="alive", leaver="alive")
     assert (await leaver.run("leave"))[1] == 0
     await sees(mine, mine="alive", partner="alive", guest="alive", leaver="left")
@@ -116,12 +116,12 @@ def _told(mine: Watched) -> set[tuple[str, str]]:
 
 
 @ensure_deferred
-async def test_events_travel_in_both_directions(make: Make, house: House) -> None:
+async def test_events_travel_in_both_directions(make: Make, sandbox: Sandbox) -> None:
     """Value events too; one that is too large is refused, and nothing is sent."""
     mine, partner = await make()
     assert SERF is not None
     command = [SERF, "monitor", f"-rpc-addr={partner.host}:{RPC_PORT}", "-log-level=debug"]
-    monitor = Process("monitor", command, {}, house.folder)
+    monitor = Process("monitor", command, {}, sandbox.folder)
     await until(lambda: monitor.output, "the monitor shows the log")
     await mine.engine.send_event("deploy", b"v1", coalesce=False)
     mine.engine.send_value_event(b'{"value": 1}', mine.engine.members()[1:])
@@ -194,10 +194,10 @@ async def test_without_keys_there_is_nothing_to_list(make: Make) -> None:
 
 
 @ensure_deferred
-async def test_others_are_joined_on_demand(make: Make, house: House) -> None:
+async def test_others_are_joined_on_demand(make: Make, sandbox: Sandbox) -> None:
     """And it is told how many answered."""
     mine, _ = await make()
-    stranger = await house.agent("stranger").start()
+    stranger = await sandbox.agent("stranger").start()
     assert await mine.engine.join([stranger.host]) == 1
     await sees(mine, mine="alive", partner="alive", stranger="alive")
     assert await mine.engine.join([f"{stranger.host}:1"]) == 0

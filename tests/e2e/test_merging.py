@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.support.command_process import printed
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.namespaces import Host, HostNode, Network
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -17,8 +17,8 @@ SWITCHES = [f"feature-{number}" for number in range(18)]
 class Fleet:
     """Hosts web-1, web-2, ... with a node each."""
 
-    def __init__(self, house: House, network: Network) -> None:
-        self.house, self.network = house, network
+    def __init__(self, sandbox: Sandbox, network: Network) -> None:
+        self.sandbox, self.network = sandbox, network
         self.hosts: list[Host] = []
         self.nodes: list[HostNode] = []
 
@@ -27,10 +27,10 @@ class Fleet:
         self.hosts = [await self.network.host() for _ in range(count)]
         join = [host.address for host in self.hosts[:3]]
         self.nodes = [
-            HostNode(f"web-{number}", host.address, self.house.folder, join=join, prefix=host.enter)
+            HostNode(f"web-{number}", host.address, self.sandbox.folder, join=join, prefix=host.enter)
             for number, host in enumerate(self.hosts, 1)
         ]
-        self.house.nodes += self.nodes
+        self.sandbox.nodes += self.nodes
         if partitioned is not None:
             await self.cut(partitioned)
         await at_once(*(node.start() for node in self.nodes))
@@ -44,7 +44,7 @@ class Fleet:
 
     async def command(self, at: int, *words: str) -> str:
         """Return what `onevalue` prints on a host, by its number."""
-        return await printed(self.nodes[at - 1], self.house, *words)
+        return await printed(self.nodes[at - 1], self.sandbox, *words)
 
     async def cut(self, at: int) -> None:
         """Cut one host off."""
@@ -67,9 +67,9 @@ class Fleet:
 
 @ensure_deferred
 @pytest.mark.parametrize("count", [3, pytest.param(8, marks=pytest.mark.extended)])
-async def test_a_hotfix_survives_a_partition(house: House, network: Network, count: int) -> None:
+async def test_a_hotfix_survives_a_partition(sandbox: Sandbox, network: Network, count: int) -> None:
     """Ann writes on one side, once. Bob writes twice on the host that is cut off. Twice in a row."""
-    fleet = Fleet(house, network)
+    fleet = Fleet(sandbox, network)
     await fleet.start(count)
     await fleet.command(1, "set", json.dumps(FIRST))
     await fleet.hold(FIRST)
@@ -86,9 +86,9 @@ async def test_a_hotfix_survives_a_partition(house: House, network: Network, cou
 
 
 @ensure_deferred
-async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(house: House, network: Network) -> None:
+async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(sandbox: Sandbox, network: Network) -> None:
     """A kill switch that was thrown last is off everywhere. Each host says what was lost, and how to bring it back."""
-    fleet = Fleet(house, network)
+    fleet = Fleet(sandbox, network)
     await fleet.start(3)
     await fleet.command(1, "set", json.dumps(FIRST))
     await fleet.hold(FIRST)
@@ -116,9 +116,9 @@ async def test_the_later_write_of_a_key_wins_and_the_conflict_is_reported(house:
 
 
 @ensure_deferred
-async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(house: House, network: Network) -> None:
+async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(sandbox: Sandbox, network: Network) -> None:
     """web-3 boots without a network and takes three writes. Later it is partitioned, and writes a nested key."""
-    fleet = Fleet(house, network)
+    fleet = Fleet(sandbox, network)
     await fleet.start(3, partitioned=3)
     document = {team: {"limits": {"eu": 1, "us": 1}, "switches": dict.fromkeys(SWITCHES, True)} for team in TEAMS}
     await eventually(lambda: fleet.command(1, "set", json.dumps(document)), 20, "web-1 accepts writes")
@@ -139,9 +139,9 @@ async def test_keys_merge_at_any_depth_and_a_new_host_joins_by_key(house: House,
 
 
 @ensure_deferred
-async def test_a_number_that_both_sides_have_given_undoes_nothing(house: House, network: Network) -> None:
+async def test_a_number_that_both_sides_have_given_undoes_nothing(sandbox: Sandbox, network: Network) -> None:
     """Who has read it on another host means that write. Name both; a tag is always one write."""
-    fleet = Fleet(house, network)
+    fleet = Fleet(sandbox, network)
     await fleet.start(3)
     await fleet.command(1, "set", json.dumps(FIRST))
     await fleet.hold(FIRST)

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.harness import GOSSIP_PORT, House, Node, SerfAgent
+from tests.support.harness import GOSSIP_PORT, Node, Sandbox, SerfAgent
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 PROMPTLY_S = 20.0
@@ -41,14 +41,14 @@ async def known_at(watchers: Sequence[Node], name: str, host: str, within_s: flo
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_running(house: House) -> None:
+async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_running(sandbox: Sandbox) -> None:
     """It holds the value all the same, and is a member once the other is gone."""
-    agent = await house.agent("a1").start()
-    n2 = await house.node("n2", join=[agent]).start()
-    n3 = await house.node("n3", join=[agent]).start()
-    first = await house.node("n1", join=[agent, n2]).start()
+    agent = await sandbox.agent("a1").start()
+    n2 = await sandbox.node("n2", join=[agent]).start()
+    n3 = await sandbox.node("n3", join=[agent]).start()
+    first = await sandbox.node("n1", join=[agent, n2]).start()
     await at_once(*(each.sees(dict.fromkeys(("n1", "n2", "n3", "a1"), "alive")) for each in (agent, n2, n3, first)))
-    twin = house.node("n1", join=[agent, n2], keep=False)
+    twin = sandbox.node("n1", join=[agent, n2], keep=False)
     await twin.start()
 
     await disputed_with(twin, first.host)
@@ -67,14 +67,14 @@ async def test_a_second_node_with_the_same_name_is_rejected_warns_and_keeps_runn
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(house: House) -> None:
+async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(sandbox: Sandbox) -> None:
     """Our votes count for it: it ends itself, as Serf has it, and the node is alive for everybody."""
-    agent = await house.agent("a1").start()
-    n2 = await house.node("n2", join=[agent]).start()
-    n1 = await house.node("n1", join=[agent, n2]).start()
+    agent = await sandbox.agent("a1").start()
+    n2 = await sandbox.node("n2", join=[agent]).start()
+    n1 = await sandbox.node("n1", join=[agent, n2]).start()
     watchers: list[Node | SerfAgent] = [agent, n1, n2]
     await at_once(*(each.sees(dict.fromkeys(("n1", "n2", "a1"), "alive")) for each in watchers))
-    twin = await house.agent("n1").start()
+    twin = await sandbox.agent("n1").start()
     await twin.run("join", f"{n2.host}:{GOSSIP_PORT}")
     assert twin.process is not None
     await twin.process.ended(30)
@@ -86,17 +86,17 @@ async def test_an_agent_that_takes_the_name_of_a_node_is_voted_out(house: House)
 
 
 @ensure_deferred
-async def test_a_node_that_was_killed_is_soon_known_at_its_new_address(house: House) -> None:
+async def test_a_node_that_was_killed_is_soon_known_at_its_new_address(sandbox: Sandbox) -> None:
     """The same name and data folder, another host, started at once after the crash; its value is there."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     assert (await nodes[0].set(9)).status == 200
     await nodes[0].kill()
-    moved = house.node("n1", join=[nodes[1]])
+    moved = sandbox.node("n1", join=[nodes[1]])
     await moved.start()
     await known_at([*nodes[1:], moved], "n1", moved.host, PROMPTLY_S)
     assert await moved.get() == "9"
 
     await moved.stop()
-    again = house.node("n1", join=[nodes[1]])
+    again = sandbox.node("n1", join=[nodes[1]])
     await again.start()
     await known_at([*nodes[1:], again], "n1", again.host, 5.0)  # one that has left may come back anywhere

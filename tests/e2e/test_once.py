@@ -14,7 +14,7 @@ from random import Random
 import pytest
 
 from onevalue.client.task_attempt import BUSY, FAILED
-from tests.support.harness import House, free_address
+from tests.support.harness import Sandbox, free_address
 from tests.support.namespaces import Host, HostNode, Network
 from tests.support.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause, started
@@ -47,16 +47,16 @@ class Caller:
         return await process.ended(30) == 0
 
 
-async def fleet(house: House, hosts: Sequence[Host]) -> list[Caller]:
+async def fleet(sandbox: Sandbox, hosts: Sequence[Host]) -> list[Caller]:
     """Start a node on each host, and wait until the voters decide."""
     join = [host.address for host in hosts[:3]]
     nodes = [
-        HostNode(f"n{i}", host.address, house.folder, join=join, options=VOTERS, prefix=host.enter)
+        HostNode(f"n{i}", host.address, sandbox.folder, join=join, options=VOTERS, prefix=host.enter)
         for i, host in enumerate(hosts, 1)
     ]
-    house.nodes += nodes
+    sandbox.nodes += nodes
     await at_once(*(node.start() for node in nodes))
-    callers = [Caller(node, house.folder) for node in nodes]
+    callers = [Caller(node, sandbox.folder) for node in nodes]
     await at_once(*(eventually(each.decides, BEGUN_WITHIN_S, f"{each.node.name} has voters") for each in callers))
     return callers
 
@@ -83,12 +83,12 @@ async def cut(network: Network, hosts: Sequence[Host], rng: Random) -> None:
 @pytest.mark.long
 @ensure_deferred
 @pytest.mark.extended
-async def test_a_command_never_runs_twice(house: House, network: Network) -> None:
+async def test_a_command_never_runs_twice(sandbox: Sandbox, network: Network) -> None:
     """Five hosts call at the same moment, and something goes wrong. While a majority lives, the command runs."""
     hosts = [await network.host() for _ in range(5)]
-    callers, rng = await fleet(house, hosts), Random(ROUNDS)
+    callers, rng = await fleet(sandbox, hosts), Random(ROUNDS)
     for number in range(ROUNDS):
-        name, runs = f"task-{number}", house.folder / f"runs-{number}"
+        name, runs = f"task-{number}", sandbox.folder / f"runs-{number}"
         line = f"echo run >> {runs}; sleep {rng.choice((0, 0.5, 3))}; exit {STATUS}"
         calls = [caller.once(name, "sh", "-c", line) for caller in callers]
         await pause(rng.uniform(0, 2))
@@ -111,15 +111,15 @@ async def test_a_command_never_runs_twice(house: House, network: Network) -> Non
 
 
 @ensure_deferred
-async def test_a_task_is_run_again_only_on_request(house: House) -> None:
+async def test_a_task_is_run_again_only_on_request(sandbox: Sandbox) -> None:
     """What failed counts as run until --again. What was done stays done until it is forgotten."""
     join = [free_address() for _ in range(3)]
-    nodes = [house.node(f"n{i}", host=host, join=join, options=VOTERS) for i, host in enumerate(join, 1)]
+    nodes = [sandbox.node(f"n{i}", host=host, join=join, options=VOTERS) for i, host in enumerate(join, 1)]
     await at_once(*(node.start() for node in nodes))
-    runs = house.folder / "runs"
+    runs = sandbox.folder / "runs"
 
     def start(host: str, *words: str) -> Process:
-        return Process("once", [ONEVALUE, "once", "--url", host, *words], ENVIRON, house.folder)
+        return Process("once", [ONEVALUE, "once", "--url", host, *words], ENVIRON, sandbox.folder)
 
     async def once(host: str, *words: str) -> int:
         return await start(host, *words).ended(ENDED_WITHIN_S)
@@ -148,14 +148,14 @@ async def test_a_task_is_run_again_only_on_request(house: House) -> None:
 
 
 @ensure_deferred
-async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(house: House) -> None:
+async def test_ctrl_c_reaches_the_command_once_and_ends_a_shell_loop(sandbox: Sandbox) -> None:
     """In a terminal, at a node that is its own only voter."""
-    node = house.node("laptop", options=("--task-voters", "laptop"))
+    node = sandbox.node("laptop", options=("--task-voters", "laptop"))
     await node.start()
-    log = house.folder / "log"
+    log = sandbox.folder / "log"
     script = f"trap 'echo interrupted >> {log}' INT; (echo started >> {log}; exec sleep 60); sleep 0.5; exit 130"
     loop = f'for name in first second; do {ONEVALUE} once --url {node.host} $name sh -c "$0"; done'
-    shell = Process("loop", ["/bin/bash", "-c", loop, script], ENVIRON, house.folder, terminal=True)
+    shell = Process("loop", ["/bin/bash", "-c", loop, script], ENVIRON, sandbox.folder, terminal=True)
 
     async def has_started() -> bool:
         return log.exists()

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.support.harness import GOSSIP_PORT, HTTP_PORT, START_WITHIN_S, House
+from tests.support.harness import GOSSIP_PORT, HTTP_PORT, START_WITHIN_S, Sandbox
 from tests.support.namespaces import HostNode, Network, run
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -17,17 +17,17 @@ SIZES = (1, 600, 64_000)
 
 @ensure_deferred
 @pytest.mark.parametrize("options", [(), ("--voters", ",".join(NAMES))], ids=["open", "strict"])
-async def test_values_of_all_sizes_are_on_all_disks(house: House, network: Network, options: Sequence[str]) -> None:
+async def test_values_of_all_sizes_are_on_all_disks(sandbox: Sandbox, network: Network, options: Sequence[str]) -> None:
     """The writer is told so, and each host shows them."""
     hosts = [await network.host() for _ in NAMES]
     await network.admit_only(GOSSIP_PORT)
     assert not await hosts[0].reaches(hosts[1].address, HTTP_PORT)
     join = [host.address for host in hosts]
     nodes = [
-        HostNode(name, host.address, house.folder, join=join, options=options, prefix=host.enter)
+        HostNode(name, host.address, sandbox.folder, join=join, options=options, prefix=host.enter)
         for name, host in zip(NAMES, hosts, strict=True)
     ]
-    house.nodes += nodes
+    sandbox.nodes += nodes
     for node in nodes:
         node.spawn()
     await at_once(*(eventually(node.is_ready, 2 * START_WITHIN_S, f"{node.name} is ready") for node in nodes))

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -41,18 +41,18 @@ async def tried(node: Node, *options: str) -> int:
     ("phases", "requests_min"),
     [("examples,fuzzing", 100), pytest.param("examples,coverage,fuzzing", 400, marks=pytest.mark.extended)],
 )
-async def test_a_node_is_as_described(house: House, phases: str, requests_min: int) -> None:
+async def test_a_node_is_as_described(sandbox: Sandbox, phases: str, requests_min: int) -> None:
     """Every operation but the endless one: statuses, headers, types and bodies; and it goes on answering."""
-    node = await house.node("n1", options=["--cluster-size", "1"]).start()
+    node = await sandbox.node("n1", options=["--cluster-size", "1"]).start()
     assert await tried(node, "--phases", phases, "--exclude-path-regex", KEYS) > requests_min
     assert (await node.set(43)).status == 200
     assert await node.get() == "43"
 
 
 @ensure_deferred
-async def test_tasks_are_as_described(house: House) -> None:
+async def test_tasks_are_as_described(sandbox: Sandbox) -> None:
     """At one of the voters, which decide them."""
-    first, *_ = await house.cluster(3, options=["--task-voters", "n1,n2,n3"])
+    first, *_ = await sandbox.cluster(3, options=["--task-voters", "n1,n2,n3"])
 
     async def decides() -> bool:
         return (await first.call("GET", "/v1/tasks")).status == 200
@@ -66,11 +66,11 @@ async def test_tasks_are_as_described(house: House) -> None:
 
 
 @ensure_deferred
-async def test_keys_are_as_described(house: House) -> None:
+async def test_keys_are_as_described(sandbox: Sandbox) -> None:
     """At a node that has one: without, nothing about keys succeeds."""
-    key_file = house.folder / "key"
+    key_file = sandbox.folder / "key"
     key_file.touch(mode=0o600)
     key_file.write_text(base64.b64encode(bytes(range(32))).decode(), encoding="ascii")
-    node = await house.node("n1", options=["--key-file", str(key_file)]).start()
+    node = await sandbox.node("n1", options=["--key-file", str(key_file)]).start()
     assert await tried(node, "--include-path-regex", KEYS) > 40
     assert (await node.call("GET", "/v1/keys")).status == 200

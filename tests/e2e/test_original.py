@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator
 import pytest
 import pytest_twisted
 
-from tests.support.harness import HTTP_PORT, House, Node, SerfAgent, request
+from tests.support.harness import HTTP_PORT, Node, Sandbox, SerfAgent, request
 from tests.support.original import Original
 from tests.support.waiting import at_once, ensure_deferred, eventually, started
 
@@ -18,12 +18,12 @@ TIE_PATIENCE_S = 5.0
 
 
 @pytest.fixture
-def original(house: House) -> Generator[Callable[[str], Original], None, None]:
+def original(sandbox: Sandbox) -> Generator[Callable[[str], Original], None, None]:
     """Make stand-ins, and end them with the test."""
     made: list[Original] = []
 
     def make(name: str) -> Original:
-        made.append(Original(house.agent(name)))
+        made.append(Original(sandbox.agent(name)))
         return made[-1]
 
     yield make
@@ -31,13 +31,13 @@ def original(house: House) -> Generator[Callable[[str], Original], None, None]:
         pytest_twisted.blockon(started(each.close()))
 
 
-async def mixed(house: House, *originals: Original) -> tuple[Node, Node]:
+async def mixed(sandbox: Sandbox, *originals: Original) -> tuple[Node, Node]:
     """Two ready nodes n1 and n2 of ours in one cluster with these originals; all see each other."""
     await at_once(*(each.start() for each in originals))
     first = originals[0].agent
     for other in originals[1:]:
         await other.agent.join(first.host)
-    n1, n2 = house.node("n1", join=[first]), house.node("n2", join=[first])
+    n1, n2 = sandbox.node("n1", join=[first]), sandbox.node("n2", join=[first])
     await at_once(n1.start(), n2.start())
     everybody = dict.fromkeys(["n1", "n2", *(each.agent.name for each in originals)], "alive")
     members: list[Node | SerfAgent] = [n1, n2, *(each.agent for each in originals)]
@@ -58,10 +58,10 @@ async def all_hold(value: int, generation: int, nodes: tuple[Node, ...], origina
     await eventually(check, SPREAD_S, f"all hold {value} at generation {generation}")
 
 
-async def beside_one(house: House, original: Callable[[str], Original]) -> tuple[Original, tuple[Node, Node]]:
+async def beside_one(sandbox: Sandbox, original: Callable[[str], Original]) -> tuple[Original, tuple[Node, Node]]:
     """Start an original and two nodes of ours, which all hold 100 at generation 1."""
     only = original("o1")
-    nodes = await mixed(house, only)
+    nodes = await mixed(sandbox, only)
     await nodes[0].set(100)
     await all_hold(100, 1, nodes, (only,))
     return only, nodes
@@ -77,10 +77,10 @@ async def logged(line: str, *nodes: Node) -> None:
 
 
 @ensure_deferred
-async def test_writes_cross_both_ways(house: House, original: Callable[[str], Original]) -> None:
+async def test_writes_cross_both_ways(sandbox: Sandbox, original: Callable[[str], Original]) -> None:
     """What is written on an original is soon held by all, and so is what is written on a node of ours."""
     o1, o2 = original("o1"), original("o2")
-    nodes = await mixed(house, o1, o2)
+    nodes = await mixed(sandbox, o1, o2)
     assert (await request("GET", f"http://{o1.agent.host}:{HTTP_PORT}/set/7")).text == "7"
     await all_hold(7, 1, nodes, (o1, o2))
     await logged("NewVal: 7 Gen: 1 Notifier: o", *nodes)  # the first of ours heard it from an original
@@ -95,10 +95,10 @@ async def test_writes_cross_both_ways(house: House, original: Callable[[str], Or
 
 @ensure_deferred
 async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_integer(
-    house: House, original: Callable[[str], Original]
+    sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
     """It keeps what it had, and ours count that; with the next integer it is one of the cluster again."""
-    only, nodes = await beside_one(house, original)
+    only, nodes = await beside_one(sandbox, original)
     assert (await nodes[0].call("PUT", "/v1/value", data=b'"v1"')).status == 200
 
     async def skipped() -> bool:
@@ -115,10 +115,10 @@ async def test_an_original_program_is_sent_nothing_while_the_value_is_not_an_int
 
 @ensure_deferred
 async def test_a_tie_that_ours_win_is_healed_by_raising_the_generation(
-    house: House, original: Callable[[str], Original]
+    sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
     """An original with a losing value at our generation never learns ours; after 5 s ours raise the generation."""
-    only, nodes = await beside_one(house, original)
+    only, nodes = await beside_one(sandbox, original)
     began = time.monotonic()
     await nodes[0].set(900)
     await nodes[1].holds(900)
@@ -130,10 +130,12 @@ async def test_a_tie_that_ours_win_is_healed_by_raising_the_generation(
 
 
 @ensure_deferred
-async def test_a_tie_that_the_original_wins_is_taken_by_ours(house: House, original: Callable[[str], Original]) -> None:
+async def test_a_tie_that_the_original_wins_is_taken_by_ours(
+    sandbox: Sandbox, original: Callable[[str], Original]
+) -> None:
     """An original with the winning value at our generation is believed at once: no generation is raised."""
     only = original("o1")
-    nodes = await mixed(house, only)
+    nodes = await mixed(sandbox, only)
     await nodes[0].set(100)
     await nodes[1].holds(100)
     only.value, only.generation = 101, 1
@@ -143,12 +145,12 @@ async def test_a_tie_that_the_original_wins_is_taken_by_ours(house: House, origi
 
 @ensure_deferred
 async def test_nodes_that_join_originals_learn_before_they_write(
-    house: House, original: Callable[[str], Original]
+    sandbox: Sandbox, original: Callable[[str], Original]
 ) -> None:
     """An original cannot be asked: two new nodes wait until it must have told them, and lose no acknowledged write."""
     only = original("o1")
     only.value, only.generation = 5, 100
-    nodes = await mixed(house, only)
+    nodes = await mixed(sandbox, only)
     answer = await nodes[0].set(77)  # as soon as it says that it is ready
     assert answer.status == 200
     await all_hold(77, 101, nodes, (only,))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 
 from tests.support.command_process import ROOT
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.other_systems import as_on
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
@@ -39,17 +39,17 @@ REACTOR = "import twisted.internet.reactor\n"
 """Twisted itself chooses by the system what it needs. So it chooses before the test takes that away."""
 
 
-def on_windows(house: House, node: Node, program: str, words: Sequence[str] = ()) -> Process:
+def on_windows(sandbox: Sandbox, node: Node, program: str, words: Sequence[str] = ()) -> Process:
     """Start a program, or the command with these words, as on Windows."""
-    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(house.folder), "USERNAME": "ann"}
-    return Process(" ".join(words), [sys.executable, "-c", program, *words], environ, house.folder)
+    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.folder), "USERNAME": "ann"}
+    return Process(" ".join(words), [sys.executable, "-c", program, *words], environ, sandbox.folder)
 
 
 @ensure_deferred
-async def test_a_node_runs_as_on_macos(house: House) -> None:
+async def test_a_node_runs_as_on_macos(sandbox: Sandbox) -> None:
     """All routes that tell how it is answer, and no fault is in its log."""
-    (house.folder / "sitecustomize.py").write_text(as_on("macOS"))
-    node = await house.node("n", environ={"PYTHONPATH": f"{house.folder}:{ROOT}"}).start()
+    (sandbox.folder / "sitecustomize.py").write_text(as_on("macOS"))
+    node = await sandbox.node("n", environ={"PYTHONPATH": f"{sandbox.folder}:{ROOT}"}).start()
     assert (await node.set(43)).status == 200
     for path in ("/metrics", "/v1/status", "/v1/members", "/v1/history", "/"):
         assert (await node.call("GET", path)).status == 200, path
@@ -59,13 +59,13 @@ async def test_a_node_runs_as_on_macos(house: House) -> None:
 
 
 @ensure_deferred
-async def test_the_command_runs_as_on_windows(house: House) -> None:
+async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
     """All that clients do. The other verbs say what they need."""
-    node = await house.node("n").start()
-    token = house.folder / "token"
+    node = await sandbox.node("n").start()
+    token = sandbox.folder / "token"
     token.write_text("write a-token-of-tests\n")
     token.chmod(0o666)  # Windows says so of every file
-    value = house.folder / "value.json"
+    value = sandbox.folder / "value.json"
     value.write_text("7")
     for line, printed in [
         ("get", "42"),
@@ -79,27 +79,27 @@ async def test_the_command_runs_as_on_windows(house: House) -> None:
         ("query onevalue", "42"),
         ("event deploy", "sent deploy"),
         ("keys list", "PRIMARY"),
-        (f"init --dir {house.folder / 'secrets'}", "onevalue.key"),
+        (f"init --dir {sandbox.folder / 'secrets'}", "onevalue.key"),
         ("help", "onevalue run"),
     ]:
-        command = on_windows(house, node, as_on("Windows") + COMMAND, line.split())
+        command = on_windows(sandbox, node, as_on("Windows") + COMMAND, line.split())
         assert await command.ended(30) == 0, (line, command.output)
         assert printed in command.output, (line, command.output)
-    simulated = on_windows(house, node, REACTOR + as_on("Windows") + COMMAND, ["simulate", "--nodes", "5"])
+    simulated = on_windows(sandbox, node, REACTOR + as_on("Windows") + COMMAND, ["simulate", "--nodes", "5"])
     assert await simulated.ended(60) == 0, simulated.output
     for line in ("run", "completion bash"):
         verb, *words = line.split()
-        command = on_windows(house, node, as_on("Windows") + COMMAND, [verb, *words])
+        command = on_windows(sandbox, node, as_on("Windows") + COMMAND, [verb, *words])
         assert await command.ended(30) == 1, command.output
         [told] = command.output.splitlines()
         assert told.startswith(f"onevalue: `onevalue {verb}` needs Linux or macOS")
 
 
 @ensure_deferred
-async def test_the_command_watches_as_on_windows(house: House) -> None:
+async def test_the_command_watches_as_on_windows(sandbox: Sandbox) -> None:
     """Until it is ended."""
-    node = await house.node("n").start()
-    watching = on_windows(house, node, as_on("Windows") + COMMAND, ["watch", "--json"])
+    node = await sandbox.node("n").start()
+    watching = on_windows(sandbox, node, as_on("Windows") + COMMAND, ["watch", "--json"])
 
     async def has_printed() -> bool:
         watching.demand_running()
@@ -113,8 +113,8 @@ async def test_the_command_watches_as_on_windows(house: House) -> None:
 
 @pytest.mark.parametrize("program", [as_on("Windows") + CLIENTS, REACTOR + as_on("Windows") + TWISTED])
 @ensure_deferred
-async def test_clients_run_as_on_windows(house: House, program: str) -> None:
+async def test_clients_run_as_on_windows(sandbox: Sandbox, program: str) -> None:
     """Those for plain Python and asyncio, and the one for Twisted."""
-    node = await house.node("n").start()
-    client = on_windows(house, node, program)
+    node = await sandbox.node("n").start()
+    client = on_windows(sandbox, node, program)
     assert await client.ended(30) == 0, client.output

@@ -12,7 +12,7 @@ from twisted.internet.defer import gatherResults
 
 from onevalue.gossip.settings import SpreadSettings
 from tests.drills.disks import fill, small_disk, why_no_small_disk
-from tests.support.harness import TWISTD, Answer, House, Node, free_address
+from tests.support.harness import TWISTD, Answer, Node, Sandbox, free_address
 from tests.support.raw import connect
 from tests.support.skips import demand
 from tests.support.waiting import PATIENCE, ensure_deferred, eventually, pause, started
@@ -42,10 +42,10 @@ async def write_many(host: str, values: Sequence[int]) -> float:
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_a_thousand_writes_are_few_events(house: House) -> None:
+async def test_a_thousand_writes_are_few_events(sandbox: Sandbox) -> None:
     """1000 writes at once: no more value events than the bound, others' events arrive, the last value is everywhere."""
-    one, two, three = await house.cluster(3)
-    agents = [await house.agent(name).start() for name in ("a1", "a2")]
+    one, two, three = await sandbox.cluster(3)
+    agents = [await sandbox.agent(name).start() for name in ("a1", "a2")]
     for agent in agents:
         await agent.join(one.host)
     for agent in agents:
@@ -129,13 +129,13 @@ async def works_again(node: Node, learnt: Any) -> None:
 
 
 @ensure_deferred
-async def test_a_full_disk_stops_own_writes_only(house: House) -> None:
+async def test_a_full_disk_stops_own_writes_only(sandbox: Sandbox) -> None:
     """Own writes are 503, learning and reading go on, also after a kill; with space again, so do writes."""
-    other = await house.node("other").start()
+    other = await sandbox.node("other").start()
     demand(why_no_small_disk())
-    folder = house.folder / "small"
+    folder = sandbox.folder / "small"
     with small_disk(folder):
-        node = house.node("n", join=[other])
+        node = sandbox.node("n", join=[other])
         node.folder = folder
         await node.start()
         assert (await node.set(1)).status == 200
@@ -150,10 +150,10 @@ async def test_a_full_disk_stops_own_writes_only(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_file_that_cannot_grow_stops_own_writes_only(house: House) -> None:
+async def test_a_file_that_cannot_grow_stops_own_writes_only(sandbox: Sandbox) -> None:
     """The same where nobody may mount a disk: the system lets the node's files grow no more, and then again."""
-    other = await house.node("other").start()
-    node = await house.node("n", join=[other]).start()
+    other = await sandbox.node("other").start()
+    node = await sandbox.node("n", join=[other]).start()
     assert (await node.set(1)).status == 200
     assert node.process is not None
     soft, hard = resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE)
@@ -191,9 +191,9 @@ class Writers:
 
 
 @ensure_deferred
-async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(house: House) -> None:
+async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(sandbox: Sandbox) -> None:
     """After kill -9 in the midst of writes the generation of every acknowledged one is there again."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     rng = random.Random(5)
     for _ in range(KILLS):
         writers = Writers(node)
@@ -211,9 +211,9 @@ async def test_no_acknowledged_write_is_lost_when_a_node_is_killed(house: House)
 
 
 @ensure_deferred
-async def test_a_node_stops_in_time_while_a_peer_hangs(house: House) -> None:
+async def test_a_node_stops_in_time_while_a_peer_hangs(sandbox: Sandbox) -> None:
     """SIGTERM beside a peer that is stopped and answers nothing: it ends within its budget, and others see it leave."""
-    one, two, hung = await house.cluster(3)
+    one, two, hung = await sandbox.cluster(3)
     assert hung.process is not None
     hung.process.signal("STOP")
     await one.set(5)
@@ -227,9 +227,9 @@ async def test_a_node_stops_in_time_while_a_peer_hangs(house: House) -> None:
 
 
 @ensure_deferred
-async def test_twist_runs_a_node_too(house: House) -> None:
+async def test_twist_runs_a_node_too(sandbox: Sandbox) -> None:
     """`twist onevalue` starts one that answers, takes writes, and ends when it is told to."""
-    node = house.node("n", host=free_address(), keep=False, forked=False)
+    node = sandbox.node("n", host=free_address(), keep=False, forked=False)
     twist = str(Path(TWISTD).with_name("twist"))
     options = ["--name", "n", "--advertise", node.host, "--no-journal"]
     node.command = lambda: [twist, "onevalue", *options]

@@ -3,7 +3,7 @@
 import pytest
 
 from onevalue.node.config import REDIS_PORT_DEFAULT
-from tests.support.harness import HTTP_PORT, RPC_PORT, House, SerfAgent
+from tests.support.harness import HTTP_PORT, RPC_PORT, Sandbox, SerfAgent
 from tests.support.namespaces import Host, HostNode, Network
 from tests.support.releases import RELEASES, code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
@@ -35,19 +35,19 @@ async def plug(host: Host) -> None:
     await readdress(host, host.address)
 
 
-def finder(house: House, host: Host, name: str, join: list[str], release: str | None = None) -> Finder:
+def finder(sandbox: Sandbox, host: Host, name: str, join: list[str], release: str | None = None) -> Finder:
     """Return a node on a host, of an earlier release if one is named."""
     environ = {} if release is None else {"PYTHONPATH": code_of(release)}
-    node = Finder(name, LOOPBACK, house.folder, join, environ=environ, prefix=host.enter, without=house.without)
-    house.nodes.append(node)
+    node = Finder(name, LOOPBACK, sandbox.folder, join, environ=environ, prefix=host.enter, without=sandbox.without)
+    sandbox.nodes.append(node)
     return node
 
 
 class Names:
     """What a host knows of names: its own /etc/hosts, which a test fills. The name server is out of reach."""
 
-    def __init__(self, house: House, host: Host) -> None:
-        self.path = house.folder / f"hosts-{host.address}"
+    def __init__(self, sandbox: Sandbox, host: Host) -> None:
+        self.path = sandbox.folder / f"hosts-{host.address}"
         self.path.touch()
         self._host = host
 
@@ -85,15 +85,17 @@ async def lists(member: Finder | SerfAgent, name: str, address: str) -> None:
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_all_members_follow_a_host_that_gets_another_address(house: House, network: Network) -> None:
+async def test_all_members_follow_a_host_that_gets_another_address(sandbox: Sandbox, network: Network) -> None:
     """Nodes of today and of earlier releases, and a Serf agent: each lists it at its new address, and alive."""
     hosts = [await network.host() for _ in range(3 + len(RELEASES))]
     moving, other, *olds, last = hosts
     join = [other.address]
-    mover, today = finder(house, moving, "mover", join), finder(house, other, "today", join)
-    before = [finder(house, host, f"of-{release}", join, release) for host, release in zip(olds, RELEASES, strict=True)]
-    agent = SerfAgent("agent", last.address, house.folder, prefix=last.enter)
-    house.agents.append(agent)
+    mover, today = finder(sandbox, moving, "mover", join), finder(sandbox, other, "today", join)
+    before = [
+        finder(sandbox, host, f"of-{release}", join, release) for host, release in zip(olds, RELEASES, strict=True)
+    ]
+    agent = SerfAgent("agent", last.address, sandbox.folder, prefix=last.enter)
+    sandbox.agents.append(agent)
     await at_once(*(each.start() for each in (mover, today, *before, agent)))
     await agent.join(other.address)
     others = [today, *before, agent]
@@ -110,11 +112,11 @@ async def test_all_members_follow_a_host_that_gets_another_address(house: House,
 
 @ensure_deferred
 async def test_a_host_that_boots_without_network_serves_its_value_and_joins_later(
-    house: House, network: Network
+    sandbox: Sandbox, network: Network
 ) -> None:
     """Its programs read at once what the disk holds. With the network comes what was written meanwhile."""
     hosts = [await network.host() for _ in range(2)]
-    here, there = (finder(house, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
+    here, there = (finder(sandbox, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
     await at_once(here.start(), there.start())
     await here.sees({"n1": "alive", "n2": "alive"})
     assert (await here.set(7)).status == 200
@@ -132,10 +134,10 @@ async def test_a_host_that_boots_without_network_serves_its_value_and_joins_late
 
 
 @ensure_deferred
-async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(house: House, network: Network) -> None:
+async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(sandbox: Sandbox, network: Network) -> None:
     """The node serves the value of its disk, says what it lacks, and joins once that is there."""
     hosts = [await network.host() for _ in range(2)]
-    here, there = (finder(house, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
+    here, there = (finder(sandbox, host, f"n{i + 1}", [each.address for each in hosts]) for i, host in enumerate(hosts))
     there.options = ["--bind", hosts[1].address, "--http", f"{LOOPBACK}:{HTTP_PORT}"]
     await at_once(here.start(), there.start())
     assert (await here.set(7)).status == 200
@@ -162,12 +164,12 @@ async def test_a_port_waits_for_the_address_that_its_host_does_not_have_yet(hous
 
 
 @ensure_deferred
-async def test_all_other_ports_wait_for_their_address_too(house: House, network: Network) -> None:
+async def test_all_other_ports_wait_for_their_address_too(sandbox: Sandbox, network: Network) -> None:
     """HTTP, Redis and the agent RPC: HTTP answers as soon as the host has the address."""
     host = await network.host()
     options = ["--http", f"{host.address}:{HTTP_PORT}"]
-    node = HostNode("n1", host.address, house.folder, options=options, prefix=host.enter, without=house.without)
-    house.nodes.append(node)
+    node = HostNode("n1", host.address, sandbox.folder, options=options, prefix=host.enter, without=sandbox.without)
+    sandbox.nodes.append(node)
     await unplug(host)
     process = node.spawn()
 
@@ -181,11 +183,11 @@ async def test_all_other_ports_wait_for_their_address_too(house: House, network:
 
 
 @ensure_deferred
-async def test_a_node_begins_before_its_name_has_an_address(house: House, network: Network) -> None:
+async def test_a_node_begins_before_its_name_has_an_address(sandbox: Sandbox, network: Network) -> None:
     """It joins from where it is, and moves to the address of its name as soon as that is known."""
     hosts = [await network.host() for _ in range(2)]
-    here, there = (finder(house, host, f"n{i + 1}", [hosts[0].address]) for i, host in enumerate(hosts))
-    names = Names(house, hosts[1])
+    here, there = (finder(sandbox, host, f"n{i + 1}", [hosts[0].address]) for i, host in enumerate(hosts))
+    names = Names(sandbox, hosts[1])
     there.options, there.prefix = ["--advertise", "n2.example"], names.enter
     await at_once(here.start(), there.start())
     await lists(here, "n2", hosts[1].address)
@@ -197,12 +199,12 @@ async def test_a_node_begins_before_its_name_has_an_address(house: House, networ
 
 
 @ensure_deferred
-async def test_a_name_with_an_ipv6_address_that_is_gone_does_no_harm(house: House, network: Network) -> None:
+async def test_a_name_with_an_ipv6_address_that_is_gone_does_no_harm(sandbox: Sandbox, network: Network) -> None:
     """The node joins over IPv4 at once, and tells its own IPv4 address before anybody misses it."""
     hosts = [await network.host() for _ in range(2)]
-    here, there = finder(house, hosts[0], "n1", []), finder(house, hosts[1], "n2", ["all.example"])
+    here, there = finder(sandbox, hosts[0], "n1", []), finder(sandbox, hosts[1], "n2", ["all.example"])
     here.options = ["--advertise", hosts[0].address]
-    names = Names(house, hosts[1])
+    names = Names(sandbox, hosts[1])
     names.tell("all.example", hosts[0].address6, hosts[0].address)
     there.prefix = names.enter
     await hosts[0].ip("-6 address flush dev eth0")

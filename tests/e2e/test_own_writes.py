@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.command_process import Command
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.page_blocks import blocks_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -31,10 +31,10 @@ def _end_commands() -> Iterator[None]:
             command.signal("KILL")
 
 
-async def watching(house: House, node: Node, *program: str) -> Command:
+async def watching(sandbox: Sandbox, node: Node, *program: str) -> Command:
     """Start the line on the host of a node, and wait until it tells what is written from now on."""
-    told = house.folder / f"{node.name}.told"
-    command = Command(node.url, house.folder, "watch", "--own-writes", str(told), "--exec", *program)
+    told = sandbox.folder / f"{node.name}.told"
+    command = Command(node.url, sandbox.folder, "watch", "--own-writes", str(told), "--exec", *program)
     STARTED.append(command)
 
     async def has_begun() -> bool:
@@ -51,12 +51,12 @@ def lines_in(path: Path) -> list[str]:
 
 
 @ensure_deferred
-async def test_rapid_writes_on_all_hosts_are_each_notified_once(house: House) -> None:
+async def test_rapid_writes_on_all_hosts_are_each_notified_once(sandbox: Sandbox) -> None:
     """In the order of each host, also those that were made while its command was not there."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     assert (await nodes[0].call("PUT", "/v1/value", json={})).status == 200
     await at_once(*(node.holds("{}") for node in nodes))
-    commands = await at_once(*(watching(house, node, "sh", "-c", POST) for node in nodes))
+    commands = await at_once(*(watching(sandbox, node, "sh", "-c", POST) for node in nodes))
     written: dict[str, list[str]] = {node.name: [] for node in nodes}
     rng = random.Random(7)
     for number in range(20):
@@ -64,31 +64,31 @@ async def test_rapid_writes_on_all_hosts_are_each_notified_once(house: House) ->
             commands[0].signal("TERM")
             assert await commands[0].ended() == 0, commands[0].errors
         if number == 14:
-            commands[0] = await watching(house, nodes[0], "sh", "-c", POST)
+            commands[0] = await watching(sandbox, nodes[0], "sh", "-c", POST)
         node = nodes[0] if number in {8, 12} else rng.choice(nodes)
         answer = await node.call("PATCH", f"/v1/value?message=m{number}", json={f"p{number}": number})
         assert answer.status == 200, answer.text
         written[node.name].append(f"{node.name} m{number}")
 
     async def are_told() -> bool:
-        return len(lines_in(house.folder / "posts")) >= 20
+        return len(lines_in(sandbox.folder / "posts")) >= 20
 
     await eventually(are_told, 30, "all are told")
     last = [await node.call("PUT", "/v1/value?message=last", json=node.name) for node in nodes]
     assert {answer.status for answer in last} == {200}
 
     async def is_over() -> bool:
-        return sum(line.endswith(" last") for line in lines_in(house.folder / "posts")) == 3
+        return sum(line.endswith(" last") for line in lines_in(sandbox.folder / "posts")) == 3
 
     await eventually(is_over, 30, "the last ones are told")
-    posts = [line for line in lines_in(house.folder / "posts") if not line.endswith(" last")]
+    posts = [line for line in lines_in(sandbox.folder / "posts") if not line.endswith(" last")]
     assert {name: [line for line in posts if line.split()[0] == name] for name in written} == written
     first = [f"onevalue: starting with the next write at {node.url}\n" for node in nodes]
     assert [command.errors for command in commands] == ["", *first[1:]]
 
 
 @ensure_deferred
-async def test_the_recipe_posts_strings_unchanged(house: House) -> None:
+async def test_the_recipe_posts_strings_unchanged(sandbox: Sandbox) -> None:
     """No shell, no markup and no mention of the chat reads what people write; what the chat refuses is posted again."""
     posts: list[object] = []
     answers, times = [429, 400, 200], []
@@ -101,13 +101,13 @@ async def test_the_recipe_posts_strings_unchanged(house: House) -> None:
             self.send_header("Retry-After", "2")
             self.end_headers()
 
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     assert (await node.call("PUT", "/v1/value", json={"checkout": True})).status == 200
     script = next(block.code for block in blocks_of("docs/recipes/chat.md") if "post.sh" in block.code)
     with HTTPServer(("127.0.0.1", 0), Chat) as chat:
         threading.Thread(target=chat.serve_forever, daemon=True).start()
         hook = f"HOOK=http://127.0.0.1:{chat.server_port}/"
-        await watching(house, node, "sh", "-ec", f"{script}\n{hook} ./post.sh")
+        await watching(sandbox, node, "sh", "-ec", f"{script}\n{hook} ./post.sh")
         message = "INC-412 $(touch hacked) `touch hacked` \"' <!channel> @channel *now* \\n"
         query = {"author": "ann@web-1", "message": message}
         assert (await node.call("PATCH", "/v1/value", params=query, json={"checkout": False})).status == 200
@@ -121,4 +121,4 @@ async def test_the_recipe_posts_strings_unchanged(house: House) -> None:
     escaped = html.escape(text["text"], quote=False)
     assert posts == [{"text": escaped, "mrkdwn": False, "blocks": [{"type": "section", "text": text}]}] * 3
     assert times[1] - times[0] >= 2, "Retry-After is honoured"
-    assert not (house.folder / "hacked").exists()
+    assert not (sandbox.folder / "hacked").exists()

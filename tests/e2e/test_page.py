@@ -9,7 +9,7 @@ import pytest
 from selenium.webdriver.common.keys import Keys
 
 from tests.support.browser import CHROMEDRIVER, CHROMIUM, DISCONNECTED_WITHIN_S, Browser
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.processes import Program
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -90,9 +90,9 @@ async def write(browser: Browser) -> None:
 
 
 @ensure_deferred
-async def test_it_shows_the_cluster_as_it_is(house: House, browser: Browser) -> None:
+async def test_it_shows_the_cluster_as_it_is(sandbox: Sandbox, browser: Browser) -> None:
     """The value, who wrote it and why, the hosts; a write elsewhere at once, a crash in seconds; no complaint."""
-    nodes = await house.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
+    nodes = await sandbox.cluster(3, options=["--cluster-name", "shop", "--tag", "rack=b"])
     browser.open(nodes[0].url)
     await browser.says("connection", "live")
     await browser.says("value", "42")
@@ -121,12 +121,12 @@ async def test_it_shows_the_cluster_as_it_is(house: House, browser: Browser) -> 
 
 
 @ensure_deferred
-async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser: Browser) -> None:
+async def test_a_host_that_will_not_come_back_is_forgotten(sandbox: Sandbox, browser: Browser) -> None:
     """The page asks before; after a restart, too, the node waits for the host until then.
 
     After it, a new start misses the host only because --join names it, and says so.
     """
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     await nodes[2].kill()
     browser.open(nodes[0].url)
     await hosts_are(browser, {"n3": "down", "n1": "in sync", "n2": "in sync"})
@@ -150,9 +150,9 @@ async def test_a_host_that_will_not_come_back_is_forgotten(house: House, browser
 
 
 @ensure_deferred
-async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(house: House, browser: Browser) -> None:
+async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(sandbox: Sandbox, browser: Browser) -> None:
     """A key opens a dialogue, which shows what changes before anything is written, and takes the reason."""
-    nodes = await house.cluster(2)
+    nodes = await sandbox.cluster(2)
     browser.open(nodes[0].url)
     await browser.says("value", "42")
     browser.press("e")
@@ -200,9 +200,9 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(house: Ho
 
 
 @ensure_deferred
-async def test_nothing_is_written_over_that_was_not_seen(house: House, browser: Browser) -> None:
+async def test_nothing_is_written_over_that_was_not_seen(sandbox: Sandbox, browser: Browser) -> None:
     """Changes of different lines are both kept. Where the same line changed, it is compared anew."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1, "c": 1})
     browser.open(node.url)
     await browser.says("value", '"a": 1')
@@ -221,9 +221,11 @@ async def test_nothing_is_written_over_that_was_not_seen(house: House, browser: 
 
 
 @ensure_deferred
-async def test_of_a_change_that_cannot_be_undone_the_states_before_are_offered(house: House, browser: Browser) -> None:
+async def test_of_a_change_that_cannot_be_undone_the_states_before_are_offered(
+    sandbox: Sandbox, browser: Browser
+) -> None:
     """A later write changed the same part: the page says so, and goes back to a state only when asked to."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     for value in (7, 8, 9):
         await node.set(value)
     browser.open(node.url)
@@ -237,9 +239,9 @@ async def test_of_a_change_that_cannot_be_undone_the_states_before_are_offered(h
     assert browser.console_errors() == []
 
 
-async def writes_to_silence(house: House, browser: Browser) -> tuple[Node, Program]:
+async def writes_to_silence(sandbox: Sandbox, browser: Browser) -> tuple[Node, Program]:
     """Return a node that stands still, after its page has asked it to write 7."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     browser.open(node.url)
     await browser.says("value", "42")
     wish(browser, "7")
@@ -250,9 +252,9 @@ async def writes_to_silence(house: House, browser: Browser) -> tuple[Node, Progr
 
 
 @ensure_deferred
-async def test_a_write_that_was_left_does_not_touch_the_next(house: House, browser: Browser) -> None:
+async def test_a_write_that_was_left_does_not_touch_the_next(sandbox: Sandbox, browser: Browser) -> None:
     """Its answer comes when the dialog is open again, for another: that stays as it is, and says what has changed."""
-    _, process = await writes_to_silence(house, browser)
+    _, process = await writes_to_silence(sandbox, browser)
     browser.script("document.getElementById('writing-cancel').click()")
     assert not browser.shown("writing")
     browser.tab_to("edit")
@@ -266,9 +268,9 @@ async def test_a_write_that_was_left_does_not_touch_the_next(house: House, brows
 
 
 @ensure_deferred
-async def test_the_focus_stays_on_a_button_that_waits(house: House, browser: Browser) -> None:
+async def test_the_focus_stays_on_a_button_that_waits(sandbox: Sandbox, browser: Browser) -> None:
     """While the node is silent: nothing has to be looked for with the tabulator when it speaks again."""
-    node, process = await writes_to_silence(house, browser)
+    node, process = await writes_to_silence(sandbox, browser)
     assert (browser.text("writing-go"), browser.usable("writing-go")) == ("Saving", False)
     browser.press(Keys.ENTER)  # is no second write
     assert browser.focused() == "writing-go"
@@ -284,9 +286,9 @@ async def test_the_focus_stays_on_a_button_that_waits(house: House, browser: Bro
 
 
 @ensure_deferred
-async def test_a_large_value_folds_and_can_be_searched(house: House, browser: Browser) -> None:
+async def test_a_large_value_folds_and_can_be_searched(sandbox: Sandbox, browser: Browser) -> None:
     """It is read by the page itself; one field of it is changed; why it could not be read is said as an alert."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     value = {"flags": {f"f{number:04}": {"on": False} for number in range(1500)}, "name": "x"}
     await node.call("PUT", "/v1/value", json=value)
     browser.open(node.url)
@@ -315,9 +317,9 @@ async def test_a_large_value_folds_and_can_be_searched(house: House, browser: Br
 
 
 @ensure_deferred
-async def test_an_unreachable_node_is_reported(house: House, browser: Browser) -> None:
+async def test_an_unreachable_node_is_reported(sandbox: Sandbox, browser: Browser) -> None:
     """Stopped, it is disconnected at once, halted, soon; what is old can be read, not changed, and it comes back."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     browser.open(node.url)
     await browser.says("connection", "live")
     await node.stop()
@@ -338,10 +340,10 @@ async def test_an_unreachable_node_is_reported(house: House, browser: Browser) -
 
 
 @ensure_deferred
-async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(house: House, browser: Browser) -> None:
+async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(sandbox: Sandbox, browser: Browser) -> None:
     """What the others hold is not known, so its value is not called the one that all hold."""
-    nobody = house.node("n2")
-    node = await house.node("n1", options=["--join", nobody.host, "--join-timeout", "600"]).start(ready=False)
+    nobody = sandbox.node("n2")
+    node = await sandbox.node("n1", options=["--join", nobody.host, "--join-timeout", "600"]).start(ready=False)
     browser.open(node.url)
     await browser.says("headline", "This host is fetching the value")
     await nobody.start(ready=False)
@@ -352,9 +354,9 @@ async def test_a_node_that_learns_does_not_call_itself_the_whole_cluster(house: 
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
 @ensure_deferred
 @pytest.mark.extended
-async def test_tabs_that_are_hidden_leave_room_for_the_one_that_is_shown(house: House, browser: Browser) -> None:
+async def test_tabs_that_are_hidden_leave_room_for_the_one_that_is_shown(sandbox: Sandbox, browser: Browser) -> None:
     """A browser has six connections to a host. Who is shown again connects at once, and nobody hears of a loss."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     try:
         tabs = []
         for _ in range(CONNECTIONS_PER_HOST + 1):
@@ -371,12 +373,12 @@ async def test_tabs_that_are_hidden_leave_room_for_the_one_that_is_shown(house: 
 
 
 @ensure_deferred
-async def test_a_token_is_asked_for(house: House, browser: Browser) -> None:
+async def test_a_token_is_asked_for(sandbox: Sandbox, browser: Browser) -> None:
     """To read, and a better one to write; it is kept for the tab alone, and forgotten when one says so."""
-    tokens = house.folder / "tokens"
+    tokens = sandbox.folder / "tokens"
     tokens.touch(mode=0o600)
     tokens.write_text(f"write {WRITE} ann\nread {READ}\n", encoding="ascii")
-    node: Node = await house.node("n1", options=["--token-file", str(tokens)]).start()
+    node: Node = await sandbox.node("n1", options=["--token-file", str(tokens)]).start()
     browser.open(node.url)
     await browser.says("headline", "requires a token")
     assert browser.focused() == "gate-token"
@@ -412,9 +414,9 @@ async def test_a_token_is_asked_for(house: House, browser: Browser) -> None:
     "looks", [[(320, True)], pytest.param([(1280, False), (768, True), (320, False)], marks=pytest.mark.extended)]
 )
 @ensure_deferred
-async def test_everybody_can_use_it(house: House, browser: Browser, looks: list[tuple[int, bool]]) -> None:
+async def test_everybody_can_use_it(sandbox: Sandbox, browser: Browser, looks: list[tuple[int, bool]]) -> None:
     """At any width, in light and dark, by the rules of axe; with values that try to be markup, and long ones."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     hostile = "<img src=x onerror=alert(1)>" + "x" * 300
     await node.call("PUT", "/v1/value", json={hostile: [hostile, {"a": list(range(50))}]})
     for width, dark in looks:
@@ -438,19 +440,19 @@ async def test_everybody_can_use_it(house: House, browser: Browser, looks: list[
 
 
 @ensure_deferred
-async def test_its_modules_do_what_they_say(house: House, browser: Browser) -> None:
+async def test_its_modules_do_what_they_say(sandbox: Sandbox, browser: Browser) -> None:
     """Those that need no page: the reader of events, pauses, JSON as text, words."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     browser.open(node.url)
     assert browser.driver.execute_async_script(LOGIC) == []
 
 
 @ensure_deferred
-async def test_a_value_that_the_schema_refuses_can_be_forced(house: House, browser: Browser) -> None:
+async def test_a_value_that_the_schema_refuses_can_be_forced(sandbox: Sandbox, browser: Browser) -> None:
     """The page shows the node's words, and the button says what it does now."""
-    schema = house.folder / "schema.json"
+    schema = sandbox.folder / "schema.json"
     schema.write_text('{"maximum": 100}')
-    node = await house.node("n1", options=["--schema", str(schema)]).start()
+    node = await sandbox.node("n1", options=["--schema", str(schema)]).start()
     browser.open(node.url)
     await browser.says("value", "42")
     wish(browser, "250")

@@ -11,7 +11,7 @@ from selenium.webdriver.common.keys import Keys
 from tests.e2e import test_page
 from tests.e2e.test_page import hosts_are, wish, write
 from tests.support.browser import Browser
-from tests.support.harness import House, Node, free_address, request
+from tests.support.harness import Node, Sandbox, free_address, request
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.skips import demand
@@ -23,7 +23,7 @@ KINDS_OF_UPSTREAMS = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 
 @asynccontextmanager
-async def proxied(house: House, node: Node) -> AsyncIterator[str]:
+async def proxied(sandbox: Sandbox, node: Node) -> AsyncIterator[str]:
     """Yield the address of the node below a path of nginx."""
     assert NGINX is not None
     host = free_address()
@@ -31,11 +31,11 @@ async def proxied(house: House, node: Node) -> AsyncIterator[str]:
     [location] = [block.code for block in blocks_of("docs/access.md") if block.language == "nginx"]
     server = f"server {{ listen {host}:8080; {location.replace('http://127.0.0.1:8080', node.url)} }}"
     configuration = f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{folders}{server} }}\n"
-    (house.folder / "nginx.conf").write_text(configuration)
+    (sandbox.folder / "nginx.conf").write_text(configuration)
     command = [
         NGINX,
         "-p",
-        str(house.folder),
+        str(sandbox.folder),
         "-e",
         "stderr",
         "-c",
@@ -43,7 +43,7 @@ async def proxied(house: House, node: Node) -> AsyncIterator[str]:
         "-g",
         "daemon off; master_process off;",
     ]
-    nginx = Process("nginx", command, {}, house.folder)
+    nginx = Process("nginx", command, {}, sandbox.folder)
     url = f"http://{host}:8080/onevalue/"
 
     async def is_up() -> bool:
@@ -58,11 +58,11 @@ async def proxied(house: House, node: Node) -> AsyncIterator[str]:
 
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
 @ensure_deferred
-async def test_the_page_works_below_a_path(house: House, browser: Browser) -> None:
+async def test_the_page_works_below_a_path(sandbox: Sandbox, browser: Browser) -> None:
     """It has its styles, shows each change, and writes, takes back and removes as it does elsewhere."""
     demand(None if NGINX else "install Debian's package nginx")
-    nodes = await house.cluster(2)
-    async with proxied(house, nodes[0]) as url:
+    nodes = await sandbox.cluster(2)
+    async with proxied(sandbox, nodes[0]) as url:
         browser.open(url)
         await browser.says("connection", "live")
         assert browser.script("return getComputedStyle(document.body).borderTopWidth") == "4px"

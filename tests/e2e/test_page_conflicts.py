@@ -5,7 +5,7 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.e2e.test_page import pytestmark, violations, write
 from tests.support.browser import Browser
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred
 
 __all__ = ["pytestmark"]
@@ -13,9 +13,9 @@ __all__ = ["pytestmark"]
 
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
-async def test_a_lost_change_can_be_brought_back(house: House, browser: Browser) -> None:
+async def test_a_lost_change_can_be_brought_back(sandbox: Sandbox, browser: Browser) -> None:
     """Show what was lost, by whom, and what would change; then it is gone from the page."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value?author=ann", json={"limit": 100})
     await node.call("PATCH", "/v1/value?author=ann&for=3600", json={"release": "v1.5"})
     written = (await node.value())["time"]

@@ -8,7 +8,7 @@ from selenium.webdriver.common.keys import Keys
 from tests.e2e import test_page
 from tests.e2e.test_page import replace, write
 from tests.support.browser import Browser
-from tests.support.harness import House, free_address
+from tests.support.harness import Sandbox, free_address
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = test_page.pytestmark
@@ -45,9 +45,9 @@ TOM_WINS = """
 
 
 @ensure_deferred
-async def test_an_untouched_key_is_preserved(house: House, browser: Browser) -> None:
+async def test_an_untouched_key_is_preserved(sandbox: Sandbox, browser: Browser) -> None:
     """One person adds a member in front of it, while another changes the one before."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100, "payments": True})
     browser.open(node.url)
     await browser.says("value", "limit")
@@ -62,9 +62,9 @@ async def test_an_untouched_key_is_preserved(house: House, browser: Browser) -> 
 
 
 @ensure_deferred
-async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(house: House, browser: Browser) -> None:
+async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(sandbox: Sandbox, browser: Browser) -> None:
     """The text is no JSON at that moment. The page merges the changes when it is."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"checkout": True, "limit": 100})
     browser.open(node.url)
     await browser.says("value", "limit")
@@ -80,9 +80,9 @@ async def test_a_change_that_comes_in_the_middle_of_a_word_is_kept_too(house: Ho
 
 
 @ensure_deferred
-async def test_an_overwritten_write_names_the_winner(house: House, browser: Browser) -> None:
+async def test_an_overwritten_write_names_the_winner(sandbox: Sandbox, browser: Browser) -> None:
     """The dialogue stays open, and shows what a second write would change."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
     browser.open(node.url)
     await browser.says("value", '"a": 1')
@@ -101,9 +101,9 @@ async def test_an_overwritten_write_names_the_winner(house: House, browser: Brow
 
 
 @ensure_deferred
-async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(house: House, browser: Browser) -> None:
+async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(sandbox: Sandbox, browser: Browser) -> None:
     """What was typed can be written after that."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "a": 1, "b": 1})
     browser.open(node.url)
     await browser.says("value", "k000")
@@ -127,11 +127,13 @@ async def test_a_dialogue_that_cannot_read_the_new_value_tries_again(house: Hous
 
 
 @ensure_deferred
-async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(house: House, browser: Browser) -> None:
+async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(
+    sandbox: Sandbox, browser: Browser
+) -> None:
     """Another change makes another text of it, of which the schema has not spoken."""
-    schema = house.folder / "schema.json"
+    schema = sandbox.folder / "schema.json"
     schema.write_text('{"properties": {"a": {"maximum": 100}}}')
-    node = await house.node("n1", options=["--schema", str(schema)]).start()
+    node = await sandbox.node("n1", options=["--schema", str(schema)]).start()
     await node.call("PUT", "/v1/value", json={"a": 1, "b": 1})
     browser.open(node.url)
     await browser.says("value", '"a": 1')
@@ -149,9 +151,9 @@ async def test_only_the_text_that_a_schema_has_refused_is_written_all_the_same(h
 
 
 @ensure_deferred
-async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(house: House, browser: Browser) -> None:
+async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(sandbox: Sandbox, browser: Browser) -> None:
     """The page says why it is not there, and needs no other write to show it."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     browser.open(node.url)
     await browser.says("value", "42")
     browser.script(VALUE_FAILS)
@@ -163,9 +165,9 @@ async def test_a_large_value_that_could_not_be_fetched_is_fetched_again(house: H
 
 
 @ensure_deferred
-async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(house: House, browser: Browser) -> None:
+async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(sandbox: Sandbox, browser: Browser) -> None:
     """The one before is not copied in its place, and a search does not bring it back."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={**LARGE, "release": "old"})
     browser.open(node.url)
     await browser.says("value", "k000")
@@ -186,9 +188,9 @@ async def test_a_value_that_is_being_fetched_cannot_be_copied_yet(house: House, 
 
 @pytest.mark.without("cluster-name")  # the title of the tab begins with the name of the node then
 @ensure_deferred
-async def test_a_tab_that_was_hidden_says_how_old_its_value_is(house: House, browser: Browser) -> None:
+async def test_a_tab_that_was_hidden_says_how_old_its_value_is(sandbox: Sandbox, browser: Browser) -> None:
     """It was hidden for an hour. The node does not answer when it is shown, and then it is gone."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     try:
         browser.open_tab(node.url, hidden_max_ms=100)
         await browser.says("value", "42")
@@ -210,9 +212,9 @@ async def test_a_tab_that_was_hidden_says_how_old_its_value_is(house: House, bro
 
 
 @ensure_deferred
-async def test_saving_an_invalid_flag_shows_a_warning(house: House, browser: Browser) -> None:
+async def test_saving_an_invalid_flag_shows_a_warning(sandbox: Sandbox, browser: Browser) -> None:
     """It is written. The dialogue stays open, with the text to mend."""
-    node = await house.node("n1", options=["--ofrep"]).start()
+    node = await sandbox.node("n1", options=["--ofrep"]).start()
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
     await node.call("PUT", "/v1/value", json={"flags": {"sale": flag}})
     browser.open(node.url)
@@ -232,10 +234,10 @@ async def test_saving_an_invalid_flag_shows_a_warning(house: House, browser: Bro
 
 
 @ensure_deferred
-async def test_a_host_that_returns_with_another_key_is_listed_first(house: House, browser: Browser) -> None:
+async def test_a_host_that_returns_with_another_key_is_listed_first(sandbox: Sandbox, browser: Browser) -> None:
     """As a member it has only left."""
-    two = await house.node("n2").start()
-    one = await house.node("n1", join=[two]).start()
+    two = await sandbox.node("n2").start()
+    one = await sandbox.node("n1", join=[two]).start()
     await one.sees({"n1": "alive", "n2": "alive"})
     await two.sees({"n1": "alive", "n2": "alive"})
     await two.stop()
@@ -247,13 +249,13 @@ async def test_a_host_that_returns_with_another_key_is_listed_first(house: House
 
 
 @ensure_deferred
-async def test_an_unhealthy_host_is_listed_first_with_its_reason(house: House, browser: Browser) -> None:
+async def test_an_unhealthy_host_is_listed_first_with_its_reason(sandbox: Sandbox, browser: Browser) -> None:
     """On the page of another host, which says what mends it. So does a host that never came."""
     missing = free_address()
-    one = await house.node("n1", join=[missing]).start()
-    folder = house.folder / "values"
+    one = await sandbox.node("n1", join=[missing]).start()
+    folder = sandbox.folder / "values"
     folder.mkdir()
-    two = await house.node("n2", join=[one], options=["--value-file", str(folder / "value")]).start()
+    two = await sandbox.node("n2", join=[one], options=["--value-file", str(folder / "value")]).start()
     await two.sees({"n1": "alive", "n2": "alive"})
     browser.open(one.url)
     await browser.says("hosts", f"{missing}")

@@ -4,16 +4,16 @@ from selenium.webdriver.common.keys import Keys
 
 from tests.e2e.test_page import pytestmark, violations, wish, write
 from tests.support.browser import Browser
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred
 
 __all__ = ["pytestmark"]
 
 
 @ensure_deferred
-async def test_the_page_lists_overrides(house: House, browser: Browser) -> None:
+async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> None:
     """Until it expires. Undo on the page recreates it."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json={"debug": False, "log": {"level": 1}})
     browser.open(node.url)
     await browser.says("value", "level")

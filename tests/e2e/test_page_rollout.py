@@ -8,7 +8,7 @@ from selenium.webdriver.common.keys import Keys
 from tests.e2e import test_page
 from tests.e2e.test_page import hosts_are, replace, violations, write
 from tests.support.browser import Browser
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.waiting import ensure_deferred
 
 pytestmark = test_page.pytestmark
@@ -16,9 +16,9 @@ RECENTLY = r"(just now|\d+ seconds ago)"
 OLD, NEXT = {"release": "v1.2", "percent": 10}, {"release": "v1.3", "percent": 10}
 
 
-async def begin(house: House, *hosts: str) -> Node:
+async def begin(sandbox: Sandbox, *hosts: str) -> Node:
     """Return a node n1 whose value is rolled out on these hosts."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json=OLD)
     await stage(node, *hosts)
     return node
@@ -30,9 +30,9 @@ async def stage(node: Node, *hosts: str) -> None:
 
 
 @ensure_deferred
-async def test_a_rollout_is_shown_and_rolled_back(house: House, browser: Browser) -> None:
+async def test_a_rollout_is_shown_and_rolled_back(sandbox: Sandbox, browser: Browser) -> None:
     """The page shows the old value, what changes, and where; by keyboard alone it takes the rollout back."""
-    node = await begin(house, "n1")
+    node = await begin(sandbox, "n1")
     browser.open(node.url)
     await browser.says("rollout-where", "Rollout in progress: n1 has the new value, 1 of 1 host.")
     await browser.says("history", "rollout: on 1 host")
@@ -54,9 +54,9 @@ async def test_a_rollout_is_shown_and_rolled_back(house: House, browser: Browser
 
 
 @ensure_deferred
-async def test_a_write_that_would_end_a_rollout_warns_first(house: House, browser: Browser) -> None:
+async def test_a_write_that_would_end_a_rollout_warns_first(sandbox: Sandbox, browser: Browser) -> None:
     """The editor has the old value alone, and what it writes holds on all hosts."""
-    node = await begin(house, "n1")
+    node = await begin(sandbox, "n1")
     browser.open(node.url)
     await browser.says("value", "v1.2")
     browser.press("e")
@@ -71,9 +71,9 @@ async def test_a_write_that_would_end_a_rollout_warns_first(house: House, browse
 
 
 @ensure_deferred
-async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(house: House, browser: Browser) -> None:
+async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(sandbox: Sandbox, browser: Browser) -> None:
     """The next stage is taken back as well. Of a rollout that has ended, nothing is."""
-    node = await begin(house, "n1")
+    node = await begin(sandbox, "n1")
     browser.open(node.url)
     await browser.says("value", "v1.2")
     browser.press("u")
@@ -89,9 +89,9 @@ async def test_a_rollout_may_advance_while_the_rollback_dialog_is_open(house: Ho
 
 @ensure_deferred
 @pytest.mark.extended
-async def test_of_a_large_value_too_the_page_shows_what_most_hosts_read(house: House, browser: Browser) -> None:
+async def test_of_a_large_value_too_the_page_shows_what_most_hosts_read(sandbox: Sandbox, browser: Browser) -> None:
     """It reads the value by itself then, from a host that has the new one."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     flags = {f"f{number:04}": {"on": False} for number in range(1500)}
     await node.call("PUT", "/v1/value", json={"flags": flags, "release": "v1.2"})
     await node.call("PUT", "/v1/rollout", json={"on": ["n1"], "next": {"release": "v1.3"}})
@@ -106,9 +106,9 @@ async def test_of_a_large_value_too_the_page_shows_what_most_hosts_read(house: H
 
 
 @ensure_deferred
-async def test_a_host_where_a_program_failed_is_marked_with_the_reason(house: House, browser: Browser) -> None:
+async def test_a_host_where_a_program_failed_is_marked_with_the_reason(sandbox: Sandbox, browser: Browser) -> None:
     """Other hosts learn it when they ask who has the value."""
-    nodes = await house.cluster(2)
+    nodes = await sandbox.cluster(2)
     [etag] = (await nodes[1].call("GET", "/v1/value.json")).headers.getRawHeaders("etag")
     await nodes[1].call("POST", "/v1/applied", json={"etag": etag, "ok": False, "reason": "no database"})
     browser.open(nodes[0].url)
@@ -120,9 +120,9 @@ async def test_a_host_where_a_program_failed_is_marked_with_the_reason(house: Ho
 
 
 @ensure_deferred
-async def test_other_writes_leave_a_rollout_with_an_id_running(house: House, browser: Browser) -> None:
+async def test_other_writes_leave_a_rollout_with_an_id_running(sandbox: Sandbox, browser: Browser) -> None:
     """The page edits and undoes another key, and rolls back although that key changes while the dialog is open."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     await node.call("PUT", "/v1/value", json=OLD)
     await node.call("PUT", "/v1/rollout?author=ann", json={"id": "r1", "on": ["n1"], "next": NEXT})
     browser.open(node.url)

@@ -8,7 +8,7 @@ import pytest
 
 from tests.e2e.test_page import pytestmark, violations
 from tests.support.browser import Browser
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.namespaces import run
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -25,9 +25,9 @@ async def is_durable(node: Node, generation: object) -> bool:
 
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
-async def test_a_stale_switch_is_listed(house: House, browser: Browser) -> None:
+async def test_a_stale_switch_is_listed(sandbox: Sandbox, browser: Browser) -> None:
     """Until somebody turns it on."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     begun = time.time() - 5 * DAY_S
     past = {"cluster": begun, "seen": {"n2": 1}, "parts": [[begun, 1, "n2", "bob", [["checkout"], ["rate"], []]]]}
     first = {"generation": 1, "value": {"checkout": True, "rate": 1}, "origin": "n2", "time": begun, "past": past}

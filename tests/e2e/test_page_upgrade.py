@@ -5,7 +5,7 @@ import pytest
 from tests.e2e import test_page
 from tests.e2e.test_versions import LATEST_IN_CI, before  # noqa: F401  # a fixture
 from tests.support.browser import Browser
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 pytestmark = test_page.pytestmark
@@ -14,9 +14,9 @@ pytestmark = test_page.pytestmark
 @pytest.mark.without("value-dir")  # the value is no object, so the page would say that the folder is old
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @ensure_deferred
-async def test_a_page_that_was_open_says_that_it_is_old(house: House, browser: Browser, before: str) -> None:  # noqa: F811
+async def test_a_page_that_was_open_says_that_it_is_old(sandbox: Sandbox, browser: Browser, before: str) -> None:  # noqa: F811
     """It goes on to show the value until somebody loads it again, and then it is the new page."""
-    node = await house.node("n1", environ={"PYTHONPATH": before}).start()
+    node = await sandbox.node("n1", environ={"PYTHONPATH": before}).start()
     browser.open(node.url)
     await browser.says("value", "42")
     await node.stop()

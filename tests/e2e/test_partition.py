@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.namespaces import Host, HostNode, Network
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -59,15 +59,15 @@ async def remedy(network: Network, left: Sequence[Host], right: Sequence[Host]) 
 
 @pytest.mark.long
 @ensure_deferred
-async def test_a_partition_longer_than_every_timeout_heals_by_itself(house: House, network: Network) -> None:
+async def test_a_partition_longer_than_every_timeout_heals_by_itself(sandbox: Sandbox, network: Network) -> None:
     """Each side forgets the other and goes on; one node of a side even restarts; then all have the last value."""
     hosts = [await network.host() for _ in range(5)]
     seed, *rest = hosts
     nodes = [
-        HostNode(f"n{i}", host.address, house.folder, join=[seed.address], options=OPTIONS, prefix=host.enter)
+        HostNode(f"n{i}", host.address, sandbox.folder, join=[seed.address], options=OPTIONS, prefix=host.enter)
         for i, host in enumerate(hosts)
     ]
-    house.nodes += nodes
+    sandbox.nodes += nodes
     await at_once(*(node.start() for node in nodes))
     everybody = [node.name for node in nodes]
     await at_once(*(node.sees(dict.fromkeys(everybody, "alive")) for node in nodes))
@@ -98,9 +98,9 @@ async def test_a_partition_longer_than_every_timeout_heals_by_itself(house: Hous
 
 
 @ensure_deferred
-async def test_a_restarted_node_finds_its_cluster_without_join(house: House) -> None:
+async def test_a_restarted_node_finds_its_cluster_without_join(sandbox: Sandbox) -> None:
     """From its journal: the members that it knew, those too that had failed by then and are back."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     n1, n2, n3 = nodes
     await n2.kill()
     await n3.sees({"n2": "failed"}, within_s=30)

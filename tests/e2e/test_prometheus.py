@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from twisted.internet.threads import deferToThread
 
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.page_blocks import ROOT
 from tests.support.skips import demand
 from tests.support.waiting import ensure_deferred
@@ -18,18 +18,18 @@ TIME_MAX_S = 60
 
 
 @ensure_deferred
-async def test_prometheus_finds_all_nodes_by_one_of_them(house: House) -> None:
+async def test_prometheus_finds_all_nodes_by_one_of_them(sandbox: Sandbox) -> None:
     """Its own tool reads the configuration, asks the node and relabels."""
     promtool = shutil.which("promtool")
     if promtool is None:
         demand("no promtool: install Debian's package prometheus")
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     [example] = [
         block
         for block in (ROOT / "docs" / "monitoring.md").read_text().split("```")
         if block.startswith("yaml\n") and "http_sd_configs" in block
     ]
-    file = house.folder / "prometheus.yml"
+    file = sandbox.folder / "prometheus.yml"
     file.write_text(example.removeprefix("yaml\n").replace("http://10.0.0.1:8080", one.url))
     done = await deferToThread(
         subprocess.run,

@@ -6,7 +6,7 @@ import pytest
 
 from tests.support import promises
 from tests.support.command_process import Command, run
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 from tests.unit.features.metrics.test_metrics import full_node
 
@@ -17,10 +17,10 @@ PYTHON_PAGE = promises.ROOT / "docs" / "python-client.md"
 
 
 @ensure_deferred
-async def test_all_that_was_promised_is_there_and_all_that_is_new_is_recorded(house: House) -> None:
+async def test_all_that_was_promised_is_there_and_all_that_is_new_is_recorded(sandbox: Sandbox) -> None:
     """Compare today's product, as a node and the command show it, with tests/data/promised.txt."""
-    node = await house.node("n1").start()
-    voter = await house.node("n2", options=["--voters", "n1,n2,n3"]).start(ready=False)
+    node = await sandbox.node("n1").start()
+    voter = await sandbox.node("n2", options=["--voters", "n1,n2,n3"]).start(ready=False)
     described = {*promises.routes((await node.call("GET", "/v1/openapi.json")).json())}
     today = {
         *described,
@@ -34,31 +34,31 @@ async def test_all_that_was_promised_is_there_and_all_that_is_new_is_recorded(ho
     for each in (node, voter):
         today |= {*promises.status((await each.call("GET", "/v1/status")).json(), described)}
     for command in TABLES:
-        today |= {*promises.prints(command, await printed(node, house, command))}
+        today |= {*promises.prints(command, await printed(node, sandbox, command))}
 
     async def says_what_mends_it() -> bool:
-        return "\nmend " in await printed(node, house, "status")
+        return "\nmend " in await printed(node, sandbox, "status")
 
     await eventually(says_what_mends_it, 10, "the value folder cannot hold 7, so `status` has all its lines")
     for command in ("status", "status --all"):
-        today |= {*promises.rows(command, await printed(node, house, command))}
-    today |= {*promises.prints("watch", await first_line_of_watch(node, house))}
+        today |= {*promises.rows(command, await printed(node, sandbox, command))}
+    today |= {*promises.prints("watch", await first_line_of_watch(node, sandbox))}
     if os.environ.get("RECORD"):
         promises.record(today)
     if difference := promises.difference(promises.promised(), today):
         pytest.fail(difference, pytrace=False)
 
 
-async def printed(node: Node, house: House, command: str) -> str:
+async def printed(node: Node, sandbox: Sandbox, command: str) -> str:
     """Return what the command prints in a pipe."""
-    status, output, errors = await run(node, house, *command.split())
+    status, output, errors = await run(node, sandbox, *command.split())
     assert status == 0, errors
     return output
 
 
-async def first_line_of_watch(node: Node, house: House) -> str:
+async def first_line_of_watch(node: Node, sandbox: Sandbox) -> str:
     """Return what `onevalue watch` prints of the present value."""
-    watch = Command(node.url, house.folder, "watch")
+    watch = Command(node.url, sandbox.folder, "watch")
 
     async def has_printed() -> bool:
         return bool(watch.lines)

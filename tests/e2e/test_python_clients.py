@@ -6,7 +6,7 @@ from importlib.util import find_spec
 import pytest
 
 from tests.support.command_process import ROOT
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.page_blocks import blocks_of
 from tests.support.processes import Process
 from tests.support.skips import demand
@@ -69,12 +69,12 @@ ASKS = {
 """How to ask the application of each framework for its page."""
 
 
-async def runs(program: str, node: Node, house: House) -> str:
+async def runs(program: str, node: Node, sandbox: Sandbox) -> str:
     """Run a Python program at a node, and return its output. It must end with status 0."""
-    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(house.folder)}
+    environ = {"PYTHONPATH": str(ROOT), "ONEVALUE_URL": node.url, "HOME": str(sandbox.folder)}
     # From Python 3.12 on, a fork warns if the process has threads. The client's thread lets programs fork.
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", program]
-    process = Process("program", command, environ, house.folder)
+    process = Process("program", command, environ, sandbox.folder)
     try:
         assert await process.ended(TIME_MAX_S) == 0, process.output
     finally:
@@ -83,22 +83,22 @@ async def runs(program: str, node: Node, house: House) -> str:
 
 
 @ensure_deferred
-async def test_a_plain_program_never_loads_twisted(house: House) -> None:
+async def test_a_plain_program_never_loads_twisted(sandbox: Sandbox) -> None:
     """It reads, writes, watches, forks, and does the same with asyncio."""
-    node = await house.node("n").start()
-    assert await runs(PLAIN, node, house) == "the child has heard it\ndone\n"
+    node = await sandbox.node("n").start()
+    assert await runs(PLAIN, node, sandbox) == "the child has heard it\ndone\n"
 
 
 @pytest.mark.clients
 @pytest.mark.parametrize("framework", list(ASKS))
 @ensure_deferred
-async def test_a_web_application_has_the_value_in_memory(house: House, framework: str) -> None:
+async def test_a_web_application_has_the_value_in_memory(sandbox: Sandbox, framework: str) -> None:
     """The example of docs/python-client.md, with the real framework."""
     if find_spec(framework) is None:
         demand(f"no {framework}: pip install {framework}")
     [example] = [each.code for each in blocks_of("docs/python-client.md") if each.code.startswith(f"from {framework}")]
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
     settings = "from django.conf import settings\nsettings.configure()\n" if framework == "django" else ""
-    output = await runs(f"{settings}{example}\n{ASKS[framework]}\nprint(got)", node, house)
+    output = await runs(f"{settings}{example}\n{ASKS[framework]}\nprint(got)", node, sandbox)
     assert output.endswith("{'checkout': True}\n"), output

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.raw import Raw, connect, resident_mb
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -32,9 +32,9 @@ async def count(node: Node) -> int:
 
 
 @ensure_deferred
-async def test_a_read_after_a_write_shows_it_on_every_connection(house: House) -> None:
+async def test_a_read_after_a_write_shows_it_on_every_connection(sandbox: Sandbox) -> None:
     """As soon as it is acknowledged; and many of the answers were remembered ones."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     writer, *readers = [await connect(node.host) for _ in range(CLIENTS + 1)]
     for number in range(WRITES):
         writer.send(SET % number)
@@ -48,9 +48,9 @@ async def test_a_read_after_a_write_shows_it_on_every_connection(house: House) -
 
 @pytest.mark.long
 @ensure_deferred
-async def test_a_client_that_does_not_read_costs_no_memory_and_gets_all_in_order(house: House) -> None:
+async def test_a_client_that_does_not_read_costs_no_memory_and_gets_all_in_order(sandbox: Sandbox) -> None:
     """It has sent tens of thousands of requests; others are answered meanwhile."""
-    node = await house.node("n1", keep=False).start()
+    node = await sandbox.node("n1", keep=False).start()
     assert node.process is not None
     before_mb = resident_mb(node.process.pid)
     raw = await connect(node.host)

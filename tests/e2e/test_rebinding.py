@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.browser import CHROMIUM, FLAGS
-from tests.support.harness import HTTP_PORT, House
+from tests.support.harness import HTTP_PORT, Sandbox
 from tests.support.namespaces import ENVIRON, PYTHON, HostNode, Network, run
 from tests.support.processes import Process
 from tests.support.skips import demand
@@ -51,7 +51,7 @@ while not served:  # a browser also opens connections on which it asks for nothi
     [("evil.example", "421 .*; 421 ", "42"), pytest.param(None, "200 42; 200 ", "666", marks=pytest.mark.extended)],
 )
 async def test_a_page_uses_a_node_by_its_address_alone(
-    house: House, network: Network, tmp_path: Path, name: str | None, told: str, value: str
+    sandbox: Sandbox, network: Network, tmp_path: Path, name: str | None, told: str, value: str
 ) -> None:
     """A page that was served under another name before the node had the address neither reads nor writes."""
     demand(None if CHROMIUM else "no browser on this machine: install Debian's package chromium")
@@ -71,8 +71,8 @@ async def test_a_page_uses_a_node_by_its_address_alone(
     flags = [*FLAGS, f"--user-data-dir={tmp_path}/chromium", f"--host-resolver-rules=MAP evil.example {host.address}"]
     page = started(run(*host.enter, str(CHROMIUM), *flags, "--dump-dom", f"http://{name or host.address}:{HTTP_PORT}/"))
     assert await server.ended() == 0
-    node = HostNode("n1", host.address, house.folder, prefix=host.enter)
-    house.nodes.append(node)
+    node = HostNode("n1", host.address, sandbox.folder, prefix=host.enter)
+    sandbox.nodes.append(node)
     await node.start()
     shown = await page
     title = re.search("<title>(.*?)</title>", shown, re.DOTALL)

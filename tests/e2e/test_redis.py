@@ -10,7 +10,7 @@ from importlib.util import find_spec
 import pytest
 from twisted.internet.utils import getProcessOutputAndValue
 
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.npm import node_modules
 from tests.support.skips import demand
 from tests.support.waiting import ensure_deferred
@@ -159,15 +159,15 @@ PROGRAMS = {
 }
 
 
-async def node_with_redis(house: House, *lines: str) -> Node:
+async def node_with_redis(sandbox: Sandbox, *lines: str) -> Node:
     """Start a node with the Redis protocol, and tokens if there are lines for their file."""
     options = []
     if lines:
-        file = house.folder / "tokens"
+        file = sandbox.folder / "tokens"
         file.touch(0o600)
         file.write_text("\n".join(lines))
         options = ["--token-file", str(file)]
-    node = house.node("n1")
+    node = sandbox.node("n1")
     node.options = ["--redis", f"{node.host}:6379", *options]
     return await node.start()
 
@@ -183,12 +183,12 @@ async def output(command: Sequence[str], **environ: str) -> str:
 
 @pytest.mark.parametrize("name", PROGRAMS)
 @ensure_deferred
-async def test_a_client_reads_writes_and_is_notified_of_changes(house: House, name: str) -> None:
+async def test_a_client_reads_writes_and_is_notified_of_changes(sandbox: Sandbox, name: str) -> None:
     """Its password is a token, whose comment is the author."""
     environ = {"NODE_PATH": str(node_modules())} if PROGRAMS[name][0] == "node" else {}
     if find_spec("redis") is None or find_spec("txredisapi") is None:
         demand("no client of Redis: pip install redis txredisapi")
-    node = await node_with_redis(house, f"write {TOKEN} ann", f"read {'r' * 16}")
+    node = await node_with_redis(sandbox, f"write {TOKEN} ann", f"read {'r' * 16}")
     command = [node.host if word == "HOST" else word for word in PROGRAMS[name]]
     assert (await output(command, **environ)).splitlines() == EXPECTED
     state = await node.call("GET", "/v1/value", headers={"Authorization": f"Bearer {TOKEN}"})
@@ -196,11 +196,11 @@ async def test_a_client_reads_writes_and_is_notified_of_changes(house: House, na
 
 
 @ensure_deferred
-async def test_redis_cli(house: House) -> None:
+async def test_redis_cli(sandbox: Sandbox) -> None:
     """What people type."""
     if shutil.which("redis-cli") is None:
         demand("no `redis-cli` on this machine: install Debian's package redis-tools")
-    node = await node_with_redis(house)
+    node = await node_with_redis(sandbox)
     cli = ["redis-cli", "-h", node.host]
     assert await output([*cli, "GET", "value"]) == "42\n"
     assert await output([*cli, "SET", "value", '{"mode": "on"}']) == "OK\n"

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from tests.support.command_process import Command, run
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.namespaces import HostNode, Network
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -22,9 +22,9 @@ BACK_TIME_MAX_S = 1.0
 class Fleet:
     """Nodes whose programs work with the release v1."""
 
-    def __init__(self, house: House, nodes: Sequence[Node]) -> None:
+    def __init__(self, sandbox: Sandbox, nodes: Sequence[Node]) -> None:
         self.nodes = nodes
-        self._folder = house.folder
+        self._folder = sandbox.folder
         self.commands: list[Command] = []
 
     def begin(self, node: Node, *arguments: str) -> Command:
@@ -63,9 +63,9 @@ class Fleet:
 
 
 @asynccontextmanager
-async def fleet(house: House, nodes: Sequence[Node]) -> AsyncIterator[Fleet]:
+async def fleet(sandbox: Sandbox, nodes: Sequence[Node]) -> AsyncIterator[Fleet]:
     """Yield the fleet of these nodes, and end its programs."""
-    found = Fleet(house, nodes)
+    found = Fleet(sandbox, nodes)
     try:
         await found.works()
         yield found
@@ -77,9 +77,9 @@ async def fleet(house: House, nodes: Sequence[Node]) -> AsyncIterator[Fleet]:
 
 @pytest.mark.alone
 @ensure_deferred
-async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(house: House) -> None:
+async def test_a_release_that_fails_everywhere_reaches_two_of_twelve_hosts(sandbox: Sandbox) -> None:
     """All hosts have the old value back within a second, also if the commanding host was killed."""
-    async with fleet(house, await house.cluster(12)) as found:
+    async with fleet(sandbox, await sandbox.cluster(12)) as found:
         for killed in (False, True):
             before = len(found.runs())
             new = f'.release="bad {killed}"'
@@ -108,9 +108,9 @@ async def _says(command: Command, text: str) -> bool:
 
 
 @ensure_deferred
-async def test_a_release_that_works_reaches_all_hosts_in_stages(house: House) -> None:
+async def test_a_release_that_works_reaches_all_hosts_in_stages(sandbox: Sandbox) -> None:
     """Ctrl-C and a closed terminal take it back before the end. A check that fails does so, too."""
-    async with fleet(house, await house.cluster(3)) as found:
+    async with fleet(sandbox, await sandbox.cluster(3)) as found:
         n1, n2, n3 = found.nodes
         for signal in ("INT", "TERM", "HUP"):
             command = found.begin(n2, "rollout", '.release="v2"', "--stages", "n1,100%", "--every", "1h")
@@ -133,9 +133,9 @@ async def test_a_release_that_works_reaches_all_hosts_in_stages(house: House) ->
 
 
 @ensure_deferred
-async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(house: House) -> None:
+async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(sandbox: Sandbox) -> None:
     """Canaries see the other keys at once. Neither the promotion nor a rollback reverts one, or ends its TTL."""
-    async with fleet(house, await house.cluster(3)) as found:
+    async with fleet(sandbox, await sandbox.cluster(3)) as found:
         n1, n2, n3 = found.nodes
         written: dict[str, int] = {}
 
@@ -154,7 +154,7 @@ async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(house
         assert (await n3.call("PATCH", "/v1/value?for=2", json={"off": True})).status == 200
         await eventually(partial(read, {"release": "v2", "off": True}, n1), 2, "the canary reads the override")
         await eventually(partial(read, {"release": "v2"}, n1), 10, "the override expires on the canary")
-        assert (await run(n3, house, "set", '.release="v1"'))[0] == 0
+        assert (await run(n3, sandbox, "set", '.release="v1"'))[0] == 0
         assert await command.ended(20) == 3, command.errors
 
         assert (await n3.call("PATCH", "/v1/value?for=3600", json={"off": True})).status == 200
@@ -171,13 +171,13 @@ async def test_a_rollout_runs_on_while_another_team_writes_at_another_node(house
 @pytest.mark.long
 @ensure_deferred
 async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten(
-    house: House, network: Network
+    sandbox: Sandbox, network: Network
 ) -> None:
     """The rollout writes nothing while hosts are silent that it has not touched."""
     hosts = [await network.host() for _ in range(3)]
     seeds = [host.address for host in hosts]
-    nodes = [HostNode(f"n{i + 1}", h.address, house.folder, join=seeds, prefix=h.enter) for i, h in enumerate(hosts)]
-    house.nodes += nodes
+    nodes = [HostNode(f"n{i + 1}", h.address, sandbox.folder, join=seeds, prefix=h.enter) for i, h in enumerate(hosts)]
+    sandbox.nodes += nodes
     for node in nodes:
         await node.start()
     n1, _, n3 = nodes
@@ -185,7 +185,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
         await node.sees(dict.fromkeys(("n1", "n2", "n3"), "alive"))
 
     async def succeeds(node: Node, *arguments: str) -> None:
-        command = Command(node.url, house.folder, *arguments, prefix=node.prefix)
+        command = Command(node.url, sandbox.folder, *arguments, prefix=node.prefix)
         assert await command.ended(20) == 0, command.errors
 
     async def read(value: str, *where: Node) -> bool:
@@ -195,7 +195,7 @@ async def test_a_kill_switch_on_the_other_side_of_a_partition_is_not_overwritten
     await succeeds(n1, "set", old)
     await eventually(partial(read, old, *nodes), 10, "all have the value")
     words = ("rollout", '.release="v2"', "--stages", "n1,100%", "--every", "2s", "--check", "true")
-    rollout = Command(n1.url, house.folder, *words, prefix=n1.prefix)
+    rollout = Command(n1.url, sandbox.folder, *words, prefix=n1.prefix)
     await eventually(partial(read, '{"checkout":true,"release":"v2"}', n1), 10, "the first stage has begun")
     for host in hosts[:2]:
         await network.drop(host, hosts[2])

@@ -17,7 +17,7 @@ from onevalue import __version__
 from onevalue.common.members import CALLS_TAG, CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.rpc import encode_request
-from tests.support.harness import HTTP_PORT, RPC_PORT, SERF, House, Node, SerfAgent, free_address, serf
+from tests.support.harness import HTTP_PORT, RPC_PORT, SERF, Node, Sandbox, SerfAgent, free_address, serf
 from tests.support.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
@@ -68,10 +68,10 @@ def first_words(text: str) -> list[str]:
     return [line.partition(":")[0] for line in text.splitlines() if line and not line.startswith("\t")][-1:]
 
 
-async def pairs(house: House) -> list[Pair]:
+async def pairs(sandbox: Sandbox) -> list[Pair]:
     """Return a cluster around a real agent, and one around our node, alike otherwise."""
     key = base64.b64encode(os.urandom(32)).decode()
-    file = house.folder / "keys"
+    file = sandbox.folder / "keys"
     file.write_text(key)
     file.chmod(0o600)
     tags = {"role": "web", **OWN}
@@ -79,11 +79,11 @@ async def pairs(house: House) -> list[Pair]:
     handler = "-event-handler=query:uptime=echo long"
 
     def agent(name: str, *options: str) -> SerfAgent:
-        return house.agent(name, f"-encrypt={key}", *options)
+        return sandbox.agent(name, f"-encrypt={key}", *options)
 
     host = free_address()
     options = ["--tag", "role=web", "--key-file", str(file), "--rpc", host]
-    ours = house.node("one", host=host, options=options)
+    ours = sandbox.node("one", host=host, options=options)
     members: list[Node | SerfAgent] = [agent("one", *own), ours]
     found = [Pair(one, agent("two", handler), agent("three")) for one in members]
     await at_once(*(each.start() for pair in found for each in (pair.one, pair.two, pair.three)))
@@ -132,9 +132,9 @@ REFUSALS = [
 
 
 @ensure_deferred
-async def test_every_command_ends_and_reads_alike(house: House) -> None:
+async def test_every_command_ends_and_reads_alike(sandbox: Sandbox) -> None:
     """The same status, and the same lines but for numbers; of an error of our own the beginning."""
-    both = await pairs(house)
+    both = await pairs(sandbox)
     for options in MEMBERS:
         await compare(both, "members", *options)
     for words in ORDERS:
@@ -152,9 +152,9 @@ async def test_every_command_ends_and_reads_alike(house: House) -> None:
 
 
 @ensure_deferred
-async def test_members_come_and_go_alike(house: House) -> None:
+async def test_members_come_and_go_alike(sandbox: Sandbox) -> None:
     """join, force-leave of who has failed, and leave, which ends the process with status 0."""
-    both = await pairs(house)
+    both = await pairs(sandbox)
     await compare(both, "join", "{three}")
     await at_once(*(each.one.sees({"two": "alive", "three": "alive"}) for each in both))
     await compare(both, "join", "-replay", "{three}", "127.255.255.1")
@@ -174,11 +174,11 @@ async def test_members_come_and_go_alike(house: House) -> None:
 
 
 @ensure_deferred
-async def test_keys_are_rotated_alike(house: House) -> None:
+async def test_keys_are_rotated_alike(sandbox: Sandbox) -> None:
     """list, install, use and remove, over both kinds of members; the last key cannot be removed."""
-    both = await pairs(house)
+    both = await pairs(sandbox)
     new = base64.b64encode(os.urandom(32)).decode()
-    old = (house.folder / "keys").read_text()
+    old = (sandbox.folder / "keys").read_text()
 
     def without_keys(text: str) -> list[str]:
         return shape(text.replace(new, "NEW").replace(old, "OLD"))
@@ -189,12 +189,12 @@ async def test_keys_are_rotated_alike(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_monitor_and_streams_report_events(house: House) -> None:
+async def test_a_monitor_and_streams_report_events(sandbox: Sandbox) -> None:
     """`serf monitor` shows lines of the log as Serf writes them, old ones first; an event is among them."""
-    both = await pairs(house)
+    both = await pairs(sandbox)
     assert SERF is not None
     monitors = [
-        Process("monitor", [SERF, "monitor", f"-rpc-addr={each.one.host}:{RPC_PORT}"], PATH, house.folder)
+        Process("monitor", [SERF, "monitor", f"-rpc-addr={each.one.host}:{RPC_PORT}"], PATH, sandbox.folder)
         for each in both
     ]
     try:
@@ -221,10 +221,10 @@ async def test_a_monitor_and_streams_report_events(house: House) -> None:
 
 
 @ensure_deferred
-async def test_the_tag_of_a_node_stays_its_own(house: House) -> None:
+async def test_the_tag_of_a_node_stays_its_own(sandbox: Sandbox) -> None:
     """Nobody sets or deletes `http`, by which members reach it, and nothing else of such a request is done."""
     host = free_address()
-    await house.node("n", host=host, options=["--rpc", host]).start()
+    await sandbox.node("n", host=host, options=["--rpc", host]).start()
     for words in (["-delete", "http"], ["-set", "http=-"], ["-set", "a=b", "-delete", "http"]):
         text, status = await serf(host, "tags", *words)
         assert (status, "'http' is set by the node itself" in text) == (1, True), text
@@ -281,15 +281,15 @@ REFUSED = {
 
 
 @ensure_deferred
-async def test_a_client_is_refused_byte_for_byte_as_an_agent_does_it(house: House, tmp_path: Path) -> None:
+async def test_a_client_is_refused_byte_for_byte_as_an_agent_does_it(sandbox: Sandbox, tmp_path: Path) -> None:
     """Also when the connection is closed; and `serf` with a wrong key, or none, says the same."""
     config, file = tmp_path / "agent.json", tmp_path / "auth"
     config.write_text(json.dumps({"rpc_auth": AUTH}))
     file.write_text(f"{AUTH}\n")
     file.chmod(0o600)
-    agent = house.agent("one", f"-config-file={config}")
+    agent = sandbox.agent("one", f"-config-file={config}")
     host = free_address()
-    node = house.node("one", host=host, options=["--rpc", host, "--rpc-auth-file", str(file)])
+    node = sandbox.node("one", host=host, options=["--rpc", host, "--rpc-auth-file", str(file)])
     agent.auth = AUTH
     await agent.start()
     await node.start()

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from tests.support.every_option import OF_AGENTS
-from tests.support.harness import House, free_address, request
+from tests.support.harness import Sandbox, free_address, request
 from tests.support.processes import Process
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -15,14 +15,14 @@ LINE = re.compile(r"\d\d:\d\d:\d\d \S.*")
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_the_same_line_on_two_hosts_makes_a_cluster(house: House) -> None:
+async def test_the_same_line_on_two_hosts_makes_a_cluster(sandbox: Sandbox) -> None:
     """Each log is a few short lines, and ends with the address of the page; nothing is left but the data folder."""
     hosts = [free_address(), free_address()]
-    environ = {"HOME": str(house.folder)}
+    environ = {"HOME": str(sandbox.folder)}
     nodes = []
     for host in hosts:
         words = ["--join", ",".join(hosts), "--bind", host, "--name", f"at-{host}"]
-        nodes.append(Process(host, [sys.executable, "-m", "onevalue", "run", *words], environ, house.folder))
+        nodes.append(Process(host, [sys.executable, "-m", "onevalue", "run", *words], environ, sandbox.folder))
 
     async def started() -> bool:
         return all(f"Open http://{host}:8080/" in node.output for host, node in zip(hosts, nodes, strict=True))
@@ -45,19 +45,19 @@ async def test_the_same_line_on_two_hosts_makes_a_cluster(house: House) -> None:
         nodes[1].signal("TERM")
         assert [await node.ended() for node in nodes] == [0, 0]
         assert "Traceback" not in nodes[0].output
-        assert [path.name for path in house.folder.iterdir()] == [".local"]
+        assert [path.name for path in sandbox.folder.iterdir()] == [".local"]
     finally:
         for node in nodes:
             await node.kill()
 
 
 @ensure_deferred
-async def test_a_closed_terminal_ends_a_node(house: House) -> None:
+async def test_a_closed_terminal_ends_a_node(sandbox: Sandbox) -> None:
     """It stops as with Ctrl-C, so that its ports are free, and others see it leave."""
-    other = await house.node("other", without=OF_AGENTS).start()
+    other = await sandbox.node("other", without=OF_AGENTS).start()
     words = ["--join", other.host, "--bind", free_address(), "--name", "n"]
     command = [sys.executable, "-m", "onevalue", "run", *words]
-    node = Process("n", command, {"HOME": str(house.folder)}, house.folder, terminal=True)
+    node = Process("n", command, {"HOME": str(sandbox.folder)}, sandbox.folder, terminal=True)
     try:
         await other.sees({"n": "alive"})
         node.transport.loseConnection()

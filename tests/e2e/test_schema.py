@@ -3,7 +3,7 @@
 import json
 
 from tests.support.command_process import run
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
 REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). To write it anyway, use onevalue set --force\n"
@@ -15,11 +15,11 @@ def limited_to(percent: int) -> str:
 
 
 @ensure_deferred
-async def test_a_schema_refuses_bad_values_of_clients(house: House) -> None:
+async def test_a_schema_refuses_bad_values_of_clients(sandbox: Sandbox) -> None:
     """Also after SIGHUP, by the new schema; a broken one changes nothing."""
-    path = house.folder / "schema.json"
+    path = sandbox.folder / "schema.json"
     path.write_text(f'{{"maxium": 1, {limited_to(100)[1:]}')
-    node = await house.node("n", options=["--schema", str(path)]).start()
+    node = await sandbox.node("n", options=["--schema", str(path)]).start()
     assert node.process is not None
 
     async def logged(words: str) -> None:
@@ -29,25 +29,25 @@ async def test_a_schema_refuses_bad_values_of_clients(house: House) -> None:
         await eventually(check, 10, f"{words!r} in the log")
 
     await logged(f"{path}: .maxium is ignored")
-    assert (await run(node, house, "set", '{"percent": 10}'))[0] == 0
-    assert await run(node, house, "set", ".percent=250") == (1, "", REFUSAL.format(100))
-    assert (await run(node, house, "set", ".percent=250", "--force", "-m", "INC-7"))[0] == 0
+    assert (await run(node, sandbox, "set", '{"percent": 10}'))[0] == 0
+    assert await run(node, sandbox, "set", ".percent=250") == (1, "", REFUSAL.format(100))
+    assert (await run(node, sandbox, "set", ".percent=250", "--force", "-m", "INC-7"))[0] == 0
     newest = (await node.call("GET", "/v1/history?limit=1")).json()["history"][0]
     assert (newest["value"], newest["message"]) == ({"percent": 250}, "INC-7 (schema ignored)")
-    assert (await run(node, house, "set", ".percent=20"))[0] == 0
+    assert (await run(node, sandbox, "set", ".percent=20"))[0] == 0
 
     path.write_text("{")
     node.process.signal("HUP")
     await logged("keeping the old schema: --schema: ")
-    assert await run(node, house, "set", ".percent=250") == (1, "", REFUSAL.format(100))
+    assert await run(node, sandbox, "set", ".percent=250") == (1, "", REFUSAL.format(100))
     path.write_text(limited_to(50))
     node.process.signal("HUP")
     await logged("reloaded the schema: ")
-    assert await run(node, house, "set", ".percent=250") == (1, "", REFUSAL.format(50))
+    assert await run(node, sandbox, "set", ".percent=250") == (1, "", REFUSAL.format(50))
 
-    assert (await run(node, house, "undo", "--yes"))[0] == 0
+    assert (await run(node, sandbox, "undo", "--yes"))[0] == 0
     assert (await node.call("GET", "/get")).json() == {"percent": 250}
-    assert str(path) in (await run(node, house, "status", "--all"))[1]
+    assert str(path) in (await run(node, sandbox, "status", "--all"))[1]
     path.write_text(limited_to(60))
     node.process.signal("HUP")
     await logged("the current value does not match the schema: .percent must be at most 60, not 250")
@@ -57,11 +57,11 @@ async def test_a_schema_refuses_bad_values_of_clients(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_node_does_not_start_with_a_broken_schema(house: House) -> None:
+async def test_a_node_does_not_start_with_a_broken_schema(sandbox: Sandbox) -> None:
     """One line says what is wrong, and where."""
-    path = house.folder / "schema.json"
+    path = sandbox.folder / "schema.json"
     path.write_text('{"$ref": "http://127.0.0.1:9/schema"}')
-    node = house.node("n", options=["--schema", str(path)])
+    node = sandbox.node("n", options=["--schema", str(path)])
     node.spawn()
     assert node.process is not None
     assert await node.process.ended() != 0

@@ -20,7 +20,7 @@ from onevalue.gossip.wire.streams import STREAM_SIZE_MAX, StreamDecoder, encode_
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER, Signer
 from onevalue.replication.sync_messages import SyncMessage, encode_response
 from onevalue.store.state import State
-from tests.support.harness import GOSSIP_PORT, HTTP_PORT, House, Node, free_address
+from tests.support.harness import GOSSIP_PORT, HTTP_PORT, Node, Sandbox, free_address
 from tests.support.raw import exchange, send_datagrams
 from tests.support.waiting import ensure_deferred, eventually, reactor
 
@@ -33,13 +33,13 @@ def envelope(key: bytes, label: str = LABEL) -> Envelope:
     return Envelope(label.encode(), Keyring([key], os.urandom))
 
 
-async def one_node(house: House, key: bytes) -> Node:
+async def one_node(sandbox: Sandbox, key: bytes) -> Node:
     """Start an encrypted node that holds 7 at generation 1."""
-    path = house.folder / "keys"
+    path = sandbox.folder / "keys"
     path.write_bytes(base64.b64encode(key))
     path.chmod(0o600)
     options = ["--key-file", str(path), "--label", LABEL, "--broadcast-interval", "0.2"]
-    node = await house.node("n", options=options).start()
+    node = await sandbox.node("n", options=options).start()
     assert (await node.set(7)).status == 200
     return node
 
@@ -61,10 +61,10 @@ def alive(name: str, host: str, tags: dict[str, str], incarnation: int = 1) -> A
 
 
 @ensure_deferred
-async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(house: House) -> None:
+async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(sandbox: Sandbox) -> None:
     """Wrong key, wrong label, none, cut short, changed: counted by kind, and no member comes of it."""
     key = os.urandom(32)
-    node = await one_node(house, key)
+    node = await one_node(sandbox, key)
     ours, before = envelope(key), await counters(node)
     news = packet(alive("intruder", free_address(), {}))
     good = ours.seal_packet(news)
@@ -104,10 +104,10 @@ async def test_unauthenticated_packets_and_streams_are_rejected_and_counted(hous
 
 
 @ensure_deferred
-async def test_packets_that_are_sent_again_change_nothing(house: House) -> None:
+async def test_packets_that_are_sent_again_change_nothing(sandbox: Sandbox) -> None:
     """A suspicion that was refuted, news that is old, a push/pull: once or a hundred times is the same."""
     key = os.urandom(32)
-    node = await one_node(house, key)
+    node = await one_node(sandbox, key)
     ours = envelope(key)
     recorded = [
         ours.seal_packet(packet(Suspect(Incarnation(1), "n", "somebody"))),
@@ -165,10 +165,10 @@ class Impostor(Resource):
 
 
 @ensure_deferred
-async def test_forged_and_replayed_answers_of_a_member_change_nothing(house: House) -> None:
+async def test_forged_and_replayed_answers_of_a_member_change_nothing(sandbox: Sandbox) -> None:
     """Somebody between the nodes answers in the place of a member: only a right signature for this request counts."""
     key = os.urandom(32)
-    node = await one_node(house, key)
+    node = await one_node(sandbox, key)
     host = free_address()
     impostor = Impostor(Signer(envelope(key), os.urandom))
     site: Any = Site(impostor)

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from tests.support.harness import GOSSIP_PORT, HTTP_PORT, RPC_PORT, SERF, House, Node, SerfAgent
+from tests.support.harness import GOSSIP_PORT, HTTP_PORT, RPC_PORT, SERF, Node, Sandbox, SerfAgent
 from tests.support.namespaces import HostNode, Network
 from tests.support.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
@@ -51,7 +51,7 @@ async def assert_alive(member: Member, tags: dict[str, dict[str, str]]) -> None:
 
 @ensure_deferred
 @pytest.mark.long
-async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(house: House) -> None:
+async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(sandbox: Sandbox) -> None:
     """Whoever joined whom, for 30 s each lists all others alive with their tags, and nobody suspects anybody."""
     # Three clusters side by side: an agent joined a node, a node joined an agent, and three of each in a chain.
     ours = {"http": f"http:{HTTP_PORT}", "kind": "ours"}
@@ -59,10 +59,10 @@ async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(house: Hous
     settled = ["--debug-interval", "0", "--tag", "kind=ours"]
 
     def node(name: str, *join: Member) -> Node:
-        return house.node(name, join=join, options=settled)
+        return sandbox.node(name, join=join, options=settled)
 
     def agent(name: str, *options: str) -> SerfAgent:
-        return house.agent(name, "-tag", "kind=theirs", *options)
+        return sandbox.agent(name, "-tag", "kind=theirs", *options)
 
     host1, guest1 = node("host1"), agent("guest1")
     host2 = agent("host2")
@@ -93,12 +93,15 @@ async def test_nodes_and_agents_list_each_other_alive_for_30_seconds(house: Hous
 
 
 @ensure_deferred
-async def test_ends_and_returns_are_seen_alike_by_both_kinds(house: House) -> None:
+async def test_ends_and_returns_are_seen_alike_by_both_kinds(sandbox: Sandbox) -> None:
     """Killed members are failed and leavers left, for a node as for an agent; whom an agent forces out may return."""
-    watch_agent = await house.agent("watch-agent").start()
-    watch_node = await house.node("watch-node", join=[watch_agent]).start()
-    killed_node, left_node = house.node("killed-node", join=[watch_agent]), house.node("left-node", join=[watch_agent])
-    killed_agent, left_agent = house.agent("killed-agent"), house.agent("left-agent")
+    watch_agent = await sandbox.agent("watch-agent").start()
+    watch_node = await sandbox.node("watch-node", join=[watch_agent]).start()
+    killed_node, left_node = (
+        sandbox.node("killed-node", join=[watch_agent]),
+        sandbox.node("left-node", join=[watch_agent]),
+    )
+    killed_agent, left_agent = sandbox.agent("killed-agent"), sandbox.agent("left-agent")
     await at_once(*(each.start() for each in (killed_node, left_node, killed_agent, left_agent)))
     await at_once(killed_agent.join(watch_node.host), left_agent.join(watch_node.host))
     watchers: list[Member] = [watch_agent, watch_node]
@@ -121,11 +124,11 @@ async def test_ends_and_returns_are_seen_alike_by_both_kinds(house: House) -> No
 
 
 @ensure_deferred
-async def test_events_pass_between_a_node_and_an_agent(house: House) -> None:
+async def test_events_pass_between_a_node_and_an_agent(sandbox: Sandbox) -> None:
     """`serf event` reaches our node; our value event shows in `serf monitor`, and in the hands of an event handler."""
-    heard = house.folder / "heard"
-    agent = await house.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
-    node = await house.node("node", join=[agent]).start()
+    heard = sandbox.folder / "heard"
+    agent = await sandbox.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
+    node = await sandbox.node("node", join=[agent]).start()
     await all_see([agent, node], {"agent": "alive", "node": "alive"})
     monitor = monitor_of(agent)
     try:
@@ -147,10 +150,10 @@ async def test_events_pass_between_a_node_and_an_agent(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(house: House) -> None:
+async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(sandbox: Sandbox) -> None:
     """A plain agent cannot say what the cluster holds: the node waits for its join timeout, and then takes writes."""
-    agent = await house.agent("agent").start()
-    node = await house.node("node", join=[agent]).start(ready=False)
+    agent = await sandbox.agent("agent").start()
+    node = await sandbox.node("node", join=[agent]).start(ready=False)
     up = time.monotonic()
     refused = await node.set(1)
     await eventually(node.is_ready, JOIN_TIMEOUT_S + 5, "it is ready")
@@ -163,13 +166,13 @@ async def test_a_node_that_knows_only_an_agent_is_ready_in_bounded_time(house: H
 
 @pytest.mark.parametrize("family", [pytest.param("IPv4", marks=pytest.mark.extended), "IPv6"])
 @ensure_deferred
-async def test_a_value_crosses_through_agents_alone(house: House, network: Network, family: str) -> None:
+async def test_a_value_crosses_through_agents_alone(sandbox: Sandbox, network: Network, family: str) -> None:
     """Two nodes between which the network drops everything hold one value and stay alive, because agents pass on."""
     hosts = [await network.host() for _ in range(4)]
     addresses = [host.address if family == "IPv4" else f"[{host.address6}]" for host in hosts]
     await network.drop(hosts[0], hosts[1])
-    a1, a2 = (SerfAgent(f"a{i - 1}", addresses[i], house.folder, prefix=hosts[i].enter) for i in (2, 3))
-    house.agents += [a1, a2]
+    a1, a2 = (SerfAgent(f"a{i - 1}", addresses[i], sandbox.folder, prefix=hosts[i].enter) for i in (2, 3))
+    sandbox.agents += [a1, a2]
     await at_once(a1.start(), a2.start())
     await a2.join(a1.host)
     often = ["--broadcast-interval", "0.5"]
@@ -177,15 +180,15 @@ async def test_a_value_crosses_through_agents_alone(house: House, network: Netwo
         HostNode(
             f"n{i + 1}",
             addresses[i],
-            house.folder,
+            sandbox.folder,
             join=[agent.host],
             options=often,
             prefix=hosts[i].enter,
-            without=house.without,
+            without=sandbox.without,
         )
         for i, agent in enumerate((a1, a2))
     )
-    house.nodes += [n1, n2]
+    sandbox.nodes += [n1, n2]
     await at_once(n1.start(), n2.start())
     everybody: list[Member] = [n1, n2, a1, a2]
     await all_see(everybody, {each.name: "alive" for each in everybody})

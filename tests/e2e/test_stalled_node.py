@@ -1,6 +1,6 @@
 """A node that has stood still calls nobody failed for what passed meanwhile."""
 
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
 TIMING = {
@@ -21,10 +21,10 @@ async def suspects(node: Node, name: str) -> bool:
 
 
 @ensure_deferred
-async def test_a_stalled_node_declares_no_member_failed(house: House) -> None:
+async def test_a_stalled_node_declares_no_member_failed(sandbox: Sandbox) -> None:
     """It suspected one that has refuted while it slept for longer than the suspicion was to last."""
     settings = [f"--setting={name}={value}" for name, value in TIMING.items()]
-    nodes = await house.cluster(5, options=["--debug-interval", "0", *settings])
+    nodes = await sandbox.cluster(5, options=["--debug-interval", "0", *settings])
     sleeper, suspect, *others = nodes
     assert sleeper.process is not None
     assert suspect.process is not None

@@ -47,7 +47,7 @@ from onevalue.gossip.wire.serf_messages import (
 from onevalue.gossip.wire.streams import PUSH_PULL_NODES_MAX, STREAM_SIZE_MAX, encode_stream
 from onevalue.replication.sync_messages import SyncMessage, encode_sync_message
 from onevalue.store.state import State
-from tests.support.harness import GOSSIP_PORT, House, Node
+from tests.support.harness import GOSSIP_PORT, Node, Sandbox
 from tests.support.prober import HTTP, UDP, Sample, read_samples
 from tests.support.processes import Process
 from tests.support.raw import connect, resident_mb, send_datagrams
@@ -221,12 +221,12 @@ def own_share_s(sample: Sample, control: Sequence[Sample]) -> float:
 class Watch:
     """A node that is harmed, its control, and what both answered when."""
 
-    def __init__(self, house: House) -> None:
-        self.node = house.node("node", options=["--debug-interval", "1"])
+    def __init__(self, sandbox: Sandbox) -> None:
+        self.node = sandbox.node("node", options=["--debug-interval", "1"])
         self.figures: list[Figures] = []
-        self._control = house.node("control")
-        self._folder = house.folder
-        self._path = house.folder / "samples"
+        self._control = sandbox.node("control")
+        self._folder = sandbox.folder
+        self._path = sandbox.folder / "samples"
         self._prober: Process | None = None
 
     async def __aenter__(self) -> Self:
@@ -304,9 +304,9 @@ def _pid(node: Node) -> int:
 
 
 @ensure_deferred
-async def test_false_claims_and_bombs_on_streams(house: House) -> None:
+async def test_false_claims_and_bombs_on_streams(sandbox: Sandbox) -> None:
     """Claims of members, bytes and keys, half streams, bombs, and user messages of 8 MiB: refused, and counted."""
-    async with Watch(house) as watch:
+    async with Watch(sandbox) as watch:
         await watch.during("nothing", pause(1.0))
         await watch.during("false claims", watch.send(*claims()))
 
@@ -329,9 +329,9 @@ async def test_false_claims_and_bombs_on_streams(house: House) -> None:
 
 
 @ensure_deferred
-async def test_forged_members_and_a_long_state(house: House) -> None:
+async def test_forged_members_and_a_long_state(sandbox: Sandbox) -> None:
     """A short version of the next test."""
-    async with Watch(house) as watch:
+    async with Watch(sandbox) as watch:
         await watch.during("16000 members", watch.send(encode_compressed(push_pull(forged(16_000)))))
         await watch.during("GET /v1/members", watch.node.call("GET", "/v1/members", timeout_s=20))
         await watch.during("a long state", watch.send(push_pull((), large_states()["both"])))
@@ -341,9 +341,9 @@ async def test_forged_members_and_a_long_state(house: House) -> None:
 
 @pytest.mark.extended
 @ensure_deferred
-async def test_forged_members_and_long_states(house: House) -> None:
+async def test_forged_members_and_long_states(sandbox: Sandbox) -> None:
     """As many as are admitted, plain and compressed, in a row and at once; then all kinds of states."""
-    async with Watch(house) as watch:
+    async with Watch(sandbox) as watch:
         few = push_pull(forged(16_000))
         await watch.during("16000 members", watch.send(few))
         most = push_pull(forged(PUSH_PULL_NODES_MAX, 2))
@@ -364,9 +364,9 @@ async def test_forged_members_and_long_states(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.extended
-async def test_packets_that_mean_much_work(house: House) -> None:
+async def test_packets_that_mean_much_work(sandbox: Sandbox) -> None:
     """Of all kinds, more than the node can take. Pings queue behind them, so that only HTTP is measured meanwhile."""
-    async with Watch(house) as watch:
+    async with Watch(sandbox) as watch:
         await watch.during("8000 members", watch.send(push_pull(forged(8000))))
         bombs = packet_bombs(70) * 3
         assert max(map(len, bombs)) < 10_000
@@ -380,7 +380,7 @@ async def test_packets_that_mean_much_work(house: House) -> None:
 
 
 @ensure_deferred
-async def test_large_values(house: House) -> None:
+async def test_large_values(sandbox: Sandbox) -> None:
     """Statements and writes whose values take long to read, many at once; and many who read a large value."""
     deep: Value = []
     for _ in range(VALUE_DEPTH_MAX - 2):
@@ -390,7 +390,7 @@ async def test_large_values(house: House) -> None:
         "floats": [index / 7 for index in range(6_000)],
         "keys": {f"key-{index}": index for index in range(6_000)},
     }
-    async with Watch(house) as watch:
+    async with Watch(sandbox) as watch:
         node = watch.node
 
         async def push(value: Value, generation: int) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from onevalue.document.values import Value
 from tests.support.command_process import ROOT
-from tests.support.harness import House, Node, free_address
+from tests.support.harness import Node, Sandbox, free_address
 from tests.support.processes import Process
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
@@ -20,11 +20,11 @@ REFUSED_S = 6.0
 REPLACED_S = 30.0
 
 
-async def strict_cluster(house: House, count: int = 4) -> list[Node]:
+async def strict_cluster(sandbox: Sandbox, count: int = 4) -> list[Node]:
     """Start nodes of which the first three are voters, and wait until they decide."""
     hosts = [free_address() for _ in range(count)]
     options = ["--voters", "n1,n2,n3"]
-    nodes = [house.node(f"n{i + 1}", host=host, join=hosts, options=options) for i, host in enumerate(hosts)]
+    nodes = [sandbox.node(f"n{i + 1}", host=host, join=hosts, options=options) for i, host in enumerate(hosts)]
     for node in nodes:
         node.spawn()
     for node in nodes:
@@ -40,9 +40,9 @@ async def decides(node: Node, value: Value) -> bool:
 
 
 @ensure_deferred
-async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(house: House) -> None:
+async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(sandbox: Sandbox) -> None:
     """A minority refuses writes in time, and goes on reading."""
-    nodes = await strict_cluster(house)
+    nodes = await strict_cluster(sandbox)
     n1, n2, n3, n4 = nodes
     tag = (await n4.value())["tag"]
     tries = [
@@ -58,7 +58,7 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(house: House) -
     assert {answer.json()["tag"] for answer in wrote} <= {entry["tag"] for entry in history}
 
     await n1.kill()
-    shutil.rmtree(house.folder / "n1")
+    shutil.rmtree(sandbox.folder / "n1")
     await eventually(partial(decides, n4, 7), 15, "two voters decide")
     await n1.start(ready=False)
 
@@ -78,9 +78,9 @@ async def test_of_all_hosts_one_wins_and_lost_disks_are_replaced(house: House) -
         assert await node.get() == "8"
 
 
-async def is_primary(house: House, node: Node, lines: str) -> bool:
+async def is_primary(sandbox: Sandbox, node: Node, lines: str) -> bool:
     """Run lines of docs/strict.md on the host of a node. Return whether it becomes the primary."""
-    folder = house.folder / f"host of {node.name}"
+    folder = sandbox.folder / f"host of {node.name}"
     folder.mkdir(exist_ok=True)
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     environ = {"PATH": path, "ONEVALUE_URL": node.url, "HOME": str(folder)}
@@ -92,22 +92,22 @@ async def is_primary(house: House, node: Node, lines: str) -> bool:
 
 @pytest.mark.skipif(shutil.which("jq") is None, reason="the page uses jq")
 @ensure_deferred
-async def test_one_host_becomes_the_primary(house: House) -> None:
+async def test_one_host_becomes_the_primary(sandbox: Sandbox) -> None:
     """Run the lines of docs/strict.md on all hosts at once, and again."""
-    nodes = await strict_cluster(house)
+    nodes = await strict_cluster(sandbox)
     page = (ROOT / "docs" / "strict.md").read_text(encoding="utf-8")
     [lines] = re.findall(r"^    me=.*?\./be-primary\.sh$", page, re.DOTALL | re.MULTILINE)
     await decides(nodes[0], None)
-    won = await at_once(*(is_primary(house, node, lines) for node in nodes))
+    won = await at_once(*(is_primary(sandbox, node, lines) for node in nodes))
     assert won.count(True) == 1
-    assert await at_once(*(is_primary(house, node, lines) for node in nodes)) == won
+    assert await at_once(*(is_primary(sandbox, node, lines) for node in nodes)) == won
 
 
 @pytest.mark.long
 @ensure_deferred
-async def test_an_open_cluster_becomes_strict_and_open_again(house: House) -> None:
+async def test_an_open_cluster_becomes_strict_and_open_again(sandbox: Sandbox) -> None:
     """The value stays."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     assert (await nodes[2].set(7)).status == 200
     await at_once(*(node.holds(7) for node in nodes))
     for node in nodes:
@@ -125,7 +125,7 @@ async def test_an_open_cluster_becomes_strict_and_open_again(house: House) -> No
     assert "Stop all other nodes first" in nodes[0].output
     for node in nodes:
         await node.stop()
-        shutil.rmtree(house.folder / node.name) if node is not nodes[0] else None
+        shutil.rmtree(sandbox.folder / node.name) if node is not nodes[0] else None
         node.options = ["--forget-voters"] if node is nodes[0] else []
     await nodes[0].start()
     await nodes[1].start()

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.waiting import ensure_deferred, eventually, pause
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
@@ -68,23 +68,23 @@ class Systemd:
         self.told = []
 
 
-def watched(house: House, systemd: Systemd) -> Node:
+def watched(sandbox: Sandbox, systemd: Systemd) -> Node:
     """Return a node that knows its manager, and a watchdog."""
     environ = {"NOTIFY_SOCKET": systemd.address, "WATCHDOG_USEC": str(int(WATCHDOG_S * 1e6))}
-    return house.node("n1", environ=environ, prefix=AS_MAIN_PROCESS)
+    return sandbox.node("n1", environ=environ, prefix=AS_MAIN_PROCESS)
 
 
-def activated(house: House, host: str, names: str, http: str) -> Node:
+def activated(sandbox: Sandbox, host: str, names: str, http: str) -> Node:
     """Start a node with open sockets of these names, which serves HTTP on one of them."""
     launch = [sys.executable, "-c", LAUNCH, host, names]
-    return house.node("n1", host=host, prefix=launch, options=["--http", http])
+    return sandbox.node("n1", host=host, prefix=launch, options=["--http", http])
 
 
 @ensure_deferred
-async def test_a_life_under_systemd(house: House) -> None:
+async def test_a_life_under_systemd(sandbox: Sandbox) -> None:
     """Ready, status, a watchdog that is fed while the reactor turns and not while it stands, reload, stopping."""
-    systemd = Systemd(house.folder)
-    node = watched(house, systemd)
+    systemd = Systemd(sandbox.folder)
+    node = watched(sandbox, systemd)
     await node.start()
     await systemd.until("READY=1")
     await systemd.until("STATUS=ready; holds 42 at generation 0; 1 of 1 hosts up")
@@ -119,10 +119,10 @@ async def test_a_life_under_systemd(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_node_that_learns_is_not_ready_yet(house: House) -> None:
+async def test_a_node_that_learns_is_not_ready_yet(sandbox: Sandbox) -> None:
     """Its status says so, and it is ready when its join timeout is over."""
-    systemd = Systemd(house.folder)
-    node = watched(house, systemd)
+    systemd = Systemd(sandbox.folder)
+    node = watched(sandbox, systemd)
     node.join = ["127.0.0.1:9"]
     node.options = ["--join-timeout", "2"]
     node.spawn()
@@ -134,10 +134,10 @@ async def test_a_node_that_learns_is_not_ready_yet(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_socket_of_systemd_serves_http(house: House) -> None:
+async def test_a_socket_of_systemd_serves_http(sandbox: Sandbox) -> None:
     """Others are told where it is, and reach it; who looks is told what is open; it is left when the node stops."""
-    other = await house.node("n2").start()
-    node = activated(house, house.node("spare").host, "other:http", "systemd:domain=INET:name=http")
+    other = await sandbox.node("n2").start()
+    node = activated(sandbox, sandbox.node("spare").host, "other:http", "systemd:domain=INET:name=http")
     node.join = [other.host]
     node.spawn()
     await other.sees({"n1": "alive"})
@@ -154,15 +154,15 @@ async def test_a_socket_of_systemd_serves_http(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_socket_that_is_not_there_is_one_clear_line(house: House) -> None:
+async def test_a_socket_that_is_not_there_is_one_clear_line(sandbox: Sandbox) -> None:
     """One of another name, of another kind, or one of two: the node ends at once, with status 1."""
-    host = house.node("spare").host
+    host = sandbox.node("spare").host
     for names, http, words in [
         ("gossip", "systemd:domain=INET:name=http", "its .socket unit must be running"),
         ("http", "systemd:domain=INET6:name=http", "use domain=INET"),
         ("http:http", "systemd:domain=INET:name=http", "2 sockets"),
     ]:
-        process = activated(house, host, names, http).spawn()
+        process = activated(sandbox, host, names, http).spawn()
         assert await process.ended() == 1
         [line] = [line for line in process.output.splitlines() if "--http: '" in line]
         assert words in line

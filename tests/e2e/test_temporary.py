@@ -7,15 +7,15 @@ import pytest
 
 from tests.drills.scenes.clock import faked_clock, why_no_clock
 from tests.support.command_process import printed, run
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.releases import code_of
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 
 @ensure_deferred
-async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
+async def test_overrides_behave_like_timers_on_keys(sandbox: Sandbox) -> None:
     """Every scenario uses its own keys of one document, and writes at several hosts."""
-    one, two, three = nodes = await house.cluster(3)
+    one, two, three = nodes = await sandbox.cluster(3)
     variants = {f"variant-{number}": number for number in range(100)}
     flag = {"state": "ENABLED", "defaultVariant": "variant-0", "variants": variants, "description": "old"}
     start = {"checkout": True, "search": True, "log": {"level": {"app": "info", "db": "info"}}, "flags": {"sale": flag}}
@@ -23,7 +23,7 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
 
     async def write(node: Node, *words: str) -> str:
         """Run a command, wait until all nodes have its result, and return its standard error."""
-        status, out, err = await run(node, house, *words)
+        status, out, err = await run(node, sandbox, *words)
         assert status == 0, err
         await at_once(
             *(each.call("GET", f"/v1/value?min_generation={int(out.split('-')[0])}&wait=4") for each in nodes)
@@ -47,7 +47,7 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
     await write(three, "undo", "--yes")
     assert await write(two, "set", '.flags.sale.description="new"') == ""
     await is_pending(".checkout", ".search", ".log.level.app", ".flags.sale.state")
-    assert '.log.level.app reverts to "info" at 20' in await printed(two, house, "status")
+    assert '.log.level.app reverts to "info" at 20' in await printed(two, sandbox, "status")
 
     patch = {
         "checkout": False,
@@ -64,12 +64,12 @@ async def test_overrides_behave_like_timers_on_keys(house: House) -> None:
 
 
 @ensure_deferred
-async def test_another_host_takes_it_back(house: House) -> None:
+async def test_another_host_takes_it_back(sandbox: Sandbox) -> None:
     """The one where it was made is killed at once, and starts again much later."""
-    one, two, three = await house.cluster(3)
-    await printed(one, house, "set", '{"debug": false}')
+    one, two, three = await sandbox.cluster(3)
+    await printed(one, sandbox, "set", '{"debug": false}')
     await two.holds('{"debug":false}')
-    await printed(one, house, "set", ".debug=true", "--for", "2s", "--ack", "all")
+    await printed(one, sandbox, "set", ".debug=true", "--for", "2s", "--ack", "all")
     await one.kill()
     await at_once(*(node.holds('{"debug":false}', 40.0) for node in (two, three)))
     assert (await two.value())["message"] == "override expired"
@@ -85,13 +85,13 @@ async def remaining_s(node: Node, skew_s: float = 0.0) -> dict[str, float]:
 
 @pytest.mark.skipif(why_no_clock() is not None, reason=str(why_no_clock()))
 @ensure_deferred
-async def test_a_host_whose_clock_is_two_hours_ahead(house: House) -> None:
+async def test_a_host_whose_clock_is_two_hours_ahead(sandbox: Sandbox) -> None:
     """It expires nothing early, adopts the remaining time when it joins, and is named on the other hosts."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     await one.call("PUT", "/v1/value", json={"checkout": True, "debug": False})
     await one.call("PATCH", "/v1/value?for=3600", json={"checkout": False})
     deadline = time.time() + 3600
-    fast = await house.node("fast", join=[one, two], environ=faked_clock("+2h")).start()
+    fast = await sandbox.node("fast", join=[one, two], environ=faked_clock("+2h")).start()
     assert (await remaining_s(fast, 7200))[".checkout"] == pytest.approx(deadline - time.time(), abs=0.5)
 
     begun = time.monotonic()
@@ -108,10 +108,10 @@ async def test_a_host_whose_clock_is_two_hours_ahead(house: House) -> None:
 
 @pytest.mark.skipif(why_no_clock() is not None, reason=str(why_no_clock()))
 @ensure_deferred
-async def test_a_ttl_survives_an_upgrade_and_a_restart(house: House) -> None:
+async def test_a_ttl_survives_an_upgrade_and_a_restart(sandbox: Sandbox) -> None:
     """The upgrade resumes by the wall clock. The restart uses the saved remainder, although the clock has jumped."""
     old = {"PYTHONPATH": code_of("acaf664"), **faked_clock("-10m")}
-    node = await house.node("n1", environ=old).start()
+    node = await sandbox.node("n1", environ=old).start()
     await node.call("PUT", "/v1/value", json={"checkout": True})
     await node.call("PATCH", "/v1/value?for=3600", json={"checkout": False})
     for environ, skew_s in (({}, 0), (faked_clock("+2h"), 7200)):

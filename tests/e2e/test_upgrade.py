@@ -14,7 +14,7 @@ from twisted.web.client import RequestTransmissionFailed, ResponseFailed
 from onevalue.common.members import VERSION_TAG
 from onevalue.document.paths import Path
 from onevalue.store.crdt.registers import value_at
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.releases import TWO_LEVEL, code_of
 from tests.support.waiting import POLL_S, at_once, ensure_deferred, eventually, pause, started
 
@@ -117,10 +117,10 @@ async def overrides(node: Node) -> list[str]:
 
 @pytest.mark.without("key-file")  # the test fetches states as a node does
 @ensure_deferred
-async def test_a_rolling_upgrade_and_a_downgrade_lose_nothing(house: House) -> None:
+async def test_a_rolling_upgrade_and_a_downgrade_lose_nothing(sandbox: Sandbox) -> None:
     """Any write ends a rollout of the old release, so the writers pause while its canary is upgraded."""
     old = {"PYTHONPATH": code_of(TWO_LEVEL)}
-    one, two, three = nodes = await house.cluster(3, environ=old)
+    one, two, three = nodes = await sandbox.cluster(3, environ=old)
     writers = Writers(one, three)
     assert (await one.call("PUT", "/v1/value?ack=all", json=DOCUMENT)).status == 200
     await patch(two, {"mail": {"enabled": False}}, "&for=3600")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.processes import Process
 from tests.support.skips import demand
 from tests.support.waiting import ensure_deferred, eventually
@@ -46,20 +46,25 @@ func main() {
 
 @ensure_deferred
 @pytest.mark.extended
-async def test_a_configmap_reloader_works_with_the_value_directory(house: House) -> None:
+async def test_a_configmap_reloader_works_with_the_value_directory(sandbox: Sandbox) -> None:
     """At each change, and after a restart of the node too. A program whose member is new hears of it."""
     if shutil.which("go") is None or not (GO_LIBRARIES / "src/github.com/spf13/viper").is_dir():
         demand("no Go with viper: install Debian's packages golang-go and golang-github-spf13-viper-dev")
-    folder = house.folder / "config"
-    node = await house.node("n", options=["--value-dir", str(folder)]).start()
+    folder = sandbox.folder / "config"
+    node = await sandbox.node("n", options=["--value-dir", str(folder)]).start()
 
     async def write(mode: str) -> None:
         assert (await node.call("PUT", "/v1/value", json={"app.json": {"mode": mode}, "other": 1})).status == 200
 
-    (house.folder / "main.go").write_text(PROGRAM)
-    environ = {"PATH": os.environ["PATH"], "HOME": str(house.folder), "GO111MODULE": "off", "GOPATH": str(GO_LIBRARIES)}
+    (sandbox.folder / "main.go").write_text(PROGRAM)
+    environ = {
+        "PATH": os.environ["PATH"],
+        "HOME": str(sandbox.folder),
+        "GO111MODULE": "off",
+        "GOPATH": str(GO_LIBRARIES),
+    }
     build_and_run = ["/bin/sh", "-c", 'go build -o program main.go && exec ./program "$0"', str(folder / "app.json")]
-    program = Process("program", build_and_run, environ, house.folder)
+    program = Process("program", build_and_run, environ, sandbox.folder)
 
     async def shown(mode: str) -> bool:
         program.demand_running()

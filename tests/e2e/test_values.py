@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.harness import SEEN_WITHIN_S, Answer, House, Node
+from tests.support.harness import SEEN_WITHIN_S, Answer, Node, Sandbox
 from tests.support.waiting import at_once, ensure_deferred, eventually
 
 LARGE = {"release": "v1.2", "notes": "ü" * 30_000}
@@ -36,9 +36,9 @@ async def all_show(nodes: Sequence[Node], value: Any, within_s: float) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_values_of_any_kind_are_read_on_all(house: House) -> None:
+async def test_values_of_any_kind_are_read_on_all(sandbox: Sandbox) -> None:
     """Small and large ones, one after the other, by events and by fetching; the same bytes everywhere."""
-    nodes = await house.cluster(3)
+    nodes = await sandbox.cluster(3)
     values: list[Any] = ["v1.2", 4.5, None, [1, {"b": [], "a": True}], LARGE, "x" * 500, {**LARGE, "n": 2}, 43]
     for turn, value in enumerate(values):
         answer = await write(nodes[turn % 3], value)
@@ -52,9 +52,9 @@ async def test_values_of_any_kind_are_read_on_all(house: House) -> None:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_large_value_is_soon_everywhere_and_survives_restarts(house: House) -> None:
+async def test_a_large_value_is_soon_everywhere_and_survives_restarts(sandbox: Sandbox) -> None:
     """Without a round of anti-entropy: all hear of it, and fetch it."""
-    nodes = await house.cluster(3, options=["--broadcast-interval", "3600"])
+    nodes = await sandbox.cluster(3, options=["--broadcast-interval", "3600"])
     for count in range(5):
         await write(nodes[0], {**LARGE, "n": count})
         await all_show(nodes, {**LARGE, "n": count}, within_s=SEEN_WITHIN_S)
@@ -65,24 +65,24 @@ async def test_a_large_value_is_soon_everywhere_and_survives_restarts(house: Hou
 
 
 @ensure_deferred
-async def test_an_oversized_value_is_413_and_changes_nothing(house: House) -> None:
+async def test_an_oversized_value_is_413_and_changes_nothing(sandbox: Sandbox) -> None:
     """The limit is in the answer and in the status; a node takes more from others than from clients."""
-    small = house.node("n1", options=["--value-size-max", "100"])
+    small = sandbox.node("n1", options=["--value-size-max", "100"])
     await small.start()
     answer = await write(small, "x" * 99)
     assert (answer.status, "limit of 100 bytes" in answer.json()["detail"]) == (413, True)
     assert (await small.value())["generation"] == 0
     assert (await small.call("GET", "/v1/status")).json()["value_size_max"] == 100
-    other = await house.node("n2", join=[small]).start()
+    other = await sandbox.node("n2", join=[small]).start()
     assert (await write(other, LARGE)).status == 200
     await all_show([small, other], LARGE, within_s=10)
 
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_writes_wait_for_as_many_nodes_as_they_want(house: House) -> None:
+async def test_writes_wait_for_as_many_nodes_as_they_want(sandbox: Sandbox) -> None:
     """Small and large values; all, a number, the majority of a size that is known; each then holds it on its disk."""
-    nodes = await house.cluster(3, options=["--cluster-size", "3"])
+    nodes = await sandbox.cluster(3, options=["--cluster-size", "3"])
     for ack, needed in (("all", 3), ("3", 3), ("majority", 2), ("2", 2)):
         for value in (ack, {**LARGE, "ack": ack}):
             answer = await write(nodes[0], value, f"?ack={ack}")
@@ -94,9 +94,9 @@ async def test_writes_wait_for_as_many_nodes_as_they_want(house: House) -> None:
 
 
 @ensure_deferred
-async def test_too_few_acks_is_504_and_the_write_is_committed(house: House) -> None:
+async def test_too_few_acks_is_504_and_the_write_is_committed(sandbox: Sandbox) -> None:
     """A member that stands still does not confirm; when it goes on, it gets the write all the same."""
-    one, two, three = await house.cluster(3)
+    one, two, three = await sandbox.cluster(3)
     for node in (two, three):
         node.process.signal("STOP")
     begun = time.monotonic()
@@ -112,9 +112,9 @@ async def test_too_few_acks_is_504_and_the_write_is_committed(house: House) -> N
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_confirmed_write_survives_the_loss_of_its_node(house: House) -> None:
+async def test_a_confirmed_write_survives_the_loss_of_its_node(sandbox: Sandbox) -> None:
     """The node is killed in the moment of its answer: of the others, who did not all hear of it, one has the write."""
-    one, two, three = await house.cluster(3)
+    one, two, three = await sandbox.cluster(3)
     two.process.signal("STOP")
     answer = await write(one, [1, 2], "?ack=2&timeout=5")
     assert answer.status == 200, answer.text
@@ -125,9 +125,9 @@ async def test_a_confirmed_write_survives_the_loss_of_its_node(house: House) -> 
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_of_many_conditional_writers_at_one_node_one_wins(house: House) -> None:
+async def test_of_many_conditional_writers_at_one_node_one_wins(sandbox: Sandbox) -> None:
     """All name the same tag at the same time; the others get 412 and the state that stands."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     for round_ in range(10):
         tag = (await one.call("GET", "/v1/value")).header("ETag") or ""
         answers = await at_once(*(write(one, [round_, writer], If_Match=tag) for writer in range(8)))
@@ -141,11 +141,11 @@ async def test_of_many_conditional_writers_at_one_node_one_wins(house: House) ->
 
 @pytest.mark.interop
 @ensure_deferred
-async def test_a_large_value_is_announced_through_agents_too(house: House) -> None:
+async def test_a_large_value_is_announced_through_agents_too(sandbox: Sandbox) -> None:
     """A real agent carries the announcement as it carries any event."""
-    heard = house.folder / "heard"
-    agent = await house.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
-    one, two = house.node("n1", join=[agent]), house.node("n2", join=[agent])
+    heard = sandbox.folder / "heard"
+    agent = await sandbox.agent("agent", f"-event-handler=user:onevalue=cat >> {heard}; echo >> {heard}").start()
+    one, two = sandbox.node("n1", join=[agent]), sandbox.node("n2", join=[agent])
     await at_once(one.start(), two.start())
     everybody = dict.fromkeys(["n1", "n2", "agent"], "alive")
     await at_once(one.sees(everybody), two.sees(everybody), agent.sees(everybody))

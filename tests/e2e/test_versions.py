@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.harness import House, Node, free_address
+from tests.support.harness import Node, Sandbox, free_address
 from tests.support.releases import RELEASES, WITHOUT_ROLLOUTS, code_of
 from tests.support.waiting import ensure_deferred, eventually
 
@@ -18,12 +18,12 @@ def before(request: pytest.FixtureRequest) -> str:
 
 
 @ensure_deferred
-async def test_nodes_of_both_versions_share_a_cluster(house: House, before: str) -> None:
+async def test_nodes_of_both_versions_share_a_cluster(sandbox: Sandbox, before: str) -> None:
     """Writes cross in both directions, with and without author and message, and can be taken back."""
     hosts = [free_address(), free_address()]
-    old = await house.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
+    old = await sandbox.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
     # Nodes with equal digests exchange states only in every tenth round.
-    new = await house.node("new", host=hosts[1], join=hosts, options=["--broadcast-interval", "0.2"]).start()
+    new = await sandbox.node("new", host=hosts[1], join=hosts, options=["--broadcast-interval", "0.2"]).start()
     for node in (old, new):
         await node.sees({"old": "alive", "new": "alive"})
     assert await version(old) != await version(new)
@@ -57,11 +57,11 @@ async def test_nodes_of_both_versions_share_a_cluster(house: House, before: str)
 
 @pytest.mark.parametrize("before", [WITHOUT_ROLLOUTS], indirect=True)
 @ensure_deferred
-async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(house: House, before: str) -> None:
+async def test_an_old_node_shows_the_old_value_and_its_writes_end_a_rollout(sandbox: Sandbox, before: str) -> None:
     """A change at the old node holds at once on the hosts of the stage, too."""
     hosts = [free_address(), free_address()]
-    old = await house.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
-    new = await house.node("new", host=hosts[1], join=hosts).start()
+    old = await sandbox.node("old", host=hosts[0], join=hosts, environ={"PYTHONPATH": before}).start()
+    new = await sandbox.node("new", host=hosts[1], join=hosts).start()
     await new.sees({"old": "alive"})
     assert (await new.call("PUT", "/v1/value", data=b'{"release":"v1"}')).status == 200
     in_vain = await new.call("PUT", "/v1/rollout", data=b'{"on":["old"],"next":{"release":"v2"}}')
@@ -100,9 +100,9 @@ async def exchanged(node: Node) -> int:
 
 
 @ensure_deferred
-async def test_each_version_opens_the_data_directory_of_the_other(house: House, before: str) -> None:
+async def test_each_version_opens_the_data_directory_of_the_other(sandbox: Sandbox, before: str) -> None:
     """The value and its history stay."""
-    node = await house.node("n", environ={"PYTHONPATH": before}).start()
+    node = await sandbox.node("n", environ={"PYTHONPATH": before}).start()
     assert (await node.set(7)).status == 200
     await node.stop()
     node.environ.clear()
@@ -126,9 +126,9 @@ async def test_each_version_opens_the_data_directory_of_the_other(house: House, 
 @pytest.mark.parametrize("before", LATEST_IN_CI, indirect=True)
 @pytest.mark.without("key-file")  # the test speaks as another node does
 @ensure_deferred
-async def test_the_way_back_keeps_a_merged_value(house: House, before: str) -> None:
+async def test_the_way_back_keeps_a_merged_value(sandbox: Sandbox, before: str) -> None:
     """An earlier release opens the folder, goes on with the value, and knows nothing of who changed what."""
-    node = await house.node("n").start()
+    node = await sandbox.node("n").start()
     await node.call("PUT", "/v1/value?author=ann", json={"limit": 100, "release": "v1.5"})
     written = (await node.value())["time"]
     state = {

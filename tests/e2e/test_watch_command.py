@@ -10,13 +10,13 @@ from functools import partial
 import pytest
 
 from tests.support.command_process import COMMAND_TIME_MAX_S, NOBODY, ROOT, Command, run
-from tests.support.harness import House
+from tests.support.harness import Sandbox
 from tests.support.scripted_node import STREAM_HEAD, answer, event, scripted_node, state_json
 from tests.support.waiting import ensure_deferred, eventually, pause
 
 
 @ensure_deferred
-async def test_watch_prints_changes_in_order(house: House) -> None:
+async def test_watch_prints_changes_in_order(sandbox: Sandbox) -> None:
     """Over two nodes of which one is behind, by whatever ends a stream; SIGTERM ends it with 0."""
     streams = [event(4, 1) + event(5, 2), b"data: nonsense\n\n", event(3, 9) + b": beat\n\n" + event(6, 3)]
     over = threading.Event()
@@ -29,7 +29,7 @@ async def test_watch_prints_changes_in_order(house: House) -> None:
     with scripted_node(script) as one, scripted_node(script) as other:
         for number, arguments in [(signal.SIGTERM, []), (signal.SIGINT, ["--json"])]:
             streams[:] = [event(4, 1) + event(5, 2), b"data: nonsense\n\n", event(3, 9) + b": beat\n\n" + event(6, 3)]
-            watching = Command(f"{one.url},{other.url}", house.folder, "watch", *arguments)
+            watching = Command(f"{one.url},{other.url}", sandbox.folder, "watch", *arguments)
             await eventually(partial(has_lines, watching, 3), 15, "three changes are printed")
             watching.signal(number.name.removeprefix("SIG"))
             assert await watching.ended() == 0
@@ -51,9 +51,9 @@ async def has_lines(command: Command, count: int) -> bool:
 
 
 @ensure_deferred
-async def test_watch_runs_a_command_and_the_latest_state_wins(house: House) -> None:
+async def test_watch_runs_a_command_and_the_latest_state_wins(sandbox: Sandbox) -> None:
     """One run at a time; what comes during a run is skipped but for the last; SIGTERM ends the run, too."""
-    seen, go = house.folder / "seen", house.folder / "go"
+    seen, go = sandbox.folder / "seen", sandbox.folder / "go"
     os.mkfifo(go)
     program = f"echo begin $ONEVALUE_GENERATION $(cat) >> {seen}; read a < {go}; echo end >> {seen}; [ $a = good ]"
     more, over = threading.Event(), threading.Event()
@@ -68,7 +68,7 @@ async def test_watch_runs_a_command_and_the_latest_state_wins(house: House) -> N
         return seen.exists() and seen.read_text() == text
 
     with scripted_node(script) as node:
-        watching = Command(node.url, house.folder, "watch", "--exec", "sh", "-c", program)
+        watching = Command(node.url, sandbox.folder, "watch", "--exec", "sh", "-c", program)
         await eventually(lambda: saw("begin 1 10\n"), 10, "the first run has begun")
         more.set()
         await pause(0.3)  # others would begin now, if they did not wait
@@ -85,20 +85,20 @@ async def test_watch_runs_a_command_and_the_latest_state_wins(house: House) -> N
 
 
 @ensure_deferred
-async def test_watch_ends_when_it_cannot_be(house: House) -> None:
+async def test_watch_ends_when_it_cannot_be(sandbox: Sandbox) -> None:
     """All nodes refuse: status 1. There is no such command: status 2."""
     with scripted_node(lambda connection, _: connection.sendall(answer(401, {"detail": "a token is wanted"}))) as node:
         for arguments in [[], ["--exec", "cat"]]:
-            status, _, err = await run(node.url, house, "watch", *arguments)
+            status, _, err = await run(node.url, sandbox, "watch", *arguments)
             assert (status, "a token is wanted" in err, "Traceback" in err) == (1, True, False)
-    assert (await run(NOBODY, house, "watch", "--exec", "/nonexistent"))[0] == 2
+    assert (await run(NOBODY, sandbox, "watch", "--exec", "/nonexistent"))[0] == 2
 
 
 @pytest.mark.parametrize("signal_name", ["TERM", "HUP"])
 @ensure_deferred
-async def test_watch_ends_a_run_with_all_that_it_has_started(house: House, signal_name: str) -> None:
+async def test_watch_ends_a_run_with_all_that_it_has_started(sandbox: Sandbox, signal_name: str) -> None:
     """Also what its program does not wait for: nobody writes on when the command is gone."""
-    seen = house.folder / "seen"
+    seen = sandbox.folder / "seen"
     child = f"trap 'echo told >> {seen}; exit' TERM; echo begin >> {seen}; while :; do sleep 0.1; done"
     over = threading.Event()
 
@@ -111,7 +111,7 @@ async def test_watch_ends_a_run_with_all_that_it_has_started(house: House, signa
 
     with scripted_node(script) as node:
         parent = 'sh -c "$0" & wait'
-        watching = Command(node.url, house.folder, "watch", "--exec", "sh", "-c", parent, child)
+        watching = Command(node.url, sandbox.folder, "watch", "--exec", "sh", "-c", parent, child)
         await eventually(begun, 10, "the run has begun")
         watching.signal(signal_name)
         assert await watching.ended() == 0
@@ -136,16 +136,16 @@ os.fsync = slow
 
 
 @ensure_deferred
-async def test_a_program_finds_the_value_in_the_file_and_the_directory(house: House) -> None:
+async def test_a_program_finds_the_value_in_the_file_and_the_directory(sandbox: Sandbox) -> None:
     """It hears of a change when both have it, also of the first one after the start of the node."""
-    (house.folder / "sitecustomize.py").write_text(SLOW_DISK)
-    environ = {"PYTHONPATH": f"{house.folder}:{ROOT}"}
-    files = ["--value-file", str(house.folder / "value"), "--value-dir", str(house.folder / "members")]
-    node = house.node("n", options=files, environ=environ)
+    (sandbox.folder / "sitecustomize.py").write_text(SLOW_DISK)
+    environ = {"PYTHONPATH": f"{sandbox.folder}:{ROOT}"}
+    files = ["--value-file", str(sandbox.folder / "value"), "--value-dir", str(sandbox.folder / "members")]
+    node = sandbox.node("n", options=files, environ=environ)
     program = 'read heard; echo "$heard $(cat value) $(cat members/release)" >> seen'
-    watching = Command(node.url, house.folder, "watch", "--exec", "sh", "-c", program)
+    watching = Command(node.url, sandbox.folder, "watch", "--exec", "sh", "-c", program)
     await node.start()
-    seen, expected = house.folder / "seen", "42 42 \n"
+    seen, expected = sandbox.folder / "seen", "42 42 \n"
 
     async def has_run() -> bool:
         return seen.exists() and seen.read_text().count("\n") == expected.count("\n")

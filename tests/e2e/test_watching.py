@@ -7,7 +7,7 @@ import time
 import pytest
 
 from onevalue.web.event_stream import BEHIND_TIME_MAX_S
-from tests.support.harness import HTTP_PORT, House, Node
+from tests.support.harness import HTTP_PORT, Node, Sandbox
 from tests.support.raw import Raw, connect, resident_mb
 from tests.support.waiting import at_once, ensure_deferred, eventually, pause
 
@@ -69,9 +69,9 @@ def read_some(client: socket.socket) -> bytes:
 
 @ensure_deferred
 @pytest.mark.smoke
-async def test_a_write_on_one_node_reaches_a_watcher_of_another(house: House) -> None:
+async def test_a_write_on_one_node_reaches_a_watcher_of_another(sandbox: Sandbox) -> None:
     """Soon, once, with the state that the node then shows."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     raw = await watch(two.host)
     assert raw.received.startswith(b"HTTP/1.1 200 OK\r\n")
     for value in (43, 44, 45):
@@ -86,9 +86,9 @@ async def test_a_write_on_one_node_reaches_a_watcher_of_another(house: House) ->
 
 
 @ensure_deferred
-async def test_reads_wait_on_another_node_than_the_write(house: House) -> None:
+async def test_reads_wait_on_another_node_than_the_write(sandbox: Sandbox) -> None:
     """For a change, and for the generation of one's own write; or until the time is up."""
-    one, two = await house.cluster(2)
+    one, two = await sandbox.cluster(2)
     tag = (await two.call("GET", "/v1/value")).header("ETag")
     begun = time.monotonic()
     unchanged = await two.call("GET", "/v1/value?wait=1", headers={"If-None-Match": tag})
@@ -115,9 +115,9 @@ async def test_reads_wait_on_another_node_than_the_write(house: House) -> None:
 
 @pytest.mark.without("value-file", "value-dir")  # hundreds of changes would mostly write files
 @ensure_deferred
-async def test_readers_that_do_not_read_cost_little(house: House) -> None:
+async def test_readers_that_do_not_read_cost_little(sandbox: Sandbox) -> None:
     """Twenty of them while a long value changes hundreds of times; when they read at last, they get the latest."""
-    node = await house.node("n1", keep=False).start()
+    node = await sandbox.node("n1", keep=False).start()
     assert node.process is not None
     clients = [stalled(node.host) for _ in range(STALLED)]
     quick = await watch(node.host)
@@ -152,9 +152,9 @@ async def test_readers_that_do_not_read_cost_little(house: House) -> None:
 
 
 @ensure_deferred
-async def test_a_node_that_stops_ends_what_waits(house: House) -> None:
+async def test_a_node_that_stops_ends_what_waits(sandbox: Sandbox) -> None:
     """Streams are complete, long polls answered, and a reader that does not read holds up nothing."""
-    node = await house.node("n1").start()
+    node = await sandbox.node("n1").start()
     streams = [await watch(node.host) for _ in range(3)]
     client = stalled(node.host)
     await write_often(node.host, CHANGES // 4, streams[0])
@@ -181,9 +181,9 @@ async def test_a_node_that_stops_ends_what_waits(house: House) -> None:
 
 @pytest.mark.without("redis")  # its clients have a part of the connections
 @ensure_deferred
-async def test_the_limits_follow_from_the_files_that_may_be_open(house: House) -> None:
+async def test_the_limits_follow_from_the_files_that_may_be_open(sandbox: Sandbox) -> None:
     """The soft limit is raised to the hard one, and what is left beside the node's own files is for connections."""
-    node: Node = house.node("n1", keep=False)
+    node: Node = sandbox.node("n1", keep=False)
     node.prefix = ["/bin/sh", "-c", 'ulimit -S -n 64; ulimit -H -n 300; exec "$@"', "sh"]
     await node.start()
     http = (await node.call("GET", "/v1/status")).json()["http"]

@@ -20,7 +20,7 @@ from tests.fuzz import seeds
 from tests.fuzz.targets import NAMES, load, run_timed
 
 HANG_S = 10
-"""After so many seconds libFuzzer ends an input that does not end."""
+"""libFuzzer's timeout for one input, in seconds."""
 
 MEMORY_MAX_MB = 1024
 

@@ -138,7 +138,7 @@ class _Node:
             assert StreamDecoder(self.envelope, is_request=False).feed(reply.encode()) is not None
 
     def _own(self, what: bytes, data: bytes, source: Address) -> None:
-        """What the owner of the node wants; it may be told that it cannot be."""
+        """Make a local call on the node, which may be rejected."""
         name, payload = data[:8].decode("utf-8", "surrogateescape"), data[8:]
         try:
             match what:
@@ -161,7 +161,7 @@ class _Node:
             pass
 
     def drain(self) -> None:
-        """All that the node tells and sends is taken, and answered as an owner would."""
+        """Drain the node's events and packets, and respond as its I/O shell would."""
         while (event := self.serf.next_event()) is not None:
             match event:
                 case QueryReceived(received):
@@ -182,7 +182,7 @@ class _Node:
             assert not packet.errors, packet.errors
 
     def check(self) -> None:
-        """All bounds hold, and the node goes on."""
+        """Check that all bounds hold and that the node is still running."""
         self._check_bounds()
         self._check_self()
 

@@ -44,7 +44,7 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
     """
     _note_missing_release(seeds, out)
     failed, settled, steps, began = [], [], 0, time.monotonic()
-    told = began
+    reported_at = began
     with get_context("spawn").Pool(jobs, prepare) as pool:
         for done, verdict in enumerate(pool.imap_unordered(partial(play, rollouts=rollouts), seeds), 1):
             steps += verdict.steps
@@ -56,9 +56,9 @@ def campaign(seeds: Sequence[int], jobs: int, out: TextIO, *, rollouts: bool = F
                 print(f"  {verdict.scenario}", file=out)
                 how = f"--seed {verdict.scenario.seed}{' --rollouts' * rollouts}"
                 print(f"  replay: python -m tests.simulation {how}", file=out, flush=True)
-            if time.monotonic() - told >= PROGRESS_S or done == len(seeds):
-                told = time.monotonic()
-                line = f"{done} of {len(seeds)} seeds, {len(failed)} failed, {told - began:.0f} s"
+            if time.monotonic() - reported_at >= PROGRESS_S or done == len(seeds):
+                reported_at = time.monotonic()
+                line = f"{done} of {len(seeds)} seeds, {len(failed)} failed, {reported_at - began:.0f} s"
                 print(line, file=sys.stderr, flush=True)
     longest = max(settled, default=0.0)
     print(
@@ -81,7 +81,7 @@ def again(seed: int, out: TextIO, *, rollouts: bool = False) -> Verdict:
         print(f"{run.cluster.clock.now:10.4f} {name:6} {formatEvent(dict(event))}", file=out)
 
     globalLogBeginner.beginLoggingTo([write], redirectStandardIO=False, discardBuffer=True)
-    run.tell = lambda text: print(f"{run.cluster.clock.now:10.4f} {text}", file=out)
+    run.trace = lambda text: print(f"{run.cluster.clock.now:10.4f} {text}", file=out)
     print(run.scenario, file=out)
     verdict = run.play()
     print(f"digest {verdict.digest:08x}, {verdict.steps} steps, {verdict.writes} writes", file=out)

@@ -19,13 +19,13 @@ from onevalue.simulation.network import Endpoint
 from onevalue.store.state import State
 
 WIPED_S = 10.0
-"""A node that confirmed a write may lose its disk so many seconds before the writer hears of all confirmations."""
+"""A node that confirmed a write may lose its disk this many seconds before the writer has all confirmations."""
 
 SHOWN_MAX = 40
 """Characters of a value in a violation."""
 
 STABLE_S = 10
-"""While the network is whole, every node that takes writes knows what all nodes held so many seconds ago."""
+"""Without a partition, every writable node knows what all nodes held this many seconds ago."""
 
 
 class Violation(AssertionError):  # noqa: N818  # what a checker makes
@@ -80,7 +80,7 @@ class Checker:
                 f"{host.name} starts with {_shown(node.current)}, but acknowledged {_shown(acknowledged)}"
             )
         node.endpoint.on_packet = self._packet
-        node.embedded.service.observe_engine(lambda event: self._heard(node, event))
+        node.embedded.service.observe_engine(lambda event: self._on_event(node, event))
 
     def observe_wipes(self, observer: Callable[[Host], None]) -> None:
         """Call `observer` with each host that loses its disk."""
@@ -95,7 +95,7 @@ class Checker:
         self._acknowledged.pop(host.name, None)
 
     def known(self, node: SimNode) -> State | None:
-        """Return the state that a write which begins now must exceed; None if no other node could tell this one."""
+        """Return the state that a write starting now must exceed; None if this node could not have learned it from a peer."""
         stable = self._held[0] if len(self._held) == STABLE_S else None
         if stable is None:
             return None
@@ -115,7 +115,7 @@ class Checker:
             self.report_violation(f"{line}: it is lost")
 
     def confirmed(self, node: SimNode, state: State, confirmed: Confirmed) -> None:
-        """Check that so many disks hold the confirmed write, or a state that has won against it since."""
+        """Check that enough disks hold the confirmed write, or a state that has since won against it."""
         now = self._cluster.clock.now
         held = [each for each in self._durable.values() if state <= each]
         wiped = [name for name, at in self._wiped.items() if now - at <= WIPED_S]
@@ -129,7 +129,7 @@ class Checker:
         self._held.clear()
 
     def calm(self) -> None:
-        """Expect each node to go on with its work: the faults have stopped."""
+        """Require every node to make progress, now that the faults have stopped."""
         self._probes = {node.clock: _probes(node) for node in self._cluster.nodes}
 
     # What must hold
@@ -204,7 +204,7 @@ class Checker:
                 return f"{node.name} {_difference(alive, running)}"
         return None
 
-    def _heard(self, node: SimNode, event: events.SerfEvent) -> None:
+    def _on_event(self, node: SimNode, event: events.SerfEvent) -> None:
         if not self.fault_free or not isinstance(event, events.MemberFailed):
             return
         running = [host.name for host in self._cluster.hosts if host.node is not None and host.node.service.running]

@@ -17,7 +17,7 @@ STAYS_DOWN = 0.15
 """Share of crashed nodes that never come back."""
 
 UNHEARD = 0.5
-"""Share of nodes that leave during a partition, so that some others never hear of it, if the network has faults."""
+"""With network faults, the fraction of leaves that happen during a partition, so that some peers miss them."""
 
 POWER_CUTS_MAX = 2
 """Power cuts of the whole cluster in one run."""
@@ -34,7 +34,7 @@ class Faults:
         cluster: the hosts and nodes.
         checker: notified of lost disks.
         start: restarts the node of a host.
-        tell: called with a line for each fault.
+        trace: called with a line for each fault.
     """
 
     def __init__(
@@ -43,13 +43,13 @@ class Faults:
         cluster: Cluster,
         checker: Checker,
         start: Callable[[Host], None],
-        tell: Callable[[str], object],
+        trace: Callable[[str], object],
     ) -> None:
         self._scenario = scenario
         self._cluster = cluster
         self._checker = checker
         self._start = start
-        self._tell = tell
+        self._trace = trace
         self._rng = Random(f"{scenario.seed} faults")
         self._at_work: dict[int, None] = {}  # faults under way that keep nodes from each other
         self._lately = False
@@ -74,7 +74,7 @@ class Faults:
 
         A node that stands still does so to the end of its time.
         """
-        self._tell("the faults stop")
+        self._trace("the faults stop")
         self._stopped = True
         network = self._cluster.network
         network.cuts.clear()
@@ -95,7 +95,7 @@ class Faults:
 
     def _happen(self) -> None:
         kind = self._rng.choice(self._scenario.faults)
-        self._tell(f"fault: {kind}")
+        self._trace(f"fault: {kind}")
         getattr(self, f"_{kind}")()
         self._next()
 
@@ -107,7 +107,7 @@ class Faults:
         self._cluster.clock.call(delay_s, None, act)
 
     def _for(self, seconds: float, end: Callable[[], None]) -> None:
-        """Call `end` after so many seconds, and count the fault until then as one that keeps nodes from each other."""
+        """Call `end` after a delay. Until then, count the fault as one that separates nodes."""
         self._count += 1
         number = self._count
         self._at_work[number] = None
@@ -206,7 +206,7 @@ class Faults:
             self._checker.wiped(host)
 
     def _move(self) -> None:
-        """Give a host another address. Those that all nodes join keep theirs, or nobody would find them."""
+        """Give a host another address. Seed nodes keep theirs, or they could not be found."""
         host = self._any_host()
         if host.node is not None and host.index >= self._scenario.seeds:
             self._go_down(host)
@@ -215,7 +215,7 @@ class Faults:
     def _go_down(self, host: Host, *, power: bool = False) -> None:
         if host.node is None:
             return
-        self._tell(f"{host.name} at {host.address} goes down")
+        self._trace(f"{host.name} at {host.address} goes down")
         self._cluster.crash(host, power=power)
         if self._rng.random() < STAYS_DOWN and self._is_spare(host):
             self._down_for_good[host.name] = None
@@ -240,7 +240,7 @@ class Faults:
                 self._go_down(host, power=True)
 
     def _leave(self) -> None:
-        """Let a node leave, perhaps during a partition, so that some nodes never hear of it."""
+        """Make a node leave, possibly during a partition so that some nodes miss it."""
         host = self._any_host()
         if host.node is not None and host.node.service.running:
             if self._rng.random() < UNHEARD and any(kind in NETWORK_FAULTS for kind in self._scenario.faults):
@@ -248,7 +248,7 @@ class Faults:
             self._cluster.stop(host).addCallback(lambda _: self._has_left(host))
 
     def _has_left(self, host: Host) -> None:
-        if self._stopped:  # nobody starts it otherwise: it still ran when the faults ended
+        if self._stopped:  # nothing else restarts it: it was still running when the faults ended
             self._come_up(host)
         else:
             self._later(self._rng.uniform(0, 10), lambda: self._come_up(host))

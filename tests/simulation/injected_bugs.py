@@ -47,7 +47,7 @@ from tests.simulation.run import Run, Verdict
 from tests.simulation.scenario import Scenario, draw
 
 SEEDS = 600
-"""Each bug must be found within so many fresh seeds. Of the rarest ones, one seed in fifty finds each."""
+"""Each bug must be detected within this many fresh seeds. The rarest are detected by one seed in fifty."""
 
 _Patch = tuple[Any, str, Any]
 
@@ -209,7 +209,7 @@ A campaign has found the first one, but fewer than 1 in 200 of its scenarios do,
 
 
 @contextmanager
-def planted(name: str) -> Iterator[None]:
+def injected(name: str) -> Iterator[None]:
     """Keep the bug in the code meanwhile."""
     with ExitStack() as stack:
         for target, attribute, instead in BUGS[name]:
@@ -224,7 +224,7 @@ def scenario_of(name: str, seed: int) -> Scenario:
 
 def play(name: str, seed: int) -> Verdict:
     """Return the verdict of one run with the bug."""
-    with planted(name):
+    with injected(name):
         return Run(scenario_of(name, seed)).play()
 
 

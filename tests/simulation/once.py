@@ -111,7 +111,7 @@ class Client:
 
     @property
     def was_silent(self) -> bool:
-        """Whether the voters have not heard it for so long that the others may take its host for lost."""
+        """Whether the voters have had no contact with it for long enough that its host may be considered lost."""
         times = self.reported_s
         pauses = [later - earlier for earlier, later in pairwise(times)]
         return self.was_killed or max(pauses, default=0.0) > SILENCE_MAX_S - LIVE_INTERVAL_S
@@ -346,8 +346,8 @@ def main() -> int:
     parser = parser_for("once", __doc__, 100)
     parser.add_argument("--rounds", type=int, default=10, help="rounds with each seed (10)")
     options = parser.parse_args()
-    told = f"{options.seeds * options.rounds} rounds, {{}} runs, {{}} whose host died"
-    return play_all(options, partial(play, rounds=options.rounds), told)
+    summary = f"{options.seeds * options.rounds} rounds, {{}} runs, {{}} whose host died"
+    return play_all(options, partial(play, rounds=options.rounds), summary)
 
 
 if __name__ == "__main__":

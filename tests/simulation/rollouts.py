@@ -233,7 +233,7 @@ class Commander:
         )
 
     async def _take_back(self, why: str) -> str:
-        """Take back this rollout, and no other."""
+        """Roll back this rollout, and no other."""
         present = self._node.parts.store.current.stage
         back = end_rollout(self._node.parts.writer, self._key, message=f"{TAKEN_BACK}{why}")
         try:
@@ -259,14 +259,14 @@ class Rollouts:
         scenario: determines whether there are rollouts.
         cluster: the hosts and nodes.
         checker: checks each write.
-        tell: called with a line for each event.
+        trace: called with a line for each event.
     """
 
-    def __init__(self, scenario: Scenario, cluster: Cluster, checker: Checker, tell: Callable[[str], object]) -> None:
+    def __init__(self, scenario: Scenario, cluster: Cluster, checker: Checker, trace: Callable[[str], object]) -> None:
         self._scenario = scenario
         self._cluster = cluster
         self._checker = checker
-        self._tell = tell
+        self._trace = trace
         self._rng = Random(f"{scenario.seed} rollouts at work")
         self._programs = [host.name for host in cluster.hosts if self._rng.random() >= WITHOUT_PROGRAM]
         self._of_rollouts = RolloutChecker(cluster, self._programs, checker.report_violation)
@@ -286,7 +286,7 @@ class Rollouts:
             self._next()
 
     def stop(self) -> None:
-        """Begin nothing more. What is under way goes on."""
+        """Start nothing new. Operations in progress continue."""
         self._stopped = True
 
     def unsettled(self) -> str | None:
@@ -317,7 +317,7 @@ class Rollouts:
         written: list[State] = []
         node, number = self._any_node(), self._number()
         switch = self._patch(node, number) if self._rng.random() < 0.5 else node.parts.writer.write({"off": number})
-        self._tell(f"{node.name} writes the kill switch {number}")
+        self._trace(f"{node.name} writes the kill switch {number}")
         self._play(self._write(node, switch), written.append)
         for _ in range(HOLD_S):
             yield
@@ -416,10 +416,10 @@ class Rollouts:
         number = self._number()
         commander = self._commander(node, "" if self._rng.random() < WITHOUT_ID else f"r{number}")
         how = self._rng.choice(STAGES), self._rng.choice(EVERY_S)
-        self._tell(f"{node.name} rolls out {number} by {how}; it fails on {' '.join(failing) or 'no host'}")
+        self._trace(f"{node.name} rolls out {number} by {how}; it fails on {' '.join(failing) or 'no host'}")
         changes: dict[str, Value] = {RELEASE: number, FAILS_ON: list(failing)}
         self._play(
-            commander.roll_out(changes, *how), lambda _: self._tell(f"the rollout of {number}: {commander.outcome}")
+            commander.roll_out(changes, *how), lambda _: self._trace(f"the rollout of {number}: {commander.outcome}")
         )
         if end_s is not None:
             end = self._rng.choice((KILLED, INTERRUPTED, ""))
@@ -428,18 +428,18 @@ class Rollouts:
 
     def _back(self, node: SimNode) -> None:
         """Run `onevalue rollout --back`, while another node changes a key."""
-        self._tell(f"{node.name} takes any rollout back")
+        self._trace(f"{node.name} takes any rollout back")
         self._play(self._write(node, end_rollout(node.parts.writer, message=f"{TAKEN_BACK}by hand")))
         self._change(self._any_node())
 
     def _change(self, node: SimNode) -> None:
-        """Change a part of the value."""
+        """Change one key of the value."""
         number = self._number()
-        self._tell(f"{node.name} changes a part: {number}")
+        self._trace(f"{node.name} changes a part: {number}")
         self._play(self._write(node, self._patch(node, number)))
 
     def _change_what_is_read(self, node: SimNode) -> None:
-        """Write as a program does that changes what it has read, if nobody else has written meanwhile."""
+        """Do a conditional read-modify-write, as a program would."""
         store, number = node.parts.store, self._number()
         rolls = store.current.stage is not None
         value: Value = {**store.here.value, "seen": number} if isinstance(store.here.value, dict) else {"seen": number}
@@ -448,7 +448,7 @@ class Rollouts:
             if rolls:
                 self._checker.report_violation(f"{node.name} lets a program change what only some hosts read")
 
-        self._tell(f"the program on {node.name} changes what it reads: {number}")
+        self._trace(f"the program on {node.name} changes what it reads: {number}")
         self._play(self._write(node, node.parts.writer.write(value, Condition.of(store.here.tag))), written)
 
     def _patch(self, node: SimNode, number: int) -> Awaitable[State]:

@@ -31,10 +31,10 @@ SETTLE_S: Mapping[str, float] = {"local": 150.0, "lan": 150.0, "wan": 400.0}
 """Virtual seconds after the last fault within which all nodes must agree, by profile."""
 
 EAGER, EAGER_S = 0.8, 0.01
-"""This share of the nodes that start is written to within so many seconds, as by a client that waited for the node."""
+"""This fraction of starting nodes gets a write within this many seconds, as from a client that was waiting."""
 
 STARTS_S = 2.0
-"""The nodes start within so many seconds."""
+"""All nodes start within this many seconds."""
 
 LARGE = "x" * (STATE_SENT_SIZE_MAX + 1)
 """Part of a value that is too large for an event, and so is announced and fetched."""
@@ -71,7 +71,7 @@ def own_fault(event: Mapping[str, Any]) -> str | None:
     """Return the traceback if a log event reports a fault in the nodes' own code, else None."""
     failure: Failure | None = event.get("log_failure")
     if failure is not None and failure.check(TimeoutError) is not None:
-        return None  # what a node that stands still may well say, when it leaves
+        return None  # expected from a stalled node that leaves
     if event["log_level"] is not LogLevel.critical and failure is None:
         return None
     return "a fault of ours: " + ("" if failure is None else failure.getTraceback())
@@ -81,12 +81,12 @@ class Run:
     """One run of a scenario.
 
     Attributes:
-        tell: called with a line for each fault.
+        trace: called with a line for each fault.
     """
 
     def __init__(self, scenario: Scenario) -> None:
         self.scenario = scenario
-        self.tell: Callable[[str], object] = lambda _: None
+        self.trace: Callable[[str], object] = lambda _: None
         self._settled_s: float | None = None
         self._writes = 0
         self._rng = Random(f"{scenario.seed} run")
@@ -153,7 +153,7 @@ class Run:
         return self._checker.unsettled() or self._rollouts.unsettled() or self._parts.unsettled()
 
     def _say(self, text: str) -> None:
-        self.tell(text)
+        self.trace(text)
 
     def _pass(self, seconds: float) -> None:
         clock = self.cluster.clock
@@ -225,7 +225,7 @@ class Run:
             node.clock.callLater(0, self._call, node, value, condition, acknowledged)
 
     def _confirm(self, node: SimNode, state: State, needed: int) -> None:
-        """Have this many nodes confirm a write, the writer included; 1 stands for all that it knows."""
+        """Require this many nodes, including the writer, to confirm a write. 1 means all known nodes."""
         node.parts.replicator.confirm(
             state,
             needed,

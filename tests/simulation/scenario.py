@@ -23,13 +23,13 @@ FAULTS = (*NETWORK_FAULTS, *RESTARTS, *OTHER_FAULTS)
 """All kinds of faults. A scenario has some of them."""
 
 STYLES = {"quiet": 8, "restarts": 30, "everything": 62}
-"""Of a hundred seeds, so many have no faults, no faults of the network, or faults of any kind."""
+"""The percentages of seeds with no faults, with no network faults, and with any kind of fault."""
 
 ROLLOUTS = 0.25
 """Share of the seeds in which values are rolled out in stages."""
 
 PARTS = 0.5
-"""Share of the others in which clients change parts."""
+"""The fraction of the other seeds in which clients change single keys."""
 
 UPGRADES = range(70, 100)
 """Seeds with these last two digits have a rolling upgrade, unless they have rollouts."""

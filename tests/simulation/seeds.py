@@ -10,7 +10,7 @@ from tests.simulation.campaign import FRESH_SEEDS, prepare
 
 
 def parser_for(module: str, description: str | None, seeds: int) -> argparse.ArgumentParser:
-    """Return the parser of `python -m tests.simulation.MODULE`, which runs so many seeds by default."""
+    """Return the parser of `python -m tests.simulation.MODULE`, which runs `seeds` seeds by default."""
     parser = argparse.ArgumentParser(prog=f"python -m tests.simulation.{module}", description=description)
     parser.add_argument("--seeds", type=int, default=seeds, help=f"number of seeds to run (default: {seeds})")
     parser.add_argument("--first", type=int, help="the first seed (default: random)")

@@ -92,7 +92,7 @@ class Run:
         self._faults = VoterFaults(self.scenario, self.cluster, Wiped(), self._start, lambda _: None)
         self._faults.voters = names
         self._number = 1000  # above the initial value
-        self._told = 0  # the largest generation that a client was told
+        self._observed = 0  # the largest generation returned to a client
         self._written: dict[int, object] = {}
         self._places: dict[object, int] = {}  # how many writes were before each value
         self._refused: dict[object, None] = {}
@@ -126,9 +126,9 @@ class Run:
         self._ask_later()
         self._pass(12.0 + self.scenario.faults_s)
         self._faults.stop()
-        stopped, told = clock.now, self._told
-        self._pass(SETTLE_S / 2)  # clients go on
-        if self._told <= told:
+        stopped, observed = clock.now, self._observed
+        self._pass(SETTLE_S / 2)  # clients keep running
+        if self._observed <= observed:
             raise Violation(f"{SETTLE_S / 2:g} s after the last fault no write has succeeded")
         self._writing = False
         while (why := self._unsettled()) is not None:
@@ -166,7 +166,7 @@ class Run:
     def _call(self, node: SimNode) -> None:
         """As a client: write a new value, perhaps under a condition, or read."""
         self._number += 1
-        number, floor, decider = self._number, self._told, node.parts.writer.voters
+        number, floor, decider = self._number, self._observed, node.parts.writer.voters
         assert decider is not None
         self._under_way[number] = node
         if self._rng.random() < 0.2:
@@ -182,7 +182,7 @@ class Run:
     def _read(self, state: State, floor: int) -> None:
         if state.generation < floor:
             self._report_violation(f"a read has generation {state.generation}, after a client was told {floor}")
-        self._told = max(self._told, state.generation)
+        self._observed = max(self._observed, state.generation)
         self.ended += 1
 
     def _wrote(self, state: State, number: int, floor: int, base: State | None) -> None:
@@ -191,7 +191,7 @@ class Run:
         if base is not None and state.generation != base.generation + 1:
             self._report_violation(f"write {number} stands at {state.generation}, not upon {base.generation}")
         self._keep(state)
-        self._told = max(self._told, state.generation)
+        self._observed = max(self._observed, state.generation)
         self.ended += 1
 
     def _failed(self, failure: Failure, number: int | None) -> None:

@@ -48,7 +48,7 @@ class Run:
         self.made = self.for_a_while = 0
 
     def play(self):
-        """Run until all changes for a while are gone. Return the first violation."""
+        """Run until all overrides have expired. Return the first violation."""
         clock = self.cluster.clock
         try:
             for host in self.cluster.hosts:
@@ -60,14 +60,14 @@ class Run:
             clock.run_until(clock.now + SETTLE_S)
             self._writing = False
             self._settle(max(FOR_S) + GRACE_S * (self.scenario.nodes + 1))
-            self._judge({part: self._value().get(part) for part in PARTS}, "of the faults")
+            self._check_values({part: self._value().get(part) for part in PARTS}, "of the faults")
             self._calm()
         except Violation as violation:
             return str(violation)
         return None
 
     def _calm(self):
-        """Write all parts for good, then some for a while, and some of these again for good."""
+        """Write all keys permanently, override some, and write some of those permanently again."""
         clock, rng = self.cluster.clock, self._rng
         wanted = {part: f"calm {part}" for part in PARTS}
         self._write(rng.choice(self.cluster.nodes), wanted, 0.0)
@@ -77,7 +77,7 @@ class Run:
             clock.run_until(clock.now + rng.choice((0.0, 1.0)))
         self._write(rng.choice(self.cluster.nodes), {"a": "by hand"}, 0.0)
         self._settle(max(FOR_S) + GRACE_S)
-        self._judge(wanted | {"a": self._value()["a"]}, "of the calm")
+        self._check_values(wanted | {"a": self._value()["a"]}, "of the calm")
         if self._value()["a"] not in {"by hand", wanted["a"]}:
             raise Violation(f"a is {self._value()['a']}")
 
@@ -93,7 +93,7 @@ class Run:
         if left := context_of(next(iter(states.values()))).timers:
             raise Violation(f"{within_s:g} s later this is still there: {left}")
 
-    def _judge(self, wanted, when):
+    def _check_values(self, wanted, when):
         value = self._value()
         if wrong := {part: value.get(part) for part in PARTS if value.get(part) != wanted[part]}:
             raise Violation(f"at the end {when}: {wrong}, not {wanted}")
@@ -151,7 +151,7 @@ class Run:
 
 
 def play(seed):
-    """Return the seed, its violation, how many writes were acknowledged, and how many were tried for a while."""
+    """Return the seed, its violation, and the numbers of acknowledged writes and of attempted overrides."""
     run = Run(seed)
     played = seed, run.play(), run.made, run.for_a_while
     del run

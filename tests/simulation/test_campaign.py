@@ -33,7 +33,7 @@ EXTENDED_SEEDS = (0, 1, 3, 5, 11, 12, 15, 17)
         *(pytest.param(seed, marks=pytest.mark.extended) for seed in EXTENDED_SEEDS),
     ],
 )
-def test_nothing_is_complained_about(seed: int) -> None:
+def test_no_invariant_is_violated(seed: int) -> None:
     """Keep every promise at every step, and agree in time."""
     verdict = play(seed)
     assert verdict.violation is None, f"python -m tests.simulation --seed {seed}"

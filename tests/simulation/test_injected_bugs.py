@@ -4,7 +4,7 @@ from itertools import starmap
 
 import pytest
 
-from tests.simulation import injected_bugs as planted
+from tests.simulation import injected_bugs as injected
 from tests.simulation.run import Run
 from tests.simulation.scenario import Scenario, draw
 from tests.simulation.test_campaign import SEEDS
@@ -36,7 +36,7 @@ KNOWN = {
 }
 PLAYED = [draw(seed) for seed in SEEDS]
 """Scenarios that test_campaign.py plays, without any bug."""
-SCENARIOS = [each for each in dict.fromkeys(starmap(planted.scenario_of, KNOWN.items())) if each not in PLAYED]
+SCENARIOS = [each for each in dict.fromkeys(starmap(injected.scenario_of, KNOWN.items())) if each not in PLAYED]
 CI_SEEDS = {1, 2, 8, 13, 121}
 """Seeds of small clusters. Most find several bugs, or are played by test_campaign.py anyway."""
 
@@ -49,7 +49,7 @@ def case(*values: object, seed: int) -> object:
 @pytest.mark.parametrize(("bug", "seed"), [case(bug, seed, seed=seed) for bug, seed in KNOWN.items()])
 def test_an_injected_bug_causes_a_violation(bug: str, seed: int) -> None:
     """Find the bug within one run."""
-    assert planted.play(bug, seed).violation is not None
+    assert injected.play(bug, seed).violation is not None
 
 
 @pytest.mark.parametrize(
@@ -62,9 +62,9 @@ def test_without_the_bug_there_is_no_violation(scenario: Scenario) -> None:
 
 def test_each_bug_has_its_seed() -> None:
     """Leave out no bug."""
-    assert sorted(KNOWN) == sorted(planted.BUGS)
+    assert sorted(KNOWN) == sorted(injected.BUGS)
 
 
 def test_a_kill_switch_merged_with_the_end_of_a_rollout_is_not_a_violation() -> None:
-    """Both are written within 15 ms, and both stand."""
-    assert Run(planted.scenario_of("a return ends any rollout", 463652323)).play().violation is None
+    """Both are written within 15 ms, and both survive."""
+    assert Run(injected.scenario_of("a return ends any rollout", 463652323)).play().violation is None

@@ -15,7 +15,7 @@ from tests.simulation.once import Game, play
 
 @pytest.mark.parametrize("seed", range(3))
 def test_each_command_runs_once(seed: int) -> None:
-    """Whatever is killed or cut off."""
+    """Regardless of kills and partitions."""
     _, violation, runs, _ = play(seed, 2)
     assert (violation, runs) == (None, 2), f"python -m tests.simulation.once --seeds 1 --rounds 2 --first {seed}"
 
@@ -35,7 +35,7 @@ class CallTests(SynchronousTestCase):
     """Calls between nodes."""
 
     def test_a_call_to_the_voters_of_the_value_is_refused(self) -> None:
-        """Somebody may have recorded it. The signature does not say to which route it belongs."""
+        """It may be a replay. The signature does not cover the route."""
         tasks = Game(0).tasks["n00000"]
         receiving = Deferred.fromCoroutine(tasks.receive(encode_call(IncomingCall("n00001", 1, Read()))))
         self.failureResultOf(receiving, RemoteProtocolError)

@@ -68,13 +68,13 @@ class UpgradingCluster(Cluster):
         """The highest generation that a node of the old release has held."""
         return max((node.current.generation for node in self._old_nodes), default=0)
 
-    def begin_upgrade(self, start: Callable[[Host], None], tell: Callable[[str], object]) -> None:
+    def begin_upgrade(self, start: Callable[[Host], None], trace: Callable[[str], object]) -> None:
         """Upgrade the old hosts at random times from now on. `start` starts a node on a host that has none."""
 
         def upgrade(host: Host, downtime_s: float) -> None:
             if self._stopped:
                 return
-            tell(f"{host.name} is upgraded")
+            trace(f"{host.name} is upgraded")
             self._upgraded.add(host)
             if host.node is not None and host.node.service.running:  # otherwise the fault that ended it restarts it
                 self.stop(host).addCallback(lambda _: self.clock.call(downtime_s, None, restart, host))

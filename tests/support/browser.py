@@ -22,7 +22,7 @@ FLAGS = (
 )
 TAB_KEY = {"key": "Tab", "code": "Tab", "windowsVirtualKeyCode": 9}
 DISCONNECTED_WITHIN_S = 20.0
-"""A page that hears nothing says so after 12 s."""
+"""A page that receives nothing reports it after 12 s."""
 
 
 class Browser:

@@ -59,7 +59,7 @@ class Authority:
 
     @classmethod
     def new(cls, folder: Path, name: str = "authority") -> Self:
-        """Return a new authority. Make the folder if it does not exist."""
+        """Return a new authority, creating the directory if necessary."""
         folder.mkdir(exist_ok=True)
         return cls(folder, name)
 

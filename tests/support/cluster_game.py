@@ -63,7 +63,7 @@ class Ask:
     at_once: bool = True
 
     @property
-    def is_told(self) -> bool:
+    def is_resolved(self) -> bool:
         """Whether the client knows how the write ended."""
         return self.state is not None or self.error is not None
 
@@ -114,7 +114,7 @@ class Clients:
 
     def _made(self, state: State, ask: Ask, host: Host) -> None:
         name, before = host.name, self.acknowledged.get(host.name)
-        self._must(not ask.is_told, f"{name} told {ask.value} twice")
+        self._must(not ask.is_resolved, f"{name} told {ask.value} twice")
         self._checker.acknowledged(ask.node, host, state, ask.known)
         self._must(state.value == ask.value, f"{name} acknowledged {state} for {ask.value}")
         self._must(state <= ask.node.current, f"{name} acknowledged {state} before it was visible")
@@ -128,14 +128,14 @@ class Clients:
         error = failure.value
         expected = ConflictError | ExhaustedError | InDoubtError | NotDurableError | NotReadyError
         assert isinstance(error, expected), error
-        self._must(not ask.is_told, f"{ask.node.name} told {ask.value} twice")
+        self._must(not ask.is_resolved, f"{ask.node.name} told {ask.value} twice")
         ask.error = error
         conflict_is_right = not isinstance(ask.error, ConflictError) or ask.named is not None
         self._must(conflict_is_right, f"{ask.node.name} refused {ask.value}, which demanded nothing: {ask.error}")
         self._must(ask.value not in self._seen, f"{ask.node.name} refused {ask.value}, which was seen: {ask.error}")
 
     def push(self, node: SimNode, ahead: int) -> None:
-        """Push a state as the original program does, so many generations ahead of what the node has then."""
+        """Push a state as the original program does, a given number of generations ahead of the node's state at that time."""
         value = self.new_value()
         if ahead <= GENERATION_LEAP_MAX:
             self._pushed[value] = None
@@ -152,7 +152,7 @@ class Clients:
 
     @property
     def has_pushed(self) -> bool:
-        """Whether nodes take somebody for an original program."""
+        """Whether nodes treat any member as an original program."""
         return bool(self._pushed)
 
     # What they see
@@ -187,7 +187,7 @@ class Clients:
             allowed = state.value in self._back
             self._must(allowed, f"{node.name} shows {state}, which {ask.node.name} refused: {ask.error}")
         elif ask.node is not node and ask.node in self._cluster.nodes:
-            self._must(ask.is_told, f"{node.name} shows {state}, which {ask.node.name} has not acknowledged")
+            self._must(ask.is_resolved, f"{node.name} shows {state}, which {ask.node.name} has not acknowledged")
         seen = self._seen.setdefault(state.value, state.generation)
         # Two writes at one moment may raise the generation of a value, and so does an original program.
         self._must(seen <= state.generation, f"{node.name} shows {state}, which was seen at {seen}")
@@ -201,7 +201,7 @@ class Clients:
         """Return what a client still waits for, or has lost; None if there is nothing."""
         nodes = self._cluster.nodes
         for ask in self._asks.values():
-            if ask.node in nodes and not ask.is_told:
+            if ask.node in nodes and not ask.is_resolved:
                 return f"{ask.node.name} has not told what became of {ask.value}"
         for name, state in self.acknowledged.items():
             for node in nodes:
@@ -267,7 +267,7 @@ class Game:
         return stalled or bool(network.cuts) or network.link.loss > CALM_LOSS_MAX
 
     def stop_faults(self) -> None:
-        """End all faults, wait for nodes that stand still, and start all nodes."""
+        """End all faults, wait for stalled nodes, and start all nodes."""
         cluster, network = self.cluster, self.cluster.network
         network.cuts.clear()
         network.link = replace(network.link, loss=0.0, copies=0.0)
@@ -301,7 +301,7 @@ class Game:
         return f"{last.value}, written on {writer.name}, is not on {' '.join(others)}: {last.error}" if others else None
 
     def wait_until(self, why_not: Callable[[], str | None], seconds: float) -> None:
-        """Let time pass until `why_not` returns None. Raise Violation after so many seconds."""
+        """Advance time until `why_not` returns None. Raise Violation on timeout."""
         began = self.cluster.clock.now
         while (why := why_not()) is not None:
             if self.cluster.clock.now - began >= seconds:

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import onevalue
-from tests.support.harness import House, Node
+from tests.support.harness import Node, Sandbox
 from tests.support.processes import Forked, Process, forker
 
 ROOT = Path(onevalue.__file__).parents[1]
@@ -36,20 +36,20 @@ class Command(Process):
         return self.output.splitlines()
 
 
-async def run(node: Node | str, house: House, *arguments: str, stdin: bytes = b"") -> tuple[int, str, str]:
+async def run(node: Node | str, sandbox: Sandbox, *arguments: str, stdin: bytes = b"") -> tuple[int, str, str]:
     """Run the command at a node. Return exit status, standard output and standard error."""
     url, namespace = (node, None) if isinstance(node, str) else (node.url, node.namespace)
     started = forker("onevalue").fork(
-        ["onevalue", *arguments], _environ(url, house.folder), house.folder, namespace, stdin
+        ["onevalue", *arguments], _environ(url, sandbox.folder), sandbox.folder, namespace, stdin
     )
     command = Forked("onevalue", *started)
     status = await command.ended(COMMAND_TIME_MAX_S)
     return status, command.output, command.errors
 
 
-async def printed(node: Node, house: House, *arguments: str) -> str:
+async def printed(node: Node, sandbox: Sandbox, *arguments: str) -> str:
     """Return the standard output of a command, which must succeed."""
-    status, output, errors = await run(node, house, *arguments)
+    status, output, errors = await run(node, sandbox, *arguments)
     assert status == 0, f"exit status {status}: {errors}"
     return output
 

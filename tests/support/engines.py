@@ -18,7 +18,7 @@ from onevalue.gossip.settings import LAN, SerfSettings
 from onevalue.gossip.swim.members import to_bytes
 from onevalue.gossip.transport import Sockets
 from onevalue.gossip.wire.encryption import Envelope, Keyring
-from tests.support.harness import GOSSIP_PORT, RPC_PORT, House, SerfAgent, free_address
+from tests.support.harness import GOSSIP_PORT, RPC_PORT, Sandbox, SerfAgent, free_address
 from tests.support.waiting import reactor
 
 HTTP = HttpAddress("tcp:8080", "http", "0.0.0.0", 8080)
@@ -50,9 +50,9 @@ class Watched:
         return self.engine.stopService()
 
 
-async def embedded(house: House, name: str, partner: SerfAgent, key: bytes | None) -> Watched:
+async def embedded(sandbox: Sandbox, name: str, partner: SerfAgent, key: bytes | None) -> Watched:
     """Return the embedded engine, which joins the partner."""
-    del house  # it has no process of its own
+    del sandbox  # it has no process of its own
     return gossiping(name, free_address(), [partner.host], key)
 
 
@@ -85,10 +85,10 @@ def gossiping(name: str, host: str, join: Sequence[str], key: bytes | None = Non
     return watched
 
 
-async def external(house: House, name: str, partner: SerfAgent, key: bytes | None) -> Watched:
+async def external(sandbox: Sandbox, name: str, partner: SerfAgent, key: bytes | None) -> Watched:
     """Return the engine beside an agent that has joined the partner."""
     encrypt = [] if key is None else [option for option in partner.options if option.startswith("-encrypt")]
-    agent = await house.agent(name, "-tag", "role=web", *encrypt).start()
+    agent = await sandbox.agent(name, "-tag", "role=web", *encrypt).start()
     await agent.join(partner.host)
     engine = AgentEngine(
         reactor=reactor,

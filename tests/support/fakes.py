@@ -77,7 +77,7 @@ class FakeMembership(Observable):
         self._observers = Observers(reraise)  # a fault of an observer fails the test
 
     def set_members(self, *members: Member) -> None:
-        """Replace the members, and tell observers."""
+        """Replace the members, and notify observers."""
         self._members = sorted(members, key=lambda member: member.name)
         self._observers.members.send()
 
@@ -86,12 +86,12 @@ class FakeMembership(Observable):
         self._observers.events.send(events)
 
     def happen(self, happening: MemberEvent) -> None:
-        """Tell observers of something that happened."""
+        """Notify observers of an event."""
         self._observers.begin_turn()
         self._observers.report(lambda: [happening])
 
     def finish_dialling(self, *, only_itself: bool) -> None:
-        """Tell observers that each join address was dialled at least once."""
+        """Notify observers that each join address was dialled at least once."""
         self._observers.addresses_tried(nobody_else=only_itself)
 
     def members(self) -> Sequence[Member]:

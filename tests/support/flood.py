@@ -35,7 +35,7 @@ class Client:
 
 
 def flood(host: str, connections: int, seconds: float) -> int:
-    """Send for so many seconds; return the bytes of all answers."""
+    """Send for the given time, and return the number of response bytes."""
     selector, received = selectors.DefaultSelector(), 0
     for _ in range(connections):
         client = Client(host)

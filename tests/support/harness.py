@@ -277,7 +277,7 @@ class SerfAgent:
         assert code == 0, text
 
 
-class House:
+class Sandbox:
     """All processes of one test. They are killed at teardown, and their output is shown if the test failed."""
 
     def __init__(self, folder: Path, *, forks: bool = True, without: Sequence[str] = ()) -> None:
@@ -304,7 +304,7 @@ class House:
         return agent
 
     async def cluster(self, count: int, **keywords: Any) -> list[Node]:
-        """Start so many nodes, n1, n2 and so on, and wait until they are ready and know each other."""
+        """Start nodes n1, n2 and so on, and wait until they are ready and know each other."""
         hosts = [free_address() for _ in range(count)]
         nodes = [self.node(f"n{i + 1}", host=host, join=hosts, **keywords) for i, host in enumerate(hosts)]
         for node in nodes:

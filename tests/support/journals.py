@@ -28,7 +28,7 @@ class FailingJournal(MemoryJournal):
     """Fails on demand."""
 
     def fail(self, problem: str | None) -> None:
-        """Set the trouble; None ends it."""
+        """Set the failure, or clear it with None."""
         self._set_problem(problem)
 
 
@@ -54,7 +54,7 @@ class SlowJournal(MemoryJournal):
         return self.waits[-1][1]
 
     def end_waits(self, problem: str | None = None) -> None:
-        """Tell all that wait that their state is durable, or why it is not."""
+        """Notify all waiters that their state is durable, or why it is not."""
         waits, self.waits = self.waits, []
         for state, wait in waits:
             if problem is None:

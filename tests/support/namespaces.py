@@ -15,7 +15,7 @@ from twisted.internet.threads import deferToThread
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.web.http_headers import Headers
 
-from tests.drills.asking import ask
+from tests.drills.http_client import ask
 from tests.drills.network import inside
 from tests.support.harness import NAMESPACE_OPTION, Answer, Node
 from tests.support.processes import Process

@@ -22,7 +22,7 @@ INSTALL_TIME_MAX_S = 120
 
 
 def node_modules() -> Path:
-    """Return the folder in which programs find the packages. Skip the test if they cannot be installed."""
+    """Return the directory of the installed packages. Skip the test if they cannot be installed."""
     folder = Path(sys.prefix) / f"npm-{hashlib.sha256(' '.join(PACKAGES).encode()).hexdigest()[:8]}"
     if not folder.exists():
         _install(folder)

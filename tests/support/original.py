@@ -53,7 +53,7 @@ class Original:
         return self
 
     async def close(self) -> None:
-        """Stop everything but the agent, which the house stops."""
+        """Stop everything but the agent, which the sandbox stops."""
         if self._rounds.running:
             self._rounds.stop()
         if self._ended is not None:
@@ -75,9 +75,9 @@ class Original:
             members = await self.agent.members()
             others = [m for m in members.values() if m["status"] == "alive" and m["name"] != self.agent.name]
             for member in random.sample(others, min(MEMBERS_TO_NOTIFY, len(others))):
-                await self._tell(member["addr"].rpartition(":")[0])
+                await self._send_notify(member["addr"].rpartition(":")[0])
 
-    async def _tell(self, host: str) -> None:
+    async def _send_notify(self, host: str) -> None:
         url = f"http://{host}:{HTTP_PORT}/notify/{self.value}/{self.generation}?notifier={self.agent.name}"
         with contextlib.suppress(Exception):  # as the original: who does not answer is none of its business
             await request("POST", url, timeout_s=1.0)

@@ -141,7 +141,7 @@ class Reader:
 
 
 def _on_host(name: str, code: str) -> Running:
-    """Start the code on a host of tests/data/pages/setups/three-hosts.txt, in a folder that has the host's name."""
+    """Start the code on a host of tests/data/pages/setups/three-hosts.txt, in a directory named after the host."""
     enter = ("nsenter", f"--net=/run/netns/{name}", "unshare", "--uts", "sh", "-c", ON_A_HOST, name)
     return Running(code, enter)
 

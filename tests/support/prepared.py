@@ -145,7 +145,7 @@ MODULES = (
 
 
 def _load_twistd() -> Callable[[], None]:
-    # Klein imports the reactor, for a method that nobody calls here. Each node needs one that it has made itself.
+    # Klein imports the reactor for a method that is unused here. Each node must create its own reactor.
     sys.modules[REACTOR] = ModuleType(REACTOR)
     for name in MODULES:
         import_module(name)

@@ -135,7 +135,7 @@ class Host:
         """Return the samples of what came on one of the sockets."""
         try:
             data = sock.recv(RECEIVE_BUFFER)
-        except OSError:  # nobody listens there any more
+        except OSError:  # the port is closed
             return []
         came, queued_s = time.monotonic(), self.queue.total_s()
         if sock is self.http:

@@ -75,7 +75,7 @@ def _arguments(parser: argparse.ArgumentParser) -> Iterator[str]:
         names = [f"{flag}{'' if action.nargs == 0 else '='}" for flag in action.option_strings]
         if not names:
             place += 1
-            names = [f"argument {place}{action.nargs or ''}"]  # ? stands for one that may be missing, * for any number
+            names = [f"argument {place}{action.nargs or ''}"]  # ? means optional, * any number
         for name in names:
             yield name
             yield from (f"{name} {choice}" for choice in action.choices or ())
@@ -90,7 +90,7 @@ def options() -> Iterator[str]:
 
 
 def variables() -> Iterator[str]:
-    """Yield the variables of the environment: those of options, and those whose names stand in the code."""
+    """Yield the environment variables: those of options, and those named in the code."""
     yield from (f"variable {name}" for each in OPTIONS.values() for name in (each.variable, each.also) if name)
     for path in Path(onevalue.__file__).parent.rglob("*.py"):
         names = re.findall(r'"(ONEVALUE_[A-Z_]+)"|environ\.(?:get|pop)\("([A-Z_]+)"', path.read_text(encoding="utf-8"))

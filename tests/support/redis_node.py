@@ -113,7 +113,7 @@ class RedisTestCase(SynchronousTestCase):
         return client
 
     def learn(self, value: str) -> None:
-        """Let the node learn a new value from another one, and tell its clients."""
+        """Deliver a new value from a peer, and notify the node's clients."""
         state = State(Generation(self.node.store.current.generation + 1), value, "n2", 12.5)
         assert self.node.store.merge(state, Source.EVENT)
         self.reactor.turn(2)

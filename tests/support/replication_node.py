@@ -36,7 +36,7 @@ def member(
 
 
 def members(count: int) -> list[Member]:
-    """Return so many nodes of ours, sorted by name."""
+    """Return members that are OneValue nodes, sorted by name."""
     return [member(f"m{number:05}") for number in range(count)]
 
 
@@ -59,7 +59,7 @@ class Node:
         )
         self.replicator.wake = self._woken
         self.wakes = 0
-        self._wakes_heard = 0
+        self._wakes_seen = 0
         self._deadline: float | None = None  # what a shell would wait for
         self.under_way: dict[str, Exchange] = {}
         self.asked: list[tuple[float, str]] = []
@@ -113,7 +113,7 @@ class Node:
     def turn(self) -> None:
         """Make one turn of the shell: pull all outputs, and check that the next deadline is later than now."""
         wakes = self.wakes
-        expected = wakes > self._wakes_heard or (self._deadline is not None and self._deadline <= self.now)
+        expected = wakes > self._wakes_seen or (self._deadline is not None and self._deadline <= self.now)
         pulled = len(self.asked) + len(self.raised)
         self.replicator.handle_timer(self.now)
         if expected:  # else none, as in a shell: a token may be there a little before its time
@@ -129,7 +129,7 @@ class Node:
         if not expected:
             assert pulled == len(self.asked) + len(self.raised), "nobody woke the shell for this"
             assert deadline is None or (self._deadline or deadline + 1) <= deadline, "nobody told of this deadline"
-        self._wakes_heard, self._deadline = wakes, deadline
+        self._wakes_seen, self._deadline = wakes, deadline
 
     def run(self, seconds: float) -> None:
         """Let time pass, with a turn at each deadline."""

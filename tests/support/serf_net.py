@@ -28,7 +28,7 @@ def time_of(number: int) -> LamportTime:
     return LamportTime(number)
 
 
-def make_serf(  # noqa: PLR0913  # all that a Serf may be told
+def make_serf(  # noqa: PLR0913  # one per setting of a Serf
     index: int,
     *,
     seed: int = 1,
@@ -62,8 +62,8 @@ def member(serf: Serf, name: str) -> SerfMember | None:
     return next((each for each in serf.members() if each.name == name), None)
 
 
-def hear_alive(serf: Serf, name: str, index: int, now: float = 0.0, *, incarnation: int = 1) -> None:
-    """Tell a Serf that a member is alive at 10.0.0.`index`."""
+def receive_alive(serf: Serf, name: str, index: int, now: float = 0.0, *, incarnation: int = 1) -> None:
+    """Deliver an alive message for a member at 10.0.0.`index`."""
     meta = encode_tags({"index": str(index)})
     alive = Alive(Incarnation(incarnation), name, bytes([10, 0, 0, index]), PORT, meta, VSN)
     serf.receive_datagram(encode_packet([encode_message(alive)], compress=False, crc=False), STRANGER, now)
@@ -143,12 +143,12 @@ class SerfNet(Net):
         assert self.run_until(lambda: self.all_see(Status.ALIVE, self.names), 40.0), "all find each other"
 
     def move(self, name: str, address: Address) -> None:
-        """Give a node another address, and tell it."""
+        """Move a node to another address, and notify it."""
         self.readdress(name, address)
-        self.tell_address(name, address)
+        self.announce_address(name, address)
 
-    def tell_address(self, name: str, address: Address) -> None:
-        """Tell a node that it has another address, whether that is true or not."""
+    def announce_address(self, name: str, address: Address) -> None:
+        """Notify a node of a new address, whether or not it has really moved."""
         self.call(name, lambda _, now: self.serfs[name].move(address, {"http": "http:8080"}, now))
 
     def all_list(self, name: str, address: Address) -> bool:
@@ -166,10 +166,10 @@ class SerfNet(Net):
         return all(self.status(node.name, name) is status for node in self.nodes.values() if node.up for name in names)
 
     def told(self, at: str, kind: type[_Event]) -> list[_Event]:
-        """Return all events of one kind that a node has told."""
+        """Return all events of one kind that a node has emitted."""
         return [event for event in self.nodes[at].events if isinstance(event, kind)]
 
-    def forget_told(self) -> None:
+    def clear_events(self) -> None:
         """Forget the events of all nodes."""
         for node in self.nodes.values():
             node.events.clear()

@@ -18,7 +18,7 @@ from onevalue.store.store import Condition
 AnswerRule = Callable[..., tuple[Vote, VoterReply]]
 
 SHARES = {"deliver": 69, "ask": 12, "give up": 8, "lose": 5, "withdraw": 1, "repeat": 2, "crash": 2, "wipe": 1}
-"""Of a hundred steps, so many are of each kind."""
+"""The percentage of steps of each kind."""
 
 
 EAGER = 0.05
@@ -94,7 +94,7 @@ class Node:
         operation.withdrawn = True
 
     def enter(self, era: Epoch) -> None:
-        """Begin a later era, whose voters somebody has told."""
+        """Enter a later epoch, learned from another voter."""
         if era.number > self.vote.era.number:
             self.vote = Vote(era)
             self.entered()
@@ -105,7 +105,7 @@ class Node:
         self.store = max(self.store, self.vote.era.base)
         self.round = self.asked = None
         for operation in [each for each in self.operations if each.sent]:
-            self.operations.remove(operation)  # open: nobody can say whether it was made
+            self.operations.remove(operation)  # indeterminate: it may or may not have been applied
         self._new_proposer()
 
 
@@ -134,7 +134,7 @@ class Game:
         self.messages: list[Message] = []
         self.written: dict[int, object] = {}  # by generation, the value of the write
         self.places: dict[object, int] = {}  # by value, how many writes were before it; a new era does not change that
-        self.floors: dict[Operation, int] = {}  # the largest generation that a client had been told before
+        self.floors: dict[Operation, int] = {}  # the largest generation returned before it began
         self.told = 0
         self.refused: list[object] = []
         self.ended = 0
@@ -193,9 +193,9 @@ class Game:
             self.messages.append(Message(message.asked, message.to, message.era, answer))
         elif message.asked.voter.asked is message.asked:
             message.asked.answers[message.to.name] = message.answer
-            self._heard(message.asked.voter, message.to, message.answer)
+            self._on_reply(message.asked.voter, message.to, message.answer)
 
-    def _heard(self, node: Node, other: Node, answer: VoterReply) -> None:
+    def _on_reply(self, node: Node, other: Node, answer: VoterReply) -> None:
         """Bring the side up that is in an older era."""
         told, known = answer.vote.era, node.vote.era
         if told.number > known.number:
@@ -218,7 +218,7 @@ class Game:
             self._answered(self.rng.choice(waiting))
 
     def _withdraw(self) -> None:
-        """Tell a client that its time is up and nothing was written, as no proposal with its write was sent."""
+        """Time out an operation as not written, since no proposal with its write was sent."""
         found = [(node, each) for node in self.nodes for each in node.operations if not each.reads and not each.sent]
         if found:
             node, operation = self.rng.choice(found)
@@ -287,13 +287,13 @@ class Game:
         for operation, outcome in chosen.outcomes.items():
             if operation in node.operations:
                 node.operations.remove(operation)
-                self._judge(operation, outcome)
+                self._check_outcome(operation, outcome)
         node.store = max(node.store, chosen.state)
         self._keep(chosen.state)
         if chosen.era is not None:
             node.enter(chosen.era)
 
-    def _judge(self, operation: Operation, outcome: OperationResult) -> None:
+    def _check_outcome(self, operation: Operation, outcome: OperationResult) -> None:
         self.ended += 1
         generation, floor = outcome.state.generation, self.floors[operation]
         writes = not operation.reads and not outcome.refusal

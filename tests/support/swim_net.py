@@ -96,7 +96,7 @@ class Net:
         self._by_address[address] = node
 
     def pause(self, name: str, seconds: float) -> None:
-        """Let a node stand still. It finds later what has come meanwhile."""
+        """Stall a node. It processes what arrived in the meantime when it resumes."""
         self.nodes[name].paused_until = self.now + seconds
 
     def cut(self, left: list[str], right: list[str]) -> None:
@@ -104,7 +104,7 @@ class Net:
         self._cut |= {(a, b) for a in left for b in right} | {(b, a) for a in left for b in right}
 
     def heal(self) -> None:
-        """End all cuts."""
+        """Heal all partitions."""
         self._cut = set()
 
     def call(self, name: str, action: Callable[[Engine, float], object]) -> None:

@@ -165,7 +165,7 @@ class WebNode:
 
     Args:
         more: passed to its Context. May include command-line `options`, such as --ofrep, to enable features. Their
-            services run only after `start_guests`.
+            services run only after `start_features`.
         serves: False omits the HTTP server `site`, whose routes dominate the construction time.
 
     Attributes:
@@ -282,8 +282,8 @@ class WebNode:
         if serves:
             self.site = make_site(self.clock, self.context, self.features, connections_max)
 
-    def start_guests(self) -> "WebNode":
-        """Start the services of guests, and return the node."""
+    def start_features(self) -> "WebNode":
+        """Start the services of features, and return the node."""
         for feature in self.features:
             for service in feature.services:
                 service.startService()

@@ -68,7 +68,7 @@ class Twins:
         self._each(lambda node: node.store.merge(State(generation, value), Source.EVENT))
 
     def hear(self, contact_s: float | None) -> None:
-        """Set how long ago another member was heard. With None, change the members."""
+        """Set the time since the last contact with another member. With None, change the members."""
         for node in (self.ordinary, self.remembering):
             if contact_s is None:
                 node.membership.set_members(make_member("n1"), make_member("n2"))
@@ -106,11 +106,11 @@ class Twins:
 
 
 def _seen(wire: Wire | None) -> object:
-    """Return all that a client, or a deadline, can tell of a connection."""
+    """Return everything that a client or a timeout can observe of a connection."""
     if wire is None or wire.channel is None:
         return None
     sent: bytes = wire.value()
-    if b"requests_remembered" in sent:  # the status tells the count, in which the two differ
+    if b"requests_remembered" in sent:  # the status includes the count, in which the two differ
         sent = _DIGITS.sub(b"#", sent)
     channel = wire.channel
     return sent, channel.phase, channel.deadline, channel.paused, wire.lost, wire.disconnecting, wire.producerState

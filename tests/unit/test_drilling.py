@@ -17,16 +17,16 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.drills import program
-from tests.drills.asking import HTTP_PORT
 from tests.drills.catalogue import Drill
 from tests.drills.exercise import Exercise
-from tests.drills.judging import Evidence, Restart, faults
+from tests.drills.http_client import HTTP_PORT
+from tests.drills.invariants import Evidence, Restart, faults
 from tests.drills.nodes import Node, free_address
-from tests.drills.reading import Reader
+from tests.drills.reader import Reader
 from tests.drills.records import Reads, Written
-from tests.drills.story import Story
+from tests.drills.report import Report
 from tests.drills.waiting import DrillError, until
-from tests.drills.writing import Writes
+from tests.drills.writer import Writes
 
 WITHIN_S = 10.0
 
@@ -184,7 +184,7 @@ class ProgramTests(SynchronousTestCase):
         """And the fault is told."""
 
         def broken(exercise: Exercise) -> None:
-            exercise.story.demand([], "there is nothing")
+            exercise.report.demand([], "there is nothing")
 
         status, output = self.run_drill(Drill("broken", "nothing", broken))
         assert status == 1
@@ -234,8 +234,8 @@ class WaitingTests(SynchronousTestCase):
     def test_an_excerpt_is_bounded_and_hides_paths(self) -> None:
         """Of a drill, which is another each time."""
         lines: list[str] = []
-        story = Story(lines.append, Path("/somewhere"))
-        story.seen("n1, log", "/somewhere/n1/journal.sqlite: " + "full " * 200)
+        report = Report(lines.append, Path("/somewhere"))
+        report.seen("n1, log", "/somewhere/n1/journal.sqlite: " + "full " * 200)
         assert lines[0].startswith("  see    n1, log: n1/journal.sqlite: full")
         assert len(lines[0]) < 500
         assert lines[0].endswith("...")

@@ -33,31 +33,31 @@ def faked_clock(offset: str = "") -> dict[str, str]:
 
 
 def clock(exercise: Exercise) -> None:
-    """Members and writes go on, the order is untouched, and each write has the time of the clock of its host."""
-    story = exercise.story
+    """Membership, writes and their order are unaffected. Each write records its host's wall time."""
+    report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
     offset = exercise.folder / "offset"
     _set(offset, 0)
     one.environ = {**faked_clock(), "FAKETIME_TIMESTAMP_FILE": str(offset), "FAKETIME_NO_CACHE": "1"}
     exercise.open(nodes)
-    story.done("clients write continuously through n1 and n2")
+    report.done("clients write continuously through n1 and n2")
     exercise.write_through(one, two)
     exercise.work()
     for hours in JUMPS_H:
-        story.done(f"the clock of n1 is set to {f'{abs(hours)} h ' if hours else ''}{_word(hours)}")
+        report.done(f"the clock of n1 is set to {f'{abs(hours)} h ' if hours else ''}{_word(hours)}")
         _set(offset, hours * 3600)
         exercise.work()
         ahead_s = _written_ahead_s(one)
-        story.seen(
+        report.seen(
             "n1, `time` of a write", f"{round(ahead_s / 3600, 2) + 0.0:+.2f} h from the true time"
         )  # + 0.0: no -0.00
-        story.demand(abs(ahead_s - hours * 3600) < TOLERANCE_S, f"`time` of a write at n1 is {ahead_s:.0f} s ahead")
+        report.demand(abs(ahead_s - hours * 3600) < TOLERANCE_S, f"`time` of a write at n1 is {ahead_s:.0f} s ahead")
     exercise.all_alive()
-    story.seen("all, /v1/members", "all alive")
+    report.seen("all, /v1/members", "all alive")
     wrong = exercise.failed_lines()
-    story.demand(not wrong, f"a node was declared failed: {wrong}")
-    exercise.judge()
+    report.demand(not wrong, f"a node was declared failed: {wrong}")
+    exercise.verify()
 
 
 def _set(offset: Path, seconds: int) -> None:

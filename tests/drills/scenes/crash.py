@@ -4,19 +4,19 @@ from tests.drills.exercise import Exercise
 
 
 def crash(exercise: Exercise) -> None:
-    """Kill a node: its acknowledged writes are there when it comes back, and the others go on."""
-    story = exercise.story
+    """Kill a node. The others keep working, and it restarts with all its acknowledged writes."""
+    report = exercise.report
     one, two, _ = exercise.open_written()
-    story.done("kill -9 of n1")
+    report.done("kill -9 of n1")
     with exercise.away(one):
         one.kill()
         took_s = exercise.sees(two, one, "failed")
-        story.seen("n2, log", two.last_line("member failed: n1"))
-        story.seen("n2, /v1/members", f"n1 failed, {took_s:.1f} s after the kill")
+        report.seen("n2, log", two.last_line("member failed: n1"))
+        report.seen("n2, /v1/members", f"n1 failed, {took_s:.1f} s after the kill")
         exercise.work(without=one)
-        story.done("n1 is restarted with its disk")
+        report.done("n1 is restarted with its disk")
         took_s = exercise.comes_back(one)
-    exercise.tell_return(one, took_s)
+    exercise.report_restart(one, took_s)
     exercise.all_alive()
     exercise.work()
-    exercise.judge()
+    exercise.verify()

@@ -9,22 +9,22 @@ LEARNT_WITHIN_S = 10.0
 
 
 def folder(exercise: Exercise) -> None:
-    """Remove the data folder of a node: it refuses own writes, and learns anew after a restart."""
-    story = exercise.story
+    """Remove a node's data directory. It rejects local writes, and fetches the value after a restart."""
+    report = exercise.report
     one, *_ = exercise.open_written()
-    story.done("rm -r of the data directory of n1, which keeps running")
+    report.done("rm -r of the data directory of n1, which keeps running")
     shutil.rmtree(one.data_dir)
     exercise.pause()
     before = len(exercise.acknowledged_by(one))
     exercise.pause()
     later = len(exercise.acknowledged_by(one))
-    story.demand(before == later, f"n1 acknowledged {later - before} writes that are on no disk")
-    story.demand("writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
+    report.demand(before == later, f"n1 acknowledged {later - before} writes that are on no disk")
+    report.demand("writes are refused" in one.ask("/readyz").text, "n1 says nothing about it")
     refusal = one.put(1)
-    story.seen("n1, PUT /v1/value", f"{refusal.status} {refusal.json().get('detail', 'written')}")
-    story.seen("n1, /readyz", one.ask("/readyz").text)
-    story.seen("n1, log", one.last_line("The journal cannot write"))
-    story.done("n1 is killed and restarted without its data; a client writes to it immediately")
+    report.seen("n1, PUT /v1/value", f"{refusal.status} {refusal.json().get('detail', 'written')}")
+    report.seen("n1, /readyz", one.ask("/readyz").text)
+    report.seen("n1, log", one.last_line("The journal cannot write"))
+    report.done("n1 is killed and restarted without its data; a client writes to it immediately")
     with exercise.away(one):
         one.kill()
         exercise.disk_lost(one)
@@ -34,14 +34,14 @@ def folder(exercise: Exercise) -> None:
         early = one.put(1)
         shown = early.json()
         said = shown["detail"] if early.status != 200 else f"written, at generation {shown['generation']}"
-        story.seen("n1, PUT /v1/value at its start", f"{early.status} {said}")
+        report.seen("n1, PUT /v1/value at its start", f"{early.status} {said}")
         took_s = until(one.is_ready, START_WITHIN_S, "n1 takes writes")
-        story.seen("n1, log", one.first_line())
-        story.seen("n1, /v1/value", f"generation {one.state()['generation']}, {took_s:.1f} s later")
-        story.demand(
+        report.seen("n1, log", one.first_line())
+        report.seen("n1, /v1/value", f"generation {one.state()['generation']}, {took_s:.1f} s later")
+        report.demand(
             early.status == 503 or shown["generation"] > known.generation,
             f"its first write is older than an acknowledged one: {known.tag}",
         )
         until(lambda: one.state()["generation"] >= known.generation, LEARNT_WITHIN_S, "n1 has learnt")
     exercise.work()
-    exercise.judge()
+    exercise.verify()

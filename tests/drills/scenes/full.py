@@ -15,41 +15,41 @@ REPAIRED_WITHIN_S = 45.0
 
 def full(exercise: Exercise) -> None:
     """Fill the disk of a node: it refuses own writes and says why, and recovers when there is room."""
-    story = exercise.story
+    report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
     disk = exercise.folder / "disk"
     exercise.at_end.enter_context(small_disk(disk))
     one.data_dir = disk / "n1"
     exercise.open(nodes)
-    story.done("n1 keeps its value on a disk of 2 MiB; clients write through n1 and n2")
+    report.done("n1 keeps its value on a disk of 2 MiB; clients write through n1 and n2")
     exercise.write_through(one, two)
     exercise.work()
-    story.done("another program fills the disk of n1 completely")
+    report.done("another program fills the disk of n1 completely")
     ballast = fill(disk)
     goes_on_without_its_disk(exercise, one, two)
-    story.done("space is freed; the node is not restarted")
+    report.done("space is freed; the node is not restarted")
     ballast.unlink()
     took_s = until(lambda: one.ask("/readyz").text == "ready", REPAIRED_WITHIN_S, "n1 takes writes again")
-    story.seen("n1, /readyz", f"ready, after {took_s:.1f} s")
-    story.seen("n1, log", one.last_line("the journal works again"))
+    report.seen("n1, /readyz", f"ready, after {took_s:.1f} s")
+    report.seen("n1, log", one.last_line("the journal works again"))
     exercise.work()
-    exercise.judge()
+    exercise.verify()
 
 
 def goes_on_without_its_disk(exercise: Exercise, node: Node, other: Node) -> None:
     """Check that a node with a full disk refuses own writes only, and says so."""
-    story = exercise.story
+    report = exercise.report
     until(lambda: "writes are refused" in node.ask("/readyz").text, REFUSED_WITHIN_S, f"{node.name} refuses writes")
     refusal = node.put(1)
-    story.seen(f"{node.name}, PUT /v1/value", f"{refusal.status} {refusal.json()['detail']}")
-    story.demand(refusal.status == 503, f"a write that the disk did not take was answered {refusal.status}")
+    report.seen(f"{node.name}, PUT /v1/value", f"{refusal.status} {refusal.json()['detail']}")
+    report.demand(refusal.status == 503, f"a write that the disk did not take was answered {refusal.status}")
     ready = node.ask("/readyz")
-    story.seen(f"{node.name}, /readyz", f"{ready.status} {ready.text}")
-    story.demand(ready.status == 200, f"/readyz says {ready.status}, so no more reads would be sent there")
+    report.seen(f"{node.name}, /readyz", f"{ready.status} {ready.text}")
+    report.demand(ready.status == 200, f"/readyz says {ready.status}, so no more reads would be sent there")
     journal = node.ask("/v1/status").json()["journal"]
-    story.demand(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
-    story.seen(f"{node.name}, log", node.last_line("The journal cannot write"))
+    report.demand(not journal["healthy"], f"/v1/status of {node.name} calls its journal healthy")
+    report.seen(f"{node.name}, log", node.last_line("The journal cannot write"))
     written = exercise.write(other)
     took_s = until(lambda: int(node.ask("/get").body) >= written, HEARD_WITHIN_S, f"{node.name} receives writes")
-    story.seen(f"{node.name}, /get", f"what was written through {other.name}, {took_s:.1f} s later")
+    report.seen(f"{node.name}, /get", f"what was written through {other.name}, {took_s:.1f} s later")

@@ -15,8 +15,8 @@ HEALED_WITHIN_S = 60.0
 
 
 def partition(exercise: Exercise) -> None:
-    """Both sides read and write on; the later write stands, everywhere, though the other side made more."""
-    story = exercise.story
+    """Both sides keep serving reads and writes. The last write wins, although the other side made more writes."""
+    report = exercise.report
     network = Network()
     exercise.at_end.callback(network.close)
     nodes = exercise.new_nodes()
@@ -28,36 +28,36 @@ def partition(exercise: Exercise) -> None:
     exercise.open(nodes)
     exercise.write(two)
     until(lambda: len({node.ask("/get").text for node in nodes}) == 1, 10.0, "all hold the same value")
-    story.done("the network is partitioned: n1 is separated from n2 and n3")
+    report.done("the network is partitioned: n1 is separated from n2 and n3")
     network.cut([alone.host])
-    story.done(f"{WRITES_ALONE} writes through n1, then {WRITES_OF_TWO} through n2. The last write, on n2, should win")
+    report.done(f"{WRITES_ALONE} writes through n1, then {WRITES_OF_TWO} through n2. The last write, on n2, should win")
     loser = [exercise.write(alone) for _ in range(WRITES_ALONE)][-1]
     winner = [exercise.write(two) for _ in range(WRITES_OF_TWO)][-1]
     until(partial(_holds, three, winner), 10.0, "n3 holds what was written through n2")
     for node, other in ((alone, two), (alone, three), (two, alone), (three, alone)):
         exercise.sees(node, other, "failed")
     until(lambda: alone.state()["last_contact_s"] > STALE_S, 20.0, "n1 says how old its value may be")
-    _tell_both_sides(exercise, alone, two)
-    story.done("the partition heals")
+    _report_both_sides(exercise, alone, two)
+    report.done("the partition heals")
     network.heal([alone.host])
     took_s = max(until(partial(_holds, node, winner), HEALED_WITHIN_S, f"{node.name} holds {winner}") for node in nodes)
     back_s = exercise.all_alive(HEALED_WITHIN_S)
-    story.seen("all, /get", f"{winner}, as predicted, {took_s:.1f} s after it healed")
-    story.seen("all, /v1/members", f"all alive, {took_s + back_s:.1f} s after it healed")
-    story.value(f"{loser} was acknowledged by n1 and has lost; `onevalue status` names it")
-    exercise.judge()
+    report.seen("all, /get", f"{winner}, as predicted, {took_s:.1f} s after it healed")
+    report.seen("all, /v1/members", f"all alive, {took_s + back_s:.1f} s after it healed")
+    report.value(f"{loser} was acknowledged by n1 and has lost; `onevalue status` names it")
+    exercise.verify()
 
 
-def _tell_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
-    story, state = exercise.story, alone.state()
+def _report_both_sides(exercise: Exercise, alone: Node, two: Node) -> None:
+    report, state = exercise.report, alone.state()
     refused = alone.ask(f"/v1/value?max_stale={STALE_S:g}")
-    story.seen("n1, /v1/value", f"value {state['value']}, last_contact_s {state['last_contact_s']:.1f}")
-    story.seen(f"n1, /v1/value?max_stale={STALE_S:g}", f"{refused.status} {refused.json()['detail']}")
-    story.demand(refused.status == 503, f"max_stale was answered {refused.status}")
-    story.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in alone.statuses().items()))
+    report.seen("n1, /v1/value", f"value {state['value']}, last_contact_s {state['last_contact_s']:.1f}")
+    report.seen(f"n1, /v1/value?max_stale={STALE_S:g}", f"{refused.status} {refused.json()['detail']}")
+    report.demand(refused.status == 503, f"max_stale was answered {refused.status}")
+    report.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in alone.statuses().items()))
     other = two.state()
-    story.seen("n2, /v1/value", f"value {other['value']}, last_contact_s {other['last_contact_s']:.1f}")
-    story.demand(other["last_contact_s"] < STALE_S, "n2 looks stale, although it is in contact with n3")
+    report.seen("n2, /v1/value", f"value {other['value']}, last_contact_s {other['last_contact_s']:.1f}")
+    report.demand(other["last_contact_s"] < STALE_S, "n2 looks stale, although it is in contact with n3")
 
 
 def _holds(node: Node, value: int) -> bool:

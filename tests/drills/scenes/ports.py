@@ -3,10 +3,10 @@
 import socket
 from contextlib import ExitStack
 
-from tests.drills.asking import HTTP_PORT
 from tests.drills.exercise import Exercise
+from tests.drills.http_client import HTTP_PORT
 from tests.drills.nodes import GOSSIP_PORT, Node, free_address
-from tests.drills.story import Story
+from tests.drills.report import Report
 
 TAKEN = (
     ("n4", "its HTTP port", socket.SOCK_STREAM, HTTP_PORT),
@@ -17,16 +17,16 @@ TAKEN = (
 
 def ports(exercise: Exercise) -> None:
     """Start a node whose port is taken: it ends with one clear line and status 1."""
-    story = exercise.story
+    report = exercise.report
     nodes = exercise.new_nodes()
     exercise.open(nodes)
-    story.done("a client writes continuously through n1")
+    report.done("a client writes continuously through n1")
     exercise.write_through(nodes[0])
     exercise.work()
     with ExitStack() as stack:
         late = []
         for name, what, kind, port in TAKEN:
-            story.done(f"{name} is started; {what} is taken by another program")
+            report.done(f"{name} is started; {what} is taken by another program")
             host = free_address()
             other = stack.enter_context(socket.socket(type=kind))
             other.bind((host, port))
@@ -36,21 +36,21 @@ def ports(exercise: Exercise) -> None:
             stack.callback(late[-1].kill)
             late[-1].start()
         for node in late:
-            _ends(story, node)
+            _ends(report, node)
     exercise.work()
     for node in nodes:
         listed = node.statuses()
         ghosts = [name for name, *_ in TAKEN if name in listed]
-        story.demand(not ghosts, f"{node.name} lists nodes that never ran: {ghosts}")
-    story.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in sorted(listed.items())))
-    exercise.judge()
+        report.demand(not ghosts, f"{node.name} lists nodes that never ran: {ghosts}")
+    report.seen("n1, /v1/members", ", ".join(f"{name} {status}" for name, status in sorted(listed.items())))
+    exercise.verify()
 
 
-def _ends(story: Story, node: Node) -> None:
+def _ends(report: Report, node: Node) -> None:
     """Check that the node ended by itself, with one clear line."""
     status = node.ended()
     lines = node.lines("cannot listen")
-    story.seen(f"{node.name}, log, exit status {status}", node.last_line("cannot listen"))
-    story.demand(status == 1, f"{node.name} ended with status {status}")
-    story.demand(len(lines) == 1, f"the log of {node.name} has {len(lines)} lines about it")
-    story.demand(not node.lines("Traceback"), f"the log of {node.name} has a traceback")
+    report.seen(f"{node.name}, log, exit status {status}", node.last_line("cannot listen"))
+    report.demand(status == 1, f"{node.name} ended with status {status}")
+    report.demand(len(lines) == 1, f"the log of {node.name} has {len(lines)} lines about it")
+    report.demand(not node.lines("Traceback"), f"the log of {node.name} has a traceback")

@@ -6,33 +6,33 @@ from tests.drills.scenes.full import goes_on_without_its_disk
 
 
 def readonly(exercise: Exercise) -> None:
-    """Let a disk turn read-only: the node goes on as with a full one, and has its writes after the repair."""
-    story = exercise.story
+    """Make a disk read-only. The node behaves as with a full disk, and has all its writes after the repair."""
+    report = exercise.report
     nodes = exercise.new_nodes()
     one, two, _ = nodes
     disk = FailingDisk(exercise.folder / "disk.image", exercise.folder / "disk")
     exercise.at_end.callback(disk.close)
     one.data_dir = disk.folder / "n1"
     exercise.open(nodes)
-    story.done("n1 keeps its value on a disk of its own; clients write through n1 and n2")
+    report.done("n1 keeps its value on a disk of its own; clients write through n1 and n2")
     exercise.write_through(one, two)
     exercise.work()
-    story.done("the kernel detects an error on the disk of n1 and makes it read-only (errors=remount-ro)")
+    report.done("the kernel detects an error on the disk of n1 and makes it read-only (errors=remount-ro)")
     # If ext4 aborts during an fsync, the call can succeed although the data is lost. No program can detect that.
     with exercise.between_writes():
         disk.fail()
     goes_on_without_its_disk(exercise, one, two)
     with exercise.away(one):
-        story.done("n1 is stopped, and started again on the same disk")
+        report.done("n1 is stopped, and started again on the same disk")
         one.stop()
         one.start()
         status = one.ended()
-        story.seen(f"n1, log, exit status {status}", one.last_line("onevalue: "))
-        story.demand(status == 1, f"the start on a read-only disk ended with {status}")
-        story.done("the disk is unmounted, checked (e2fsck -p) and mounted again; n1 is started")
+        report.seen(f"n1, log, exit status {status}", one.last_line("onevalue: "))
+        report.demand(status == 1, f"the start on a read-only disk ended with {status}")
+        report.done("the disk is unmounted, checked (e2fsck -p) and mounted again; n1 is started")
         disk.repair()
         took_s = exercise.comes_back(one)
-        exercise.tell_return(one, took_s)
+        exercise.report_restart(one, took_s)
     exercise.all_alive()
     exercise.work()
-    exercise.judge()
+    exercise.verify()

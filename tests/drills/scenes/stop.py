@@ -13,39 +13,39 @@ CAUGHT_UP_WITHIN_S = 10.0
 
 
 def stop(exercise: Exercise) -> None:
-    """Stop the process of a node: the others call it failed and go on, and it catches up when it runs again."""
-    story, stop_s = exercise.story, exercise.pace.stop_s
+    """Pause a node. The others declare it failed and keep working, and it catches up when it resumes."""
+    report, stop_s = exercise.report, exercise.pace.stop_s
     nodes = exercise.new_nodes()
     one, two, three = nodes
     exercise.open(nodes)
-    story.done("a client writes continuously through n2")
+    report.done("a client writes continuously through n2")
     exercise.write_through(two)
     exercise.work()
-    story.done(f"n1 stalls for {stop_s:g} s (SIGSTOP)")
+    report.done(f"n1 stalls for {stop_s:g} s (SIGSTOP)")
     begun = time.monotonic()
     with exercise.away(one):
         one.signal(signal.SIGSTOP)
         try:
-            story.seen("n1, /get", _asked(one))
+            report.seen("n1, /get", _asked(one))
             for node in (two, three):
                 exercise.sees(node, one, "failed")
-            story.seen("n2 and n3, /v1/members", f"n1 failed, {time.monotonic() - begun:.1f} s after it stopped")
-            story.seen("n2, /get", two.ask("/get").text)
+            report.seen("n2 and n3, /v1/members", f"n1 failed, {time.monotonic() - begun:.1f} s after it stopped")
+            report.seen("n2, /get", two.ask("/get").text)
             missed = exercise.write(three)
             time.sleep(max(0.0, begun + stop_s - time.monotonic()))
         finally:
-            story.done("n1 resumes (SIGCONT)")
+            report.done("n1 resumes (SIGCONT)")
             one.signal(signal.SIGCONT)
         took_s = until(one.is_ready, START_WITHIN_S, "n1 answers again")
     caught_s = until(lambda: _value(one) >= missed, CAUGHT_UP_WITHIN_S, "n1 holds what it has missed")
-    story.seen("n1, /get", f"{one.ask('/get').text}, {took_s + caught_s:.1f} s after it resumed")
+    report.seen("n1, /get", f"{one.ask('/get').text}, {took_s + caught_s:.1f} s after it resumed")
     back_s = exercise.all_alive()
-    story.seen("n2, log", two.last_line("member joined: n1"))
-    story.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
+    report.seen("n2, log", two.last_line("member joined: n1"))
+    report.seen("all, /v1/members", f"all alive, {took_s + caught_s + back_s:.1f} s after it resumed")
     exercise.work()
     wrong = exercise.failed_lines(one)
-    story.demand(not wrong, f"a healthy node was declared failed: {wrong}")
-    exercise.judge()
+    report.demand(not wrong, f"a healthy node was declared failed: {wrong}")
+    exercise.verify()
 
 
 def _asked(node: Node) -> str:

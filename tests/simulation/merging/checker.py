@@ -60,7 +60,7 @@ class Checker:
         self.exact, self.deep, self.whole = exact, deep, False
         self._paths = paths
         self._writes: list[Write] = []
-        self._judged: set[object] = set()
+        self._checked: set[object] = set()
         self._ended_rollouts: set[tuple[str, str]] = set()  # writer and id
 
     def write(self, node: Node, made: State, intent: Intent) -> frozenset[int]:
@@ -75,11 +75,11 @@ class Checker:
             layers = self._deep_changes(deepened(base), made, intent, truth)
         if rollout_in(base.whole) != rollout_in(made.whole):
             layers["changes"][ROLLOUT,] = str(rollout_in(made.whole))
-        kind = {"is_two_level": is_two_level, "is_temporary": intent.for_s > 0, "is_way_back": bool(intent.expires)}
+        kind = {"is_two_level": is_two_level, "is_temporary": intent.for_s > 0, "is_expiry": bool(intent.expires)}
         values = base.whole, made.whole, permanent_of(made)
         write = Write(len(self._writes), *dot, made.author, time, *values, truth, **layers, **kind)
         if not is_two_level and self.exact:
-            self._judge_time(write, made.time)
+            self._check_time(write, made.time)
         if not (node.old or node.ignores_deep):
             rollouts.check_write(base.whole, made.whole, intent)
         self._writes.append(write)
@@ -115,7 +115,7 @@ class Checker:
             "ends": frozenset((numbers.get(dot), path) for dot, path in before if (dot, path) not in after),
         }
 
-    def _judge_time(self, write: Write, clock: float) -> None:
+    def _check_time(self, write: Write, clock: float) -> None:
         """Check that only the writes of the same keys move a stamp ahead of its clock."""
         paths = [path[:2] for path in (*write.changes, *write.leaves, *(path for _, path in write.ends))]
         known = [self._writes[number] for number in write.before]
@@ -138,11 +138,11 @@ class Checker:
             self._check_return(node, rollouts.id_in(old.state.whole), rollouts.id_in(new.state.whole))
         known = [self._writes[number] for number in new.truth]
         if self.deep == context_of(new.state).is_deep and not self._converted_ttls():
-            self._judge_credits(node, old.state, new.state, known)
+            self._check_credits(node, old.state, new.state, known)
         key = new.state.tag, new.state.digest, new.truth
-        if key not in self._judged:
-            self._judged.add(key)
-            self._judge(new.state, known, self._converted_ttls())
+        if key not in self._checked:
+            self._checked.add(key)
+            self._check_state(new.state, known, self._converted_ttls())
 
     def _check_return(self, node: Node, before: str, after: str) -> None:
         if before and before != after:
@@ -154,18 +154,18 @@ class Checker:
         """Return the writes with a two-level TTL, if the contexts become deep."""
         return frozenset(each.number for each in self._writes if self.deep and each.is_two_level and each.is_temporary)
 
-    def _judge_credits(self, node: Node, old: State, new: State, known: Sequence[Write]) -> None:
+    def _check_credits(self, node: Node, old: State, new: State, known: Sequence[Write]) -> None:
         registers = registers_of(permanent_of(new), deep=self.deep)
         for path, stamp in credits_between(old, new).items():
             text = registers.get(path, ABSENT)
             setting = {each for each in known if each.changes.get(path) == text or is_inside(path, each.changes)}
             # A two-level expiry also stamps what was so already, and an object that holds other people's keys.
-            others = {each for each in known if (each.is_way_back and each.is_two_level) or overlaps(path, each.leaves)}
+            others = {each for each in known if (each.is_expiry and each.is_two_level) or overlaps(path, each.leaves)}
             if setting and stamp.author not in (authors := {each.author for each in setting | others}):
                 raise BrokenError(f"{node.name} says that {stamp.author!r} changed {path}, and it was {authors}")
 
     def end(self, nodes: Sequence[Node]) -> None:
-        """Judge what all nodes show in the end, though bounds were passed, or whole values have won."""
+        """Check the final state of all nodes, even if bounds were exceeded or whole values won."""
         last = next(node.current for node in nodes if not (node.old or node.ignores_deep))
         excused = self._converted_ttls().union(*(node.doubted for node in nodes))
         excused |= {write.number for write in self._writes if write.writer in [node.name for node in nodes]}  # old ones
@@ -176,7 +176,7 @@ class Checker:
         excused |= accounted
         if gone := frozenset[int]().union(*(node.promised for node in nodes)) - last.truth - excused:
             raise BrokenError(f"write {min(gone)} is gone, and no node says that it cannot tell")
-        self._judge(last.state, [self._writes[number] for number in last.truth], excused)
+        self._check_state(last.state, [self._writes[number] for number in last.truth], excused)
 
     def _is_accounted_for(self, write: Write, state: State, reported: frozenset[int]) -> bool:
         """Return whether each change of a write, or an identical one, is there, reported, or knowingly overwritten."""
@@ -209,7 +209,7 @@ class Checker:
             if is_temporary and text not in {self.initial.get(path), OBJECT} and not overlaps(path, excused):
                 raise BrokenError(f"{path} stays {text}, which was only written with a TTL")
 
-    def _judge(self, state: State, known: Sequence[Write], excused: frozenset[int] = frozenset()) -> None:
+    def _check_state(self, state: State, known: Sequence[Write], excused: frozenset[int] = frozenset()) -> None:
         line: list[Write] = []  # the stages of the rollout that is there, the newest first
         for write in sorted(known, key=lambda each: -each.number):
             if rollout_in(write.value) and write.value == (line[-1].base if line else state.whole):
@@ -223,32 +223,32 @@ class Checker:
         unchecked = [path for at in excused for path in (*self._writes[at].changes, *self._writes[at].leaves)]
         for path in (seen.keys() | {path for write in known for path in write.changes}) - {(ROLLOUT,)}:
             if not overlaps(path, unchecked):
-                self._judge_part(state, known, path, seen.get(path, ABSENT))
+                self._check_path(state, known, path, seen.get(path, ABSENT))
         if is_deep and self.exact and not excused:
             overrides.check_state(state, known)
             rollouts.check_state(state.whole, sorted(known, key=lambda each: each.number))
             if broken := broken_flags(state.whole) - {path for each in known for path in broken_flags(each.value)}:
                 raise BrokenError(f"a merge has made the flag {min(broken)} invalid in {state.tag}")
 
-    def _judge_part(self, state: State, known: Sequence[Write], path: Path, text: str) -> None:
+    def _check_path(self, state: State, known: Sequence[Write], path: Path, text: str) -> None:
         setting = [write for write in known if path in write.changes]
         newest = [write for write in setting if not any(later.knew(write) for later in setting)]
-        around = [write for write in known if is_inside(path, write.changes)]  # changed an object that it stands in
+        around = [write for write in known if is_inside(path, write.changes)]  # changed an enclosing object
         if _may_be_either(text, setting, newest, around):
             return
-        _judge_ways_back(path, text, setting, [] if around else newest)
+        _check_expiries(path, text, setting, [] if around else newest)
         is_right = text in {write.changes[path] for write in newest} or (around and text == ABSENT)
         if not (is_right or self.whole) and (setting or text != self.initial.get(path, ABSENT)):
             raise BrokenError(f"{path} is {text or 'gone'} in {state.tag}, and nobody has made it so last: {newest}")
         if self.exact and newest and not around and not any(write.is_two_level for write in setting):
-            _judge_order(path, text, newest)
+            _check_order(path, text, newest)
         for write in newest:
             change = write.changes[path]
-            if change in {text, OBJECT}:  # the members of an object are judged
+            if change in {text, OBJECT}:  # an object's keys are checked instead
                 continue
             if not self.whole and not any(write.is_beside(other) for other in [*setting, *around]):
                 raise BrokenError(f"{path}: {write} is gone from {state.tag}, and nobody else has changed the part")
-            twins = [each for each in setting if each.changes[path] == change]  # one conflict stands for all of them
+            twins = [each for each in setting if each.changes[path] == change]  # one conflict covers all of them
             writers = [each for each in known if overlaps(path, [*each.changes, *each.leaves])]
             is_answered = any(
                 later.knew(twin) for later in writers for twin in twins if later not in twins or twin is write
@@ -263,7 +263,7 @@ class Checker:
                 raise BrokenError(f"{path}: {lost} is called lost in {state.tag}, and somebody has changed it since")
 
 
-def _judge_order(path: Path, text: str, concurrent: Sequence[Write]) -> None:
+def _check_order(path: Path, text: str, concurrent: Sequence[Write]) -> None:
     """Check that the last write wins. Only the document itself may stay an object against a later scalar."""
     latest = max(concurrent, key=lambda write: (write.time, write.generation, write.writer))
     if text != latest.changes[path] and (path or text != OBJECT):
@@ -271,19 +271,19 @@ def _judge_order(path: Path, text: str, concurrent: Sequence[Write]) -> None:
 
 
 def _may_be_either(text: str, setting: Sequence[Write], newest: Sequence[Write], around: Sequence[Write]) -> bool:
-    """Return whether a part may be there or not."""
-    if text == OBJECT and any(write.is_way_back for write in newest):
+    """Return whether a path may be either present or absent."""
+    if text == OBJECT and any(write.is_expiry for write in newest):
         return True  # it stays with what others have put into it
     # Its object was replaced again and again, beside changes in it.
     return len(around) > 1 and any(write.is_beside(other) for write in setting for other in around)
 
 
-def _judge_ways_back(path: Path, text: str, setting: Sequence[Write], newest: Sequence[Write]) -> None:
-    """Judge whether a part has gone back though somebody wanted it otherwise who knew all that was taken back."""
-    by_hand = [write for write in newest if not write.is_way_back]
+def _check_expiries(path: Path, text: str, setting: Sequence[Write], newest: Sequence[Write]) -> None:
+    """Check that no expiry reverted a path against a write that had seen everything that expired."""
+    by_hand = [write for write in newest if not write.is_expiry]
     if text == OBJECT or text in {write.changes[path] for write in by_hand}:
         return
-    expiries = [each for each in newest if each.is_way_back and each.changes[path] == text]
+    expiries = [each for each in newest if each.is_expiry and each.changes[path] == text]
     taken_back = [write for write in setting if any(each.knew(write) for each in expiries)]
     for write in by_hand if taken_back else ():
         if write.changes[path] != OBJECT and all(write.knew(each) for each in taken_back):
@@ -291,7 +291,7 @@ def _judge_ways_back(path: Path, text: str, setting: Sequence[Write], newest: Se
 
 
 def _names(state: State, write: Write, path: Path) -> bool:
-    """Return whether a state names the change of a part as lost, or the same change by somebody else."""
+    """Return whether a state lists this change of a path, or an identical one by another writer, as a conflict."""
     dot = write.generation, write.writer
     for lost in () if state.context is None else state.context.conflicts:
         value = ABSENT if not lost.text else text_of(json.loads(lost.text))

@@ -120,7 +120,7 @@ class Write:
         ends: the leaves of overrides that it ended, each with the number of its write.
         is_two_level: it was made in a two-level context.
         is_temporary: it had a TTL.
-        is_way_back: it was an expiry.
+        is_expiry: it was an expiry.
     """
 
     number: int
@@ -137,7 +137,7 @@ class Write:
     ends: frozenset[tuple[int, Path]] = frozenset()
     is_two_level: bool = False
     is_temporary: bool = False
-    is_way_back: bool = False
+    is_expiry: bool = False
 
     def __repr__(self) -> str:
         return f"write {self.number} ({self.writer} {self.generation}: {dict(self.changes)} {dict(self.leaves) or ''})"

@@ -116,7 +116,7 @@ class Node:
         if self.unsent is None:
             self.bases.share(after.state)
 
-    def hear(self, event: Event) -> bool:
+    def receive(self, event: Event) -> bool:
         """Take an event. Return whether the node must ask the sender for the past."""
         held, basis = event.held, event.basis
         if self.old or basis is None or (self.ignores_deep and basis.intent.deepens):

@@ -84,7 +84,7 @@ def _check_survivor(value: Any, stages: Sequence[Any], others: Sequence[Write], 
     intended = {path for each in stages for path in (*_patch(each), *_owned(each))}
     if stray := [path for path in _patch(value) if not overlaps(path, intended)]:
         raise BrokenError(f"canaries miss a change of {stray} in {value}")
-    has_expiry = any(each.is_way_back for each in known)  # it may change which keys are owned
+    has_expiry = any(each.is_expiry for each in known)  # it may change which keys are owned
     if not has_expiry and _patch(value) != _patch(stages[0]):
         raise BrokenError(f"a merge has changed the rollout from {_patch(stages[0])} to {_patch(value)}")
     for write in () if has_expiry else others:

@@ -91,7 +91,7 @@ class Cluster:
         self.has_ids = False
 
     def do(self, node: Node, action: Callable[..., Any], *arguments: Any) -> Any:
-        """Call a method of a node, and have the checker judge what the node shows then."""
+        """Call a method of a node, then check the node's state."""
         old = node.current
         result = action(*arguments)
         self.log.append((node.name, action.__name__, node.current.state.tag, node.current.state.text.decode()))
@@ -127,7 +127,7 @@ class Cluster:
     def deliver(self, at: int, *, again: bool = False) -> None:
         """Deliver an event, unless something is between the two nodes."""
         sender, receiver, event = self.events[at] if again else self.events.pop(at)
-        if self._reaches(sender, receiver) and self.do(receiver, receiver.hear, event):
+        if self._reaches(sender, receiver) and self.do(receiver, receiver.receive, event):
             if self.kind != "closed" or self.rng.random() < 0.5:
                 self.exchange(receiver, sender)
             else:  # the past has not come in time
@@ -204,7 +204,7 @@ class Cluster:
         )
 
     def finish(self) -> None:
-        """Heal the cluster, and check that it agrees, and that a last write stands as it was written."""
+        """Heal the cluster, and check that it converges and that a final write is kept unchanged."""
         self.settle()
         if not self.checker.exact:
             self.checker.end(self.nodes)
@@ -245,7 +245,7 @@ class Cluster:
         return one.up and other.up and self._sides[one.name] == self._sides[other.name]
 
     def _new_value(self, node: Node) -> tuple[Any, Sequence[Path]]:
-        """Return what somebody writes on top of the value that a node shows, and the keys that the write names."""
+        """Return a new value derived from the node's current one, and the keys that the write names."""
         value, rng, kind = node.current.state.whole, self.rng, self.rng.random()
         self._counter += 1
         if not isinstance(value, dict):
@@ -278,7 +278,7 @@ class Cluster:
             place[path[-1]] = rng.choice(values.get(path[-1], [number, number, False, {}, {"x": number}, [number]]))
 
     def _turn(self, node: Node) -> None:
-        """Crash a node, or start it again. An upgrade is a start with the data folder of the old version."""
+        """Crash or restart a node. An upgrade is a restart with the data directory of the old version."""
         if node.up:
             if node.under_way is not None and self.rng.random() < 0.5 and node.disk.state < node.under_way.state:
                 node.disk = node.under_way  # its outcome was open, and now it is there
@@ -293,7 +293,7 @@ class Cluster:
             raise BrokenError(f"{node.name} has lost write {min(gone)} in a crash, though the disk had it")
 
     def _lose_disk(self, node: Node) -> None:
-        """Start a node with what another one tells, which may lack own writes that the rest of the cluster has."""
+        """Start a node from a peer's state, which may lack its own earlier writes that the rest of the cluster has."""
         others = [each for each in self.nodes if each is not node and not each.old]
         near = [each for each in others if each.up and self._sides[each.name] == self._sides[node.name]]
         if near and not node.ignores_deep and any(node.disk.truth <= each.disk.truth for each in others):

@@ -27,18 +27,18 @@ class Story:
         """Return a node by its name."""
         return next(node for node in self.cluster.nodes if node.name == name)
 
-    def write(self, at: str, *, tell: bool = True, **members: Any) -> None:
+    def write(self, at: str, *, broadcast: bool = True, **members: Any) -> None:
         """Change members of the value at a node; None removes one."""
         node = self.node(at)
         self.cluster.clock += 0.001
         value = {**node.current.state.whole, **members}
         self.cluster.write(node, {name: each for name, each in value.items() if each is not None})
         self.cluster.do(node, node.end)
-        if tell:
+        if broadcast:
             self.cluster.send(node)
 
     def meet(self, one: str, other: str, *, answered: bool = True) -> None:
-        """Have one node tell the other, and get the answer."""
+        """Exchange states between two nodes."""
         self.cluster.exchange(self.node(one), self.node(other), answered=answered)
 
     def end(self) -> Any:
@@ -55,7 +55,7 @@ class Story:
 
 
 def test_a_hotfix_survives_more_changes_on_the_other_side():
-    """Ann writes once, Bob twice, on two sides of a cut: both are there, and nothing is lost."""
+    """Ann writes once and Bob twice, on opposite sides of a partition. All changes survive."""
     story = Story(release="v1.4", percent=10)
     story.write("A", release="v1.5")
     story.write("C", percent=20)
@@ -78,7 +78,7 @@ def test_the_later_change_of_a_key_wins_and_the_conflict_is_reported():
 
 
 def test_an_ended_rollout_does_not_come_back():
-    """One side ends a rollout, the other goes on for two stages."""
+    """One side ends a rollout while the other advances it by two stages."""
     story = Story()
     story.write("A", **{ROLLOUT: {"on": 1}})
     story.meet("A", "B")
@@ -108,7 +108,7 @@ def test_a_flag_is_never_mixed():
 
 
 def test_two_level_clusters_are_not_mixed():
-    """Staging and production meet: one of them stands whole, and a node says so."""
+    """Staging and production meet. One value wins whole, and a node reports it."""
     story = Story("two-level")
     story.cluster.checker.exact = False
     values = [{"db": "staging", "mail": 0}, {"db": "live", "pay": 1}]
@@ -174,10 +174,10 @@ def test_an_object_goes_whole():
 
 
 def test_two_writes_between_two_events_keep_their_marks():
-    """A later change of another host stands against the first of them."""
+    """A later change on another host wins against the first of them."""
     story = Story(a=0, b=0)
-    story.write("A", a=1, tell=False)
-    story.write("C", a=2, tell=False)
+    story.write("A", a=1, broadcast=False)
+    story.write("C", a=2, broadcast=False)
     story.write("A", b=1)
     story.cluster.deliver(0)  # at B
     story.meet("C", "B")
@@ -189,7 +189,7 @@ def test_a_key_deleted_on_both_sides_is_not_resurrected():
     story = Story(a=0, b=0)
     story.write("A", a=None)
     story.cluster.clock += 0.1
-    story.write("C", a=1, tell=False)
+    story.write("C", a=1, broadcast=False)
     story.write("B", a=None)
     story.meet("A", "B")
     assert story.end() == {"b": 0}
@@ -207,7 +207,7 @@ def test_the_value_of_an_older_version_wins_whole_if_it_is_larger():
 
 
 def test_many_events_do_not_drive_out_their_base():
-    """All hosts write a part each at the same moment: their events build on one state, and all changes stand."""
+    """All hosts concurrently write one key each. Their events share a delta base, and all changes survive."""
     count = 2 * KNOWN_MAX
     names = "".join(chr(ord("A") + number) for number in range(count))
     cluster = Cluster(Random(1), names, first={"a": 0})
@@ -222,20 +222,20 @@ def test_many_events_do_not_drive_out_their_base():
     asked = 0
     while cluster.events:
         _, receiver, event = cluster.events.pop()
-        asked += cluster.do(receiver, receiver.hear, event)
+        asked += cluster.do(receiver, receiver.receive, event)
     assert asked == 0, "nobody has to ask"
     assert {len(node.current.state.whole) for node in cluster.nodes} == {count + 1}
 
 
 def test_a_write_concurrent_with_an_expiry_wins():
-    """Whichever clock is ahead, and however late the two hear of each other."""
+    """Regardless of clock skew and of how late the two nodes sync."""
     story = Story(debug=False)
     first = story.node("A")
     story.cluster.write(first, {"debug": True}, Intent(for_s=60.0))
     story.cluster.do(first, first.end)
     story.meet("A", "B")
     story.meet("A", "C")
-    story.write("B", tell=False, debug="sql")
+    story.write("B", broadcast=False, debug="sql")
     story.cluster.clock += 60
     story.cluster.expire(story.node("C"))
     story.cluster.do(story.node("C"), story.node("C").end)
@@ -245,7 +245,7 @@ def test_a_write_concurrent_with_an_expiry_wins():
 
 @pytest.mark.parametrize("first", range(0, SEEDS, 50))
 def test_random_schedules_break_no_promise(first):
-    """Cuts, crashes, lost disks and events, wrong clocks, old nodes, fetches that fail."""
+    """Partitions, crashes, lost disks and events, clock skew, old nodes and failed fetches."""
     assert [error for error in map(play, range(first, first + 50)) if error] == []
 
 

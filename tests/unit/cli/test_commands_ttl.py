@@ -19,7 +19,7 @@ class TtlTestCase(CommandTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.node = WebNode(state=State(Generation(0), 42)).start_guests()
+        self.node = WebNode(state=State(Generation(0), 42)).start_features()
         self.ok("set", '{"x": "original", "log": {"level": {"app": 1, "db": 1}}}')
 
     def ok(self, *words: str) -> str:
@@ -237,7 +237,7 @@ class UpgradeTests(TtlTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.node = WebNode(state=State(Generation(0), {"x": "original", "log": {"level": {"app": 1, "db": 1}}}))
-        self.node.start_guests().context.writer.merges_by_key = lambda: False
+        self.node.start_features().context.writer.merges_by_key = lambda: False
 
     def test_a_sibling_makes_an_override_permanent_and_says_so(self) -> None:
         """That is the rule of that release."""

@@ -11,7 +11,7 @@ from onevalue.gossip.swim.broadcast_queue import retransmit_limit
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import UserEventMessage, decode_serf
-from tests.support.serf_net import hear, hear_alive, make_serf, time_of
+from tests.support.serf_net import hear, make_serf, receive_alive, time_of
 from tests.support.skips import takes_long
 
 OVERHEAD = 3
@@ -89,7 +89,7 @@ class UrgentTests(SynchronousTestCase):
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))  # nobody is there to answer a probe
         serf.start(0.0)
         for index in range(2, 7):
-            hear_alive(serf, f"n{index}", index)
+            receive_alive(serf, f"n{index}", index)
         now = 0.0
         for _ in range(50):  # the gossip about the members themselves ends
             now += LAN.gossip_interval_s

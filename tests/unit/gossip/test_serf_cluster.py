@@ -9,7 +9,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, UserEvents
 from onevalue.gossip.settings import LAN, SerfSettings
-from tests.support.serf_net import SerfNet, hear_alive, make_serf, member, quick, told
+from tests.support.serf_net import SerfNet, make_serf, member, quick, receive_alive, told
 from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEFT = Status.ALIVE, Status.FAILED, Status.LEFT
@@ -19,7 +19,7 @@ def _joined(size: int, *, seed: int = 1, settings: SerfSettings | None = None, l
     net = SerfNet(size, settings=settings, swim_settings=quick(), seed=seed, loss=loss)
     net.join_all()
     net.run(3.0)
-    net.forget_told()
+    net.clear_events()
     return net
 
 
@@ -60,7 +60,7 @@ class MembershipTests(SynchronousTestCase):
         net = SerfNet(2, swim_settings=replace(LAN, push_pull_interval_s=1.0))
         net.join_all()
         assert [event.error for event in net.told("n2", JoinDone)] == [None]
-        net.forget_told()
+        net.clear_events()
         net.run(10.0)
         assert all(net.told(name, JoinDone) == [] for name in net.names)
 
@@ -135,7 +135,7 @@ class ReconnectTests(SynchronousTestCase):
         settings = SerfSettings(reconnect_timeout_s=60.0)
         serf = make_serf(1, settings=settings, swim_settings=replace(LAN, tcp_pings=False))
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         dialled: list[float] = []
         while (now := serf.next_deadline()) is not None and now < 3600.0:
             serf.handle_timer(now)
@@ -154,7 +154,7 @@ class ReconnectTests(SynchronousTestCase):
         """Skip a failed member at this node's address: the node had that name before."""
         serf = make_serf(1, name="renamed", swim_settings=replace(LAN, tcp_pings=False))
         serf.start(0.0)
-        hear_alive(serf, "n1", 1)
+        receive_alive(serf, "n1", 1)
         while (now := serf.next_deadline()) is not None and now < 300.0:
             serf.handle_timer(now)
             assert all(now < 60.0 for _ in serf.streams_to_open())  # exchanges with n1 until it has failed
@@ -164,7 +164,7 @@ class ReconnectTests(SynchronousTestCase):
         """Dial no member: a push/pull would bring this node back."""
         serf = make_serf(1, swim_settings=replace(LAN, tcp_pings=False))
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         serf.leave(0.1)
         while (now := serf.next_deadline()) is not None and now < 200.0:
             serf.handle_timer(now)

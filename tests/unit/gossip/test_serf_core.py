@@ -32,7 +32,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from tests.support.serf_net import hear, hear_alive, make_serf, member, time_of, told
+from tests.support.serf_net import hear, make_serf, member, receive_alive, time_of, told
 from tests.support.swim_net import PORT, decode_stream
 
 PEER: Address = ("10.0.0.2", PORT)
@@ -42,7 +42,7 @@ def _started(**options: object) -> Serf:
     """Start node n1 with n2 alive beside it, and remove the first events."""
     serf = make_serf(1, **options)
     serf.start(0.0)
-    hear_alive(serf, "n2", 2)
+    receive_alive(serf, "n2", 2)
     told(serf)
     return serf
 
@@ -166,7 +166,7 @@ class IntentTests(SynchronousTestCase):
         serf = _started()
         raw = hear(serf, LeaveIntent(time_of(5), "n3"))
         assert _gossiped(serf) == [raw]
-        hear_alive(serf, "n3", 3)
+        receive_alive(serf, "n3", 3)
         known = member(serf, "n3")
         assert known is not None
         assert known.status is Status.LEAVING
@@ -240,7 +240,7 @@ class EventTests(SynchronousTestCase):
     def test_the_event_of_another_takes_the_slot_as_the_same_bytes(self) -> None:
         """Send it at once to the direct addresses and to random members."""
         serf = _started(held_events=["onevalue"])
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         serf.datagrams_to_send()
         raw = hear(serf, _event(5, "onevalue"))
         serf.relay_event(raw, direct=[PEER], now=1.0)
@@ -253,7 +253,7 @@ class EventTests(SynchronousTestCase):
     def test_a_flood_of_events_of_others_makes_no_flood_of_gossip(self) -> None:
         """Keep a pause between urgent rounds; the event then waits for the interval."""
         serf = _started(held_events=["onevalue"])
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         rounds = 0.0
         for number in range(100):
             now = 1.0 + number / 1000
@@ -334,7 +334,7 @@ class PushPullTests(SynchronousTestCase):
     def test_members_that_left_at_the_peer_are_leaving_or_left_here_and_others_take_their_time(self) -> None:
         """Take the peer's time + 1 for a leave, and gossip the intent only if the member is present."""
         serf = _started()
-        hear_alive(serf, "n3", 3)
+        receive_alive(serf, "n3", 3)
         _exchange(serf, _state(status_ltimes={"n2": time_of(5), "n3": time_of(6)}, left_members=("n2",)))
         times = {each.name: (each.status, each.status_ltime) for each in serf.members()}
         assert times["n2"] == (Status.LEAVING, 6)

@@ -7,7 +7,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf.events import MemberLeave, MemberReap
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
-from tests.support.serf_net import SerfNet, hear, hear_alive, make_serf, time_of
+from tests.support.serf_net import SerfNet, hear, make_serf, receive_alive, time_of
 from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEAVING, LEFT = Status.ALIVE, Status.FAILED, Status.LEAVING, Status.LEFT
@@ -29,7 +29,7 @@ class ForceLeaveTests(SynchronousTestCase):
         net = SerfNet(4, seed=seed)
         net.join_all()
         net.run(3.0)
-        net.forget_told()
+        net.clear_events()
         return net
 
     def force(self, net: SerfNet, *, prune: bool, name: str = "n4") -> None:
@@ -105,7 +105,7 @@ class ForceLeaveTests(SynchronousTestCase):
                 hear(serf, LeaveIntent(time_of(7), "n2"))
             while serf.broadcasts(3, 1300):
                 pass  # what came as gossip is sent on, as often as it should be
-            hear_alive(serf, "n2", 2)
+            receive_alive(serf, "n2", 2)
             assert serf.broadcasts(3, 1300) == ([encode_serf(LeaveIntent(time_of(7), "n2"))] if made_to_leave else [])
 
     def test_a_member_that_was_out_of_reach_is_alive_when_it_is_back(self) -> None:

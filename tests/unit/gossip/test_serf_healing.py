@@ -22,7 +22,7 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Pu
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf, encode_tags
 from onevalue.gossip.wire.streams import StreamDecoder
-from tests.support.serf_net import STRANGER, SerfNet, hear_alive, make_serf, member, time_of
+from tests.support.serf_net import STRANGER, SerfNet, make_serf, member, receive_alive, time_of
 from tests.support.skips import takes_long
 from tests.support.swim_net import PORT, VSN, Engine
 
@@ -45,7 +45,7 @@ def cluster(size: int, settings: SerfSettings | None = None, seed: int = 1, swim
     net = SerfNet(size, settings=settings, swim_settings=swim, seed=seed)
     net.join_all()
     net.run(3.0)
-    net.forget_told()
+    net.clear_events()
     return net
 
 
@@ -240,7 +240,7 @@ class PaceTests(SynchronousTestCase):
         serf = make_serf(1, settings=settings, swim_settings=replace(LAN, tcp_pings=False), lost=peers)
         serf.start(0.0)
         for index in range(failed):
-            hear_alive(serf, f"failed{index}", 100 + index)
+            receive_alive(serf, f"failed{index}", 100 + index)
         found: list[tuple[float, bool]] = []
         while (now := serf.next_deadline()) is not None and now < until_s:
             serf.handle_timer(now)
@@ -272,7 +272,7 @@ class FlapTests(SynchronousTestCase):
         """Emit the time since the failure; count it only if it was short."""
         net = cluster(3)
         for pause_s, flaps in ((30.0, 1), (200.0, 1)):
-            net.forget_told()
+            net.clear_events()
             net.crash("n3")
             assert net.run_until(lambda: net.status("n1", "n3") is FAILED, 30.0)
             net.run(pause_s)

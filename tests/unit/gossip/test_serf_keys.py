@@ -77,7 +77,7 @@ class KeyNet(SerfNet):
         assert self.run_until(over, 5.0)
         for answer in self.told(at, events.QueryAnswered):
             add_answer(outcome, answer.sender, answer.payload)
-        self.forget_told()
+        self.clear_events()
         return outcome
 
     def rings(self) -> list[tuple[bytes, ...]]:
@@ -145,7 +145,7 @@ class RotationTests(SynchronousTestCase):
         self.net = KeyNet(sealed(OLD), sealed(OLD), sealed(OLD), sealed(OLD))
         self.net.join_all()
         self.net.run(1.0)
-        self.net.forget_told()
+        self.net.clear_events()
 
     def test_a_key_is_installed_used_and_the_old_one_removed(self) -> None:
         """Change all nodes and save each keyring, without a failure."""

@@ -12,7 +12,7 @@ from onevalue.gossip.settings import LAN
 from onevalue.gossip.wire.memberlist_messages import Dead, PacketMessage, PushPull, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, decode_serf
-from tests.support.serf_net import STRANGER, SerfNet, hear, hear_alive, make_serf, member, time_of, told
+from tests.support.serf_net import STRANGER, SerfNet, hear, make_serf, member, receive_alive, time_of, told
 from tests.support.skips import takes_long
 
 
@@ -41,7 +41,7 @@ class TimelineTests(SynchronousTestCase):
         serf = make_serf(1)
         serf.start(0.0)
         for index in (2, 3, 4):
-            hear_alive(serf, f"n{index}", index)
+            receive_alive(serf, f"n{index}", index)
         self._sent(serf, 3.0)
         serf.leave(3.0)
         sent = self._sent(serf, 7.0)
@@ -55,7 +55,7 @@ class TimelineTests(SynchronousTestCase):
         """End the leave after 3 + 3 + 1 s, even if gossip is too slow."""
         serf = make_serf(1, swim_settings=replace(LAN, retransmit_mult=10000))
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         self._sent(serf, 1.0)
         serf.leave(1.0)
         for until, stage in ((3.9, "intent"), (6.9, "departure"), (7.9, "propagating")):
@@ -69,7 +69,7 @@ class TimelineTests(SynchronousTestCase):
         """Give the departure its full time after an intent that took longer than 3 s."""
         serf = make_serf(1, swim_settings=replace(LAN, retransmit_mult=20, probe_interval_s=1e6))
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         serf.leave(1.0)
         sent = self._sent(serf, 7.9)
         departures = [at for at, message in sent if isinstance(message, Dead)]
@@ -82,7 +82,7 @@ class TimelineTests(SynchronousTestCase):
         """Ignore a leave intent with prune, and a late answer to an earlier join."""
         serf = make_serf(1)
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         request_id = serf.join(("10.0.0.2", 7946), 0.5)
         serf.leave(1.0)
         hear(serf, LeaveIntent(time_of(50), "n1", prune=True), 1.1)
@@ -97,7 +97,7 @@ class TimelineTests(SynchronousTestCase):
         """Handle a leave intent with prune about an alive member that does not refute."""
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         hear(serf, LeaveIntent(time_of(50), "n2", prune=True), 1.0)
         self._sent(serf, 20.0)
         assert member(serf, "n2") is not None
@@ -111,7 +111,7 @@ class TimelineTests(SynchronousTestCase):
         """Go on with the first."""
         serf = make_serf(1)
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         serf.leave(1.0)
         clocks = serf.clocks
         serf.leave(2.0)
@@ -169,5 +169,5 @@ def _joined(size: int, seed: int = 1) -> SerfNet:
     net = SerfNet(size, seed=seed)
     net.join_all()
     net.run(3.0)
-    net.forget_told()
+    net.clear_events()
     return net

@@ -24,7 +24,7 @@ def joined(seed: int = 1, loss: float = 0.0) -> SerfNet:
     net = SerfNet(4, swim_settings=AS_SERF, seed=seed, loss=loss)
     net.join_all()
     net.run(5.0)
-    net.forget_told()
+    net.clear_events()
     return net
 
 
@@ -100,11 +100,11 @@ class MovingTests(SynchronousTestCase):
         net, n2 = joined(), "n2"
         self.patch(reports, "source_towards", lambda _: "10.0.0.2")
         assert unreached(net) is None
-        net.tell_address(n2, NEW)
+        net.announce_address(n2, NEW)
         assert net.run_until(lambda: unreached(net) is not None, 180.0)
         said = "other nodes cannot reach n2 at 10.0.0.77:7946; its packets come from 10.0.0.2"
         assert unreached(net) == said
-        net.tell_address(n2, ("10.0.0.2", 7946))
+        net.announce_address(n2, ("10.0.0.2", 7946))
         assert net.run_until(lambda: unreached(net) is None, 10.0)
 
     def test_a_node_without_ipv6_says_whom_it_does_not_reach(self) -> None:

@@ -16,7 +16,7 @@ from onevalue.gossip.wire.internal_queries import decode_conflict_answer
 from onevalue.gossip.wire.memberlist_messages import Dead, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf
-from tests.support.serf_net import SerfNet, hear, hear_alive, make_serf, member, time_of, told
+from tests.support.serf_net import SerfNet, hear, make_serf, member, receive_alive, time_of, told
 from tests.support.swim_net import PORT, VSN
 
 SECOND: Address = ("10.0.0.99", PORT)
@@ -27,7 +27,7 @@ def cluster(size: int) -> SerfNet:
     net = SerfNet(size)
     net.join_all()
     net.run(2.0)
-    net.forget_told()
+    net.clear_events()
     return net
 
 
@@ -48,7 +48,7 @@ def knows_second(net: SerfNet, at: str) -> bool:
 
 def hear_moved(serf: Serf, _: object, now: float) -> None:
     """Pass in that n1 is alive at its second address."""
-    hear_alive(serf, "n1", 99, now)
+    receive_alive(serf, "n1", 99, now)
 
 
 def hear_failed(serf: Serf, _: object, now: float) -> None:
@@ -92,10 +92,10 @@ class DisputeTests(SynchronousTestCase):
         """Distinguish conflicts by name and address, and remember a bounded number."""
         serf = make_serf(1)
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
 
         def conflicts(name: str, index: int, now: float) -> int:
-            hear_alive(serf, name, index, now, incarnation=2)
+            receive_alive(serf, name, index, now, incarnation=2)
             return sum(isinstance(event, NameConflict) for event in told(serf))
 
         assert conflicts("n1", 99, 0.0) == 1
@@ -116,7 +116,7 @@ class DisputeTests(SynchronousTestCase):
                 while now < until_s - 1:
                     now += 1
                     if is_there:
-                        hear_alive(serf, "n1", 99, now, incarnation=3)
+                        receive_alive(serf, "n1", 99, now, incarnation=3)
                     serf.handle_timer(now)
                     serf.datagrams_to_send()
                 assert insisted.call_count == times, until_s
@@ -202,7 +202,7 @@ class AnswerTests(SynchronousTestCase):
         """Answer with address, status, tags and versions of the member, or that the name is unknown."""
         serf = make_serf(1)
         serf.start(0.0)
-        hear_alive(serf, "n2", 2)
+        receive_alive(serf, "n2", 2)
         serf.datagrams_to_send()
         found = []
         for number, name in enumerate(("n2", "n3", "n1"), 1):

@@ -9,7 +9,7 @@ from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.memberlist_messages import Ack, Ping
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import decode_coordinate
-from tests.support.serf_net import STRANGER, SerfNet, hear_alive, make_serf
+from tests.support.serf_net import STRANGER, SerfNet, make_serf, receive_alive
 from tests.support.swim_net import PORT
 
 
@@ -60,7 +60,7 @@ class PlacesTests(SynchronousTestCase):
         for payload, malformed in [(None, 0), (b"\x02", 1), (b"\x01\xff", 1), (b"", 1)]:
             serf = make_serf(1)
             serf.start(0.0)
-            hear_alive(serf, "n2", 2)
+            receive_alive(serf, "n2", 2)
             serf.datagrams_to_send()
             ping, now = None, 0.0
             while ping is None:

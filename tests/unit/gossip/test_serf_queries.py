@@ -28,7 +28,7 @@ from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, SerfMessage, decode_serf, encode_serf
-from tests.support.serf_net import SerfNet, hear, hear_alive, make_serf, time_of, told
+from tests.support.serf_net import SerfNet, hear, make_serf, receive_alive, time_of, told
 from tests.support.swim_net import PORT
 
 ASKER = bytes([10, 0, 9, 9])
@@ -45,7 +45,7 @@ def started(*others: int, settings: SerfSettings | None = None) -> Serf:
     serf = make_serf(1, settings=settings)
     serf.start(0.0)
     for index in others:
-        hear_alive(serf, f"n{index}", index)
+        receive_alive(serf, f"n{index}", index)
     sent(serf)
     told(serf)
     return serf
@@ -197,7 +197,7 @@ class AskTests(SynchronousTestCase):
         net = SerfNet(size, **keywords)
         net.join_all()
         net.run(1.0)
-        net.forget_told()
+        net.clear_events()
         return net
 
     def test_a_query_is_sent_at_once_to_those_that_it_names(self) -> None:

@@ -34,7 +34,7 @@ from onevalue.store.store import Source
 from tests.support.fakes import make_member
 from tests.support.journals import MemoryJournal
 from tests.support.memory_reactor import GossipReactor
-from tests.support.serf_net import hear_alive, make_serf
+from tests.support.serf_net import make_serf, receive_alive
 from tests.support.web_node import WALL_TIME_S, WebNode
 
 ROOT = Path(__file__).parents[4]
@@ -70,7 +70,7 @@ def full_node() -> WebNode:
     """Return a node that has all metrics: a journal, a value file, members, and an engine that measures everything."""
     serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1.0))
     serf.start(0.0)
-    hear_alive(serf, "n2", 2)
+    receive_alive(serf, "n2", 2)
     node = WebNode(
         SqliteLike(), options=["--value-file=/tmp/value", "--value-dir=/tmp/values", "--rpc=::1", "--redis=1"]
     )

@@ -29,7 +29,7 @@ class IdTestCase(RolloutTestCase):
     """The node n1, which is the canary."""
 
     def setUp(self) -> None:
-        self.node = WebNode(state=State(Generation(5), OLD, "n2", 12.5)).start_guests()
+        self.node = WebNode(state=State(Generation(5), OLD, "n2", 12.5)).start_features()
         self.node.membership.set_members(make_member("n1", http="http:8080", ov="0.3.0"))
 
     def start(self, changes: dict[str, Any] | None = None, **fields: Any) -> Response:

@@ -32,7 +32,7 @@ class RolloutTestCase(SynchronousTestCase):
     """A node n1 whose value can be rolled out."""
 
     def setUp(self) -> None:
-        self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5)).start_guests()
+        self.node = WebNode(state=State(Generation(5), dict(OLD), "n2", 12.5)).start_features()
         nodes = [make_member(name, http="http:8080") for name in NODES]
         self.node.membership.set_members(make_member("agent"), make_member("new", http="http:8080", ov="0.2.0"), *nodes)
         self.answer()
@@ -257,7 +257,9 @@ class ReportTests(RolloutTestCase):
 
     def test_while_the_disk_fails_the_node_tries_again(self) -> None:
         journal = SlowJournal()
-        self.node = WebNode(journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")).start_guests()
+        self.node = WebNode(
+            journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")
+        ).start_features()
         self.report(NEXT, ok=False)
         self.node.clock.advance(0)
         journal.commits[0].errback(JournalError("the disk is full"))
@@ -269,7 +271,9 @@ class ReportTests(RolloutTestCase):
     def test_a_rollback_waits_for_a_pending_write_that_ends_the_rollout(self) -> None:
         """Look again after a pause, and not in each turn of the reactor. The other write may fail."""
         journal = SlowJournal()
-        self.node = WebNode(journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")).start_guests()
+        self.node = WebNode(
+            journal, State(Generation(5), staged(dict(OLD), Stage(("n1",), NEXT)), "n2")
+        ).start_features()
         self.node.start_request("PUT", "/v1/value", b'{"release": "v1.4"}')
         self.node.clock.advance(0)
         self.report(NEXT, ok=False)

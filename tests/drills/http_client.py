@@ -37,7 +37,7 @@ class Answer:
 def connect(host: str, place: Place = HERE, timeout_s: float = ANSWER_TIME_MAX_S) -> HTTPConnection:
     """Return an open connection, which the caller closes. Raise OSError if none can be had."""
     connection = HTTPConnection(host, HTTP_PORT, timeout=timeout_s)
-    connection.auto_open = 0  # it would connect anew outside of `place`
+    connection.auto_open = 0  # it would reconnect outside `place`
     with place():
         connection.connect()
     return connection

@@ -6,13 +6,13 @@ from contextlib import closing
 from http.client import HTTPException
 from threading import Event, Thread
 
-from tests.drills.asking import ask_on, connect
+from tests.drills.http_client import ask_on, connect
 from tests.drills.nodes import Node
 from tests.drills.records import Reads
 
 POLL_S = 0.05
 RECORDS_MAX = 100
-"""Failures and steps back that are kept, of each; more would tell nothing new."""
+"""The maximum number of failures, and of non-monotonic reads, that are recorded."""
 
 
 class Reader(Thread):

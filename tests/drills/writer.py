@@ -11,7 +11,7 @@ from tests.drills.records import Written
 PAUSE_S = 0.05
 PAUSE_AFTER_TROUBLE_S = 0.2
 WRITES_MAX = 5000
-"""A writer ends after so many: nodes keep 10,000 states in their history, and a drill judges by that."""
+"""A writer stops after this many writes, because the checks rely on the history, which holds 10,000 states."""
 
 
 @dataclass

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from tests.drills.records import Reads, Written
 
 DESCRIBED_MAX = 3
-"""Of many faults of one kind so many are described."""
+"""The maximum number of violations of one kind that are described."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,21 +10,21 @@ EXCERPT_SIZE_MAX = 330
 """Characters of an excerpt that are shown."""
 
 
-class Story:
+class Report:
     """Prints each line as it happens, and collects the failed checks.
 
     Args:
-        tell: called with one line, or a few related ones.
+        emit: called with one line, or a few related ones.
         folder: stripped from paths, for brevity.
     """
 
-    def __init__(self, tell: Callable[[str], None], folder: Path) -> None:
-        self._tell = tell
+    def __init__(self, emit: Callable[[str], None], folder: Path) -> None:
+        self._emit = emit
         self._folder = f"{folder}/"
         self.faults: list[str] = []
 
     def done(self, what: str) -> None:
-        """Tell what is done to the cluster next."""
+        """Report the next action on the cluster."""
         self._line("do", what)
 
     def seen(self, where: str, what: str) -> None:
@@ -33,7 +33,7 @@ class Story:
         self._line("see", f"{where}: {excerpt[:EXCERPT_SIZE_MAX]}{' ...' if len(excerpt) > EXCERPT_SIZE_MAX else ''}")
 
     def value(self, what: str) -> None:
-        """Tell what became of the value, or of reads."""
+        """Report what happened to the value or to reads."""
         self._line("value", what)
 
     def demand(self, holds: object, otherwise: str) -> None:
@@ -42,12 +42,12 @@ class Story:
             self.fault(otherwise)
 
     def fault(self, what: str) -> None:
-        """Tell what did not hold."""
+        """Report a failed check."""
         self.faults.append(what)
         self._line("FAULT", what)
 
     def _line(self, kind: str, text: str) -> None:
-        self._tell(
+        self._emit(
             textwrap.fill(
                 f"  {kind:7}{text}",
                 WIDTH,
