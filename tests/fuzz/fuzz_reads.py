@@ -82,7 +82,7 @@ def run(data: bytes) -> None:
         elif what == _READ:
             twins.read(number % CONNECTIONS)
         else:
-            twins.hear(number / 2 if number else None)
+            twins.set_last_contact(number / 2 if number else None)
     twins.finish()
 
 

@@ -95,7 +95,7 @@ class Checker:
         self._acknowledged.pop(host.name, None)
 
     def known(self, node: SimNode) -> State | None:
-        """Return the state that a write starting now must exceed; None if this node could not have learned it from a peer."""
+        """Return the state that a write starting now must exceed; None if no peer could have supplied it."""
         stable = self._held[0] if len(self._held) == STABLE_S else None
         if stable is None:
             return None

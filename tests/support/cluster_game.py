@@ -135,7 +135,7 @@ class Clients:
         self._must(ask.value not in self._seen, f"{ask.node.name} refused {ask.value}, which was seen: {ask.error}")
 
     def push(self, node: SimNode, ahead: int) -> None:
-        """Push a state as the original program does, a given number of generations ahead of the node's state at that time."""
+        """Push a state as the original program does, some generations ahead of the node's state."""
         value = self.new_value()
         if ahead <= GENERATION_LEAP_MAX:
             self._pushed[value] = None

@@ -69,14 +69,14 @@ def receive_alive(serf: Serf, name: str, index: int, now: float = 0.0, *, incarn
     serf.receive_datagram(encode_packet([encode_message(alive)], compress=False, crc=False), STRANGER, now)
 
 
-def hear(serf: Serf, message: SerfMessage | bytes, now: float = 0.0) -> bytes:
+def deliver(serf: Serf, message: SerfMessage | bytes, now: float = 0.0) -> bytes:
     """Send a Serf message to a Serf by gossip, and return its bytes."""
     raw = message if isinstance(message, bytes) else encode_serf(message)
     serf.receive_datagram(encode_packet([encode_message(User(raw))], compress=False, crc=False), STRANGER, now)
     return raw
 
 
-def told(serf: Serf) -> list[SerfEvent]:
+def emitted(serf: Serf) -> list[SerfEvent]:
     """Return all events that the Serf has now."""
     found: list[SerfEvent] = []
     while (event := serf.next_event()) is not None:
@@ -165,7 +165,7 @@ class SerfNet(Net):
         """Return whether every node that is up sees all these members in this status."""
         return all(self.status(node.name, name) is status for node in self.nodes.values() if node.up for name in names)
 
-    def told(self, at: str, kind: type[_Event]) -> list[_Event]:
+    def emitted(self, at: str, kind: type[_Event]) -> list[_Event]:
         """Return all events of one kind that a node has emitted."""
         return [event for event in self.nodes[at].events if isinstance(event, kind)]
 

@@ -36,11 +36,11 @@ class Bench:
         self._sent: list[tuple[PacketMessage, Address]] = []
         self._events: list[object] = []
         self.swim.start(0.0)
-        self.hear(*(alive(name, vsn=vsn) for name in peers))
+        self.deliver(*(alive(name, vsn=vsn) for name in peers))
         self.events()
         self.sent()
 
-    def hear(self, *messages: PacketMessage, source: Address = STRANGER) -> None:
+    def deliver(self, *messages: PacketMessage, source: Address = STRANGER) -> None:
         """Receive one packet with these messages."""
         if messages:
             data = encode_packet([encode_message(message) for message in messages], compress=False, crc=False)

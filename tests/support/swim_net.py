@@ -322,6 +322,6 @@ class SwimNet(Net):
         """Return whether every node that is up sees all nodes of the start alive."""
         return self.all_see(NodeStatus.ALIVE, self.names)
 
-    def told(self, kind: type) -> list[tuple[str, object]]:
+    def emitted(self, kind: type) -> list[tuple[str, object]]:
         """Return all events of one kind, each with the name of its node."""
         return [(node.name, event) for node in self.nodes.values() for event in node.events if isinstance(event, kind)]

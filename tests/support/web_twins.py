@@ -67,7 +67,7 @@ class Twins:
         generation = Generation(self.ordinary.store.current.generation + 1)
         self._each(lambda node: node.store.merge(State(generation, value), Source.EVENT))
 
-    def hear(self, contact_s: float | None) -> None:
+    def set_last_contact(self, contact_s: float | None) -> None:
         """Set the time since the last contact with another member. With None, change the members."""
         for node in (self.ordinary, self.remembering):
             if contact_s is None:

@@ -11,7 +11,7 @@ from onevalue.gossip.swim.broadcast_queue import retransmit_limit
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import UserEventMessage, decode_serf
-from tests.support.serf_net import hear, make_serf, receive_alive, time_of
+from tests.support.serf_net import deliver, make_serf, receive_alive, time_of
 from tests.support.skips import takes_long
 
 OVERHEAD = 3
@@ -97,7 +97,7 @@ class UrgentTests(SynchronousTestCase):
         serf.datagrams_to_send()
         sent: Counter[str] = Counter()
         for number in range(1000):
-            hear(serf, UserEventMessage(time_of(5000 + number), f"deploy{number}", b"x" * 300), now)
+            deliver(serf, UserEventMessage(time_of(5000 + number), f"deploy{number}", b"x" * 300), now)
             newest = serf.user_event("onevalue", b"%300d" % number, coalesce=False, is_urgent=True, now=now)
             now += 1.01 * LAN.gossip_interval_s
             serf.handle_timer(now)

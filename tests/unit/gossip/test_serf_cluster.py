@@ -9,7 +9,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf.core import Serf
 from onevalue.gossip.serf.events import JoinDone, MemberFailed, MemberJoin, MemberReap, UserEvents
 from onevalue.gossip.settings import LAN, SerfSettings
-from tests.support.serf_net import SerfNet, make_serf, member, quick, receive_alive, told
+from tests.support.serf_net import SerfNet, emitted, make_serf, member, quick, receive_alive
 from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEFT = Status.ALIVE, Status.FAILED, Status.LEFT
@@ -43,8 +43,8 @@ class MembershipTests(SynchronousTestCase):
             known = member(net.serfs[at], other)
             assert known is not None
             assert known.tags == {"index": index}
-            assert [event.member.name for event in net.told(at, MemberJoin)] == [at, other]
-        assert [event.error for event in net.told("n2", JoinDone)] == [None]
+            assert [event.member.name for event in net.emitted(at, MemberJoin)] == [at, other]
+        assert [event.error for event in net.emitted("n2", JoinDone)] == [None]
 
     def test_a_member_that_crashes_has_failed_for_all(self) -> None:
         """Emit one MemberFailed at each node, within the time that SWIM needs."""
@@ -53,16 +53,16 @@ class MembershipTests(SynchronousTestCase):
         assert net.run_until(lambda: net.all_see(FAILED, ["n4"]), 20.0)
         net.run(20.0)
         for name in ("n1", "n2", "n3", "n5"):
-            assert [event.member.name for event in net.told(name, MemberFailed)] == ["n4"]
+            assert [event.member.name for event in net.emitted(name, MemberFailed)] == ["n4"]
 
     def test_only_requested_joins_are_reported(self) -> None:
         """Emit no JoinDone for periodic push/pulls."""
         net = SerfNet(2, swim_settings=replace(LAN, push_pull_interval_s=1.0))
         net.join_all()
-        assert [event.error for event in net.told("n2", JoinDone)] == [None]
+        assert [event.error for event in net.emitted("n2", JoinDone)] == [None]
         net.clear_events()
         net.run(10.0)
-        assert all(net.told(name, JoinDone) == [] for name in net.names)
+        assert all(net.emitted(name, JoinDone) == [] for name in net.names)
 
     def test_new_tags_reach_all(self) -> None:
         """Gossip new tags."""
@@ -104,7 +104,7 @@ class MembershipTests(SynchronousTestCase):
         net.crash("n3")
         net.run(120.0)
         for name in ("n1", "n2"):
-            assert [event.member.name for event in net.told(name, MemberReap)] == ["n4", "n3"]
+            assert [event.member.name for event in net.emitted(name, MemberReap)] == ["n4", "n3"]
             assert [each.name for each in net.serfs[name].members()] == ["n1", "n2"]
 
 
@@ -148,7 +148,7 @@ class ReconnectTests(SynchronousTestCase):
         assert (
             max(b - a for a, b in zip(late, [*late[1:], 3600.0], strict=True)) <= settings.reconnect_interval_s + 0.01
         )
-        assert not any(isinstance(event, MemberReap) for event in told(serf))
+        assert not any(isinstance(event, MemberReap) for event in emitted(serf))
 
     def test_a_node_does_not_dial_its_own_address(self) -> None:
         """Skip a failed member at this node's address: the node had that name before."""
@@ -183,7 +183,7 @@ class EventTests(SynchronousTestCase):
             net.run(0.1 * number)
         net.run(120.0)
         for name in net.names:
-            heard = [each.payload for event in net.told(name, UserEvents) for each in event.events]
+            heard = [each.payload for event in net.emitted(name, UserEvents) for each in event.events]
             assert sorted(heard) == sorted(other.encode() for other in net.names if other != name), name
 
     def test_a_newcomer_gets_the_events_of_the_past_together(self) -> None:
@@ -195,7 +195,7 @@ class EventTests(SynchronousTestCase):
         net.begin(4)
         net.join("n4", "n2")
         net.run(5.0)
-        (all_of_them,) = net.told("n4", UserEvents)
+        (all_of_them,) = net.emitted("n4", UserEvents)
         assert [each.payload for each in all_of_them.events] == [b"0", b"1", b"2"]
 
     def test_a_held_event_goes_no_further_than_it_is_sent(self) -> None:
@@ -211,8 +211,8 @@ class EventTests(SynchronousTestCase):
             ),
         )
         net.run(1.0)
-        assert [each.relay_wanted for each in net.told("n2", UserEvents)[0].events] == [True]
-        assert net.told("n3", UserEvents) == []
+        assert [each.relay_wanted for each in net.emitted("n2", UserEvents)[0].events] == [True]
+        assert net.emitted("n3", UserEvents) == []
 
     def test_one_seed_gives_one_run(self) -> None:
         """Emit the same events at every node in two runs of one seed."""

@@ -32,7 +32,7 @@ from onevalue.gossip.wire.serf_messages import (
     encode_serf,
 )
 from onevalue.gossip.wire.streams import encode_stream
-from tests.support.serf_net import hear, make_serf, member, receive_alive, time_of, told
+from tests.support.serf_net import deliver, emitted, make_serf, member, receive_alive, time_of
 from tests.support.swim_net import PORT, decode_stream
 
 PEER: Address = ("10.0.0.2", PORT)
@@ -43,7 +43,7 @@ def _started(**options: object) -> Serf:
     serf = make_serf(1, **options)
     serf.start(0.0)
     receive_alive(serf, "n2", 2)
-    told(serf)
+    emitted(serf)
     return serf
 
 
@@ -101,7 +101,7 @@ class StartTests(SynchronousTestCase):
             {"role": "db"},
             ("10.0.0.1", PORT),
         )
-        assert [type(event) for event in told(serf)] == [events.MemberJoin]
+        assert [type(event) for event in emitted(serf)] == [events.MemberJoin]
 
     def test_tags_that_are_too_long_are_refused_and_nothing_changes(self) -> None:
         """Refuse them at the start and later."""
@@ -118,7 +118,7 @@ class StartTests(SynchronousTestCase):
         serf = _started()
         serf.update_tags({"role": "web"}, 1.0)
         assert serf.members()[0].tags == {"role": "web"}
-        assert [type(event) for event in told(serf)] == [events.MemberUpdate]
+        assert [type(event) for event in emitted(serf)] == [events.MemberUpdate]
         serf.handle_timer(2.0)
         sent = [message for data, _ in serf.datagrams_to_send() for message in decode_packet(data).messages]
         assert any(isinstance(message, Alive) and message.incarnation == 2 for message in sent)
@@ -127,10 +127,10 @@ class StartTests(SynchronousTestCase):
         """Ignore events from before the restart as too old."""
         serf = _started(clocks=Clocks(time_of(10), time_of(20), time_of(30)))
         assert serf.clocks == Clocks(time_of(10), time_of(20), time_of(30))
-        hear(serf, _event(19))
-        assert told(serf) == []
-        hear(serf, _event(20))
-        assert len(told(serf)) == 1
+        deliver(serf, _event(19))
+        assert emitted(serf) == []
+        deliver(serf, _event(20))
+        assert len(emitted(serf)) == 1
 
     def test_time_that_steps_back_does_nothing_twice(self) -> None:
         """Use the largest time so far."""
@@ -154,7 +154,7 @@ class IntentTests(SynchronousTestCase):
             serf = _started()
             raw = encode_serf(intent) + b"and more"
             for _ in range(2):
-                hear(serf, raw)
+                deliver(serf, raw)
             known = member(serf, "n2")
             assert known is not None
             assert (known.status, known.status_ltime) == (status, intent.ltime)
@@ -164,7 +164,7 @@ class IntentTests(SynchronousTestCase):
     def test_an_intent_about_an_unknown_member_is_kept_and_forwarded(self) -> None:
         """Keep the intent, because the member may join a moment later."""
         serf = _started()
-        raw = hear(serf, LeaveIntent(time_of(5), "n3"))
+        raw = deliver(serf, LeaveIntent(time_of(5), "n3"))
         assert _gossiped(serf) == [raw]
         receive_alive(serf, "n3", 3)
         known = member(serf, "n3")
@@ -174,7 +174,7 @@ class IntentTests(SynchronousTestCase):
     def test_a_leave_intent_about_this_node_is_refuted_and_not_forwarded(self) -> None:
         """Refute with a join intent whose time is later."""
         serf = _started()
-        hear(serf, LeaveIntent(time_of(5), "n1"))
+        deliver(serf, LeaveIntent(time_of(5), "n1"))
         assert _gossiped(serf) == [encode_serf(JoinIntent(time_of(6), "n1"))]
         own = member(serf, "n1")
         assert own is not None
@@ -196,16 +196,16 @@ class EventTests(SynchronousTestCase):
         serf = _started()
         raw = encode_serf(_event(5)) + b"and more"
         for _ in range(2):
-            hear(serf, raw)
-        assert told(serf) == [UserEvents((UserEvent("deploy", b"p", raw, relay_wanted=False, ltime=5),))]
+            deliver(serf, raw)
+        assert emitted(serf) == [UserEvents((UserEvent("deploy", b"p", raw, relay_wanted=False, ltime=5),))]
         assert _gossiped(serf) == [raw]
         assert serf.counters["serf_user_events"] == serf.counters["serf_user_events_old"] == 1
 
     def test_an_event_whose_name_is_held_is_delivered_and_not_forwarded(self) -> None:
         """Leave the decision to the owner."""
         serf = _started(held_events=["onevalue"])
-        raw = hear(serf, _event(5, "onevalue"))
-        assert told(serf) == [UserEvents((UserEvent("onevalue", b"p", raw, relay_wanted=True, ltime=5),))]
+        raw = deliver(serf, _event(5, "onevalue"))
+        assert emitted(serf) == [UserEvents((UserEvent("onevalue", b"p", raw, relay_wanted=True, ltime=5),))]
         assert _gossiped(serf) == []
 
     def test_a_local_event_is_gossiped_and_not_delivered(self) -> None:
@@ -213,8 +213,8 @@ class EventTests(SynchronousTestCase):
         serf = _started()
         raw = serf.user_event("deploy", b"p", coalesce=True, now=1.0)
         assert _gossiped(serf) == [raw]
-        hear(serf, raw, 2.0)
-        assert told(serf) == []
+        deliver(serf, raw, 2.0)
+        assert emitted(serf) == []
 
     def test_an_event_in_a_slot_is_sent_straight_and_in_the_slot_only(self) -> None:
         """Replace the event with a later one of the slot; send direct copies without gossip."""
@@ -242,7 +242,7 @@ class EventTests(SynchronousTestCase):
         serf = _started(held_events=["onevalue"])
         receive_alive(serf, "n2", 2)
         serf.datagrams_to_send()
-        raw = hear(serf, _event(5, "onevalue"))
+        raw = deliver(serf, _event(5, "onevalue"))
         serf.relay_event(raw, direct=[PEER], now=1.0)
         (straight, to), *gossip = serf.datagrams_to_send()
         assert (decode_packet(straight).messages, to) == ([User(raw)], PEER)
@@ -258,7 +258,7 @@ class EventTests(SynchronousTestCase):
         for number in range(100):
             now = 1.0 + number / 1000
             serf.datagrams_to_send()
-            serf.relay_event(hear(serf, _event(5 + number, "onevalue"), now), now=now)
+            serf.relay_event(deliver(serf, _event(5 + number, "onevalue"), now), now=now)
             rounds += len(serf.datagrams_to_send()) / URGENT_ROUNDS
         assert rounds == 0.1 / URGENT_ROUND_PAUSE_S
 
@@ -269,7 +269,7 @@ class QueryTests(SynchronousTestCase):
     def test_a_new_query_is_forwarded_unchanged_once_whatever_its_filters(self) -> None:
         """Treat another id at the same time as another query."""
         serf = _started()
-        raws = [hear(serf, _query()), hear(serf, _query()), hear(serf, _query(query_id=8))]
+        raws = [deliver(serf, _query()), deliver(serf, _query()), deliver(serf, _query(query_id=8))]
         assert sorted(_gossiped(serf)) == sorted(raws[1:])
         assert serf.clocks.query == 6
 
@@ -277,14 +277,14 @@ class QueryTests(SynchronousTestCase):
         """Obey flag 2, alone or with others."""
         for flags, sent in [(0, 1), (1, 1), (2, 0), (3, 0)]:
             serf = _started()
-            hear(serf, _query(flags=flags))
+            deliver(serf, _query(flags=flags))
             assert len(_gossiped(serf)) == sent, flags
 
     def test_a_query_that_is_too_old_is_dropped(self) -> None:
         """Drop a query that is more than 512 behind the clock."""
         serf = _started()
-        hear(serf, _query(ltime=1000, flags=2))
-        hear(serf, _query(ltime=400))
+        deliver(serf, _query(ltime=1000, flags=2))
+        deliver(serf, _query(ltime=400))
         assert _gossiped(serf) == []
 
     def test_the_answer_to_a_query_is_passed_on_to_its_destination(self) -> None:
@@ -292,7 +292,7 @@ class QueryTests(SynchronousTestCase):
         serf = _started()
         serf.datagrams_to_send()
         inner = encode_serf(QueryResponse(time_of(5), 7, "n3", 0, b"up"))
-        hear(serf, Relay(b"\x0a\x00\x00\x09", 7000, "n9", inner))
+        deliver(serf, Relay(b"\x0a\x00\x00\x09", 7000, "n9", inner))
         ((data, address),) = serf.datagrams_to_send()
         assert address == ("10.0.0.9", 7000)
         assert decode_packet(data).messages == [User(inner)]
@@ -304,7 +304,7 @@ class QueryTests(SynchronousTestCase):
         serf.datagrams_to_send()
         inner = encode_serf(QueryResponse(time_of(5), 7, "n3", 0, b"up"))
         for port, body in [(0, inner), (7000, encode_serf(_event(3))), (7000, b"junk")]:
-            hear(serf, Relay(b"\x0a\x00\x00\x09", port, "n9", body))
+            deliver(serf, Relay(b"\x0a\x00\x00\x09", port, "n9", body))
         assert serf.datagrams_to_send() == []
         assert (serf.counters["serf_malformed"], serf.counters["serf_relayed"]) == (3, 0)
 
@@ -315,9 +315,9 @@ class PushPullTests(SynchronousTestCase):
     def test_the_local_state_has_clocks_members_and_events(self) -> None:
         """Return the state from before the push/pull."""
         serf = _started()
-        hear(serf, JoinIntent(time_of(5), "n2"))
-        hear(serf, _event(8))
-        hear(serf, _query(ltime=3))
+        deliver(serf, JoinIntent(time_of(5), "n2"))
+        deliver(serf, _event(8))
+        deliver(serf, _query(ltime=3))
         answer = _exchange(serf, _state(ltime=time_of(100)))
         assert (answer.ltime, answer.event_ltime, answer.query_ltime) == (6, 9, 4)
         assert answer.status_ltimes == {"n1": 0, "n2": 5}
@@ -352,8 +352,8 @@ class PushPullTests(SynchronousTestCase):
     def test_the_new_events_of_a_push_pull_are_one_batch_oldest_first(self) -> None:
         """Leave out known events, and gossip none of them on."""
         serf = _started(held_events=["onevalue"])
-        hear(serf, _event(3, "known"))
-        told(serf)
+        deliver(serf, _event(3, "known"))
+        emitted(serf)
         _gossiped(serf)
         slots = (
             EventSlot(time_of(9), (("onevalue", b"9"),)),
@@ -361,7 +361,7 @@ class PushPullTests(SynchronousTestCase):
             EventSlot(time_of(3), (("known", b"p"), ("deploy", b"3"))),
         )
         _exchange(serf, _state(events=slots, event_ltime=time_of(10)))
-        (event,) = told(serf)
+        (event,) = emitted(serf)
         assert isinstance(event, UserEvents)
         assert [(each.name, each.payload, each.relay_wanted) for each in event.events] == [
             ("deploy", b"3", False),
@@ -393,10 +393,10 @@ class JoinTests(SynchronousTestCase):
         """Emit JoinDone with the reason that the shell gives."""
         serf = make_serf(1)
         serf.start(0.0)
-        told(serf)
+        emitted(serf)
         request_id = serf.join(PEER, 0.0)
         serf.stream_failed(request_id, "connection refused", 1.0)
-        (done,) = told(serf)
+        (done,) = emitted(serf)
         assert isinstance(done, JoinDone)
         assert done.request_id == request_id
         assert "refused" in (done.error or "")
@@ -412,7 +412,7 @@ class JoinTests(SynchronousTestCase):
         reply = peer.receive_stream(decode_stream(request.data), 0.1)
         assert reply is not None
         serf.stream_answered(request_id, decode_stream(reply), 0.2)
-        assert JoinDone(request_id, None) in told(serf)
+        assert JoinDone(request_id, None) in emitted(serf)
         assert [decode_serf(raw) for raw in _gossiped(serf)] == [JoinIntent(time_of(40), "n1")]
         own = member(serf, "n1")
         assert own is not None
@@ -443,10 +443,10 @@ class NonsenseTests(SynchronousTestCase):
         serf = _started()
         before = (serf.clocks, serf.members())
         for message in messages:
-            hear(serf, message)
+            deliver(serf, message)
         assert (serf.clocks, serf.members()) == before
         assert serf.counters["serf_malformed"] == len(messages)
-        assert told(serf) == []
+        assert emitted(serf) == []
         assert _gossiped(serf) == []
 
     @given(st.lists(st.binary(max_size=80), max_size=5), st.integers(0, 2**32))

@@ -7,7 +7,7 @@ from onevalue.common.members import Status
 from onevalue.gossip.serf.events import MemberLeave, MemberReap
 from onevalue.gossip.settings import SerfSettings
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
-from tests.support.serf_net import SerfNet, hear, make_serf, receive_alive, time_of
+from tests.support.serf_net import SerfNet, deliver, make_serf, receive_alive, time_of
 from tests.support.skips import takes_long
 
 ALIVE, FAILED, LEAVING, LEFT = Status.ALIVE, Status.FAILED, Status.LEAVING, Status.LEFT
@@ -51,8 +51,8 @@ class ForceLeaveTests(SynchronousTestCase):
             self.force(net, prune=prune)
             assert self.seen(net) == [status] * 3
             for at in ("n1", "n2", "n3"):
-                assert len(net.told(at, MemberLeave)) == 1
-                assert len(net.told(at, MemberReap)) == int(prune)
+                assert len(net.emitted(at, MemberLeave)) == 1
+                assert len(net.emitted(at, MemberReap)) == int(prune)
 
     def test_an_alive_member_refutes(self) -> None:
         """Keep the member alive, even if it hears the intent late and others list it as leaving meanwhile."""
@@ -65,7 +65,7 @@ class ForceLeaveTests(SynchronousTestCase):
                 assert self.seen(net) == [ALIVE] * 3, (prune, deaf_s)
                 net.run(60.0)
                 assert self.seen(net) == [ALIVE] * 3, (prune, deaf_s)
-                assert not any(net.told(at, MemberReap) for at in net.names)
+                assert not any(net.emitted(at, MemberReap) for at in net.names)
 
     def test_a_member_that_fails_after_that_has_left_or_is_forgotten_then(self) -> None:
         """Handle a member that crashed just before, unnoticed."""
@@ -82,7 +82,7 @@ class ForceLeaveTests(SynchronousTestCase):
         net = self.cluster()
         self.force(net, prune=True, name="nobody")
         assert self.seen(net, "nobody") == [FORGOTTEN] * 3
-        assert not any(net.told(at, MemberReap) for at in net.names)
+        assert not any(net.emitted(at, MemberReap) for at in net.names)
 
     def test_a_member_that_starts_anew_is_alive(self) -> None:
         """Accept it, whether it was left or forgotten."""
@@ -102,7 +102,7 @@ class ForceLeaveTests(SynchronousTestCase):
             serf = make_serf(1)
             serf.start(0.0)
             if made_to_leave:
-                hear(serf, LeaveIntent(time_of(7), "n2"))
+                deliver(serf, LeaveIntent(time_of(7), "n2"))
             while serf.broadcasts(3, 1300):
                 pass  # what came as gossip is sent on, as often as it should be
             receive_alive(serf, "n2", 2)

@@ -216,7 +216,7 @@ class PartitionTests(SynchronousTestCase):
             net = SerfNet(2, settings=SHORT)
             net.call("n1", partial(serf_joins, net.serfs["n1"], net.nodes["n2"].address, name))
             net.run(1.0)
-            assert [event.error for event in net.told("n1", events.JoinDone)] == [error]
+            assert [event.error for event in net.emitted("n1", events.JoinDone)] == [error]
             assert (net.status("n1", "n2") is ALIVE) == (error is None)
 
     def test_a_lost_member_that_starts_anew_is_found(self) -> None:
@@ -278,7 +278,7 @@ class FlapTests(SynchronousTestCase):
             net.run(pause_s)
             net.nodes["n3"].up = True
             assert net.run_until(lambda: net.all_see(ALIVE, net.names), 60.0)
-            [joined] = [event for event in net.told("n1", events.MemberJoin) if event.member.name == "n3"]
+            [joined] = [event for event in net.emitted("n1", events.MemberJoin) if event.member.name == "n3"]
             assert joined.failed_s is not None
             assert joined.failed_s >= pause_s
             assert net.serfs["n1"].counters["serf_flaps"] == flaps

@@ -24,7 +24,7 @@ from onevalue.gossip.wire.internal_queries import (
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf, encode_serf
-from tests.support.serf_net import STRANGER, SerfNet, make_serf, time_of, told
+from tests.support.serf_net import STRANGER, SerfNet, emitted, make_serf, time_of
 from tests.support.skips import takes_long
 from tests.support.swim_net import PORT
 
@@ -72,10 +72,10 @@ class KeyNet(SerfNet):
 
         def over() -> bool:
             self.keep()
-            return bool(self.told(at, events.QueryDone))
+            return bool(self.emitted(at, events.QueryDone))
 
         assert self.run_until(over, 5.0)
-        for answer in self.told(at, events.QueryAnswered):
+        for answer in self.emitted(at, events.QueryAnswered):
             add_answer(outcome, answer.sender, answer.payload)
         self.clear_events()
         return outcome
@@ -114,14 +114,14 @@ class EncryptedTests(SynchronousTestCase):
             net.join("n2", "n1")
             net.run(5.0)
             assert [len(serf.members()) for serf in net.serfs.values()] == [1, 1]
-            (done,) = net.told("n2", events.JoinDone)
+            (done,) = net.emitted("n2", events.JoinDone)
             assert done.error is not None
             envelope = net.nodes["n2"].envelope
             packet = envelope.seal_packet(encode_packet([encode_message(User(b"x"))], compress=False, crc=False))
             net.serfs["n1"].receive_datagram(packet, STRANGER, net.now)
             net.drain(net.nodes["n1"])
             assert net.serfs["n1"].counters[counter] == 1
-            assert len(net.told("n1", PacketRefused)) == 1
+            assert len(net.emitted("n1", PacketRefused)) == 1
 
     def test_a_cluster_moves_from_plain_to_encrypted_one_node_after_the_other(self) -> None:
         """Take three steps without a failure: set keys, encrypt outgoing packets, then demand encryption."""
@@ -134,7 +134,7 @@ class EncryptedTests(SynchronousTestCase):
                 envelope.verify_incoming, envelope.verify_outgoing = incoming, outgoing
                 net.run(30.0)
         assert net.all_see(Status.ALIVE, net.names)
-        assert [net.told(name, events.MemberFailed) for name in net.names] == [[], [], [], []]
+        assert [net.emitted(name, events.MemberFailed) for name in net.names] == [[], [], [], []]
         assert sum(serf.counters["undecipherable"] for serf in net.serfs.values()) == 0
 
 
@@ -260,7 +260,7 @@ class RequestTests(SynchronousTestCase):
         """Return a started node."""
         serf = make_serf(1, envelope=envelope)
         serf.start(0.0)
-        told(serf)
+        emitted(serf)
         return serf
 
     def test_a_node_without_keys_refuses(self) -> None:
@@ -272,7 +272,7 @@ class RequestTests(SynchronousTestCase):
             responses = self.answers(serf, envelope)
             assert [response.result for response in responses] == [False] * 4
             assert not any(response.keys for response in responses)
-            assert told(serf) == []
+            assert emitted(serf) == []
 
     def test_a_list_that_does_not_fit_says_so(self) -> None:
         """List as many keys as fit, the primary one in any case."""
@@ -295,13 +295,13 @@ class RequestTests(SynchronousTestCase):
         refused = self.answers(serf, envelope)
         assert [response.result for response in refused] == [False, False]
         for number in range(CHANGES_MAX):
-            (change,) = told(serf)
+            (change,) = emitted(serf)
             assert isinstance(change, events.KeyringChange)
             assert len(change.keys) == number + 2
             serf.keyring_kept(change.change_id + 1, None, 0.0)  # no such change
             serf.keyring_kept(change.change_id, None, 0.0)
             serf.keyring_kept(change.change_id, None, 0.0)  # twice does no harm
-        assert told(serf) == []
+        assert emitted(serf) == []
         assert [response.result for response in self.answers(serf, envelope)] == [True] * CHANGES_MAX
 
     def test_nonsense_is_refused(self) -> None:
@@ -310,4 +310,4 @@ class RequestTests(SynchronousTestCase):
         serf = self.serf(envelope)
         self.asked(serf, KeyAction.INSTALL, b"\x07\xff")
         (response,) = self.answers(serf, envelope)
-        assert (response.result, told(serf)) == (False, [])
+        assert (response.result, emitted(serf)) == (False, [])

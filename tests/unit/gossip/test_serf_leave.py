@@ -12,7 +12,7 @@ from onevalue.gossip.settings import LAN
 from onevalue.gossip.wire.memberlist_messages import Dead, PacketMessage, PushPull, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import LeaveIntent, decode_serf
-from tests.support.serf_net import STRANGER, SerfNet, hear, make_serf, member, receive_alive, time_of, told
+from tests.support.serf_net import STRANGER, SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
 from tests.support.skips import takes_long
 
 
@@ -33,7 +33,7 @@ class TimelineTests(SynchronousTestCase):
         serf = make_serf(1)
         serf.start(0.0)
         serf.leave(1.0)
-        assert [type(event) for event in told(serf)[-2:]] == [MemberLeave, LeaveDone]
+        assert [type(event) for event in emitted(serf)[-2:]] == [MemberLeave, LeaveDone]
         assert serf.members()[0].status is Status.LEFT
 
     def test_the_intent_goes_before_the_departure_and_both_are_gossiped_to_the_end(self) -> None:
@@ -49,7 +49,7 @@ class TimelineTests(SynchronousTestCase):
         departures = [at for at, message in sent if isinstance(message, Dead) and message.accuser == "n1"]
         assert max(intents) <= min(departures)
         assert len(intents) == len(departures) == 4  # RetransmitMult x ceil(log10(4 + 1))
-        assert any(isinstance(event, LeaveDone) for event in told(serf))
+        assert any(isinstance(event, LeaveDone) for event in emitted(serf))
 
     def test_timeouts_only_shorten_the_leave(self) -> None:
         """End the leave after 3 + 3 + 1 s, even if gossip is too slow."""
@@ -61,9 +61,9 @@ class TimelineTests(SynchronousTestCase):
         for until, stage in ((3.9, "intent"), (6.9, "departure"), (7.9, "propagating")):
             self._sent(serf, until)
             assert serf.status()["leave"] == stage
-        assert not any(isinstance(event, LeaveDone) for event in told(serf))
+        assert not any(isinstance(event, LeaveDone) for event in emitted(serf))
         self._sent(serf, 8.0)
-        assert any(isinstance(event, LeaveDone) for event in told(serf))
+        assert any(isinstance(event, LeaveDone) for event in emitted(serf))
 
     def test_an_intent_that_is_sent_at_last_does_not_shorten_the_next_stage(self) -> None:
         """Give the departure its full time after an intent that took longer than 3 s."""
@@ -85,9 +85,9 @@ class TimelineTests(SynchronousTestCase):
         receive_alive(serf, "n2", 2)
         request_id = serf.join(("10.0.0.2", 7946), 0.5)
         serf.leave(1.0)
-        hear(serf, LeaveIntent(time_of(50), "n1", prune=True), 1.1)
+        deliver(serf, LeaveIntent(time_of(50), "n1", prune=True), 1.1)
         serf.stream_answered(request_id, PushPull(join=True, nodes=()), 1.2)
-        assert any(isinstance(event, JoinDone) and event.error is None for event in told(serf))
+        assert any(isinstance(event, JoinDone) and event.error is None for event in emitted(serf))
         self._sent(serf, 20.0)
         own = member(serf, "n1")
         assert own is not None
@@ -98,13 +98,13 @@ class TimelineTests(SynchronousTestCase):
         serf = make_serf(1, swim_settings=replace(LAN, probe_interval_s=1e6))
         serf.start(0.0)
         receive_alive(serf, "n2", 2)
-        hear(serf, LeaveIntent(time_of(50), "n2", prune=True), 1.0)
+        deliver(serf, LeaveIntent(time_of(50), "n2", prune=True), 1.0)
         self._sent(serf, 20.0)
         assert member(serf, "n2") is not None
-        told(serf)
+        emitted(serf)
         dead = encode_message(Dead(Incarnation(1), "n2", "n2"))
         serf.receive_datagram(encode_packet([dead], compress=False, crc=False), STRANGER, 20.0)
-        assert [type(event) for event in told(serf)] == [MemberLeave, MemberReap]
+        assert [type(event) for event in emitted(serf)] == [MemberLeave, MemberReap]
         assert member(serf, "n2") is None
 
     def test_a_second_leave_does_nothing(self) -> None:
@@ -134,13 +134,13 @@ class ClusterTests(SynchronousTestCase):
     def _check_leave(self, seed: int) -> None:
         net = _joined(5, seed)
         net.call("n3", lambda _, now: net.serfs["n3"].leave(now))
-        assert net.run_until(lambda: bool(net.told("n3", LeaveDone)), 7.1), seed
+        assert net.run_until(lambda: bool(net.emitted("n3", LeaveDone)), 7.1), seed
         net.crash("n3")
         net.run(20.0)
         for name in ("n1", "n2", "n4", "n5"):
             assert net.status(name, "n3") is Status.LEFT, (seed, name)
-            assert len(net.told(name, MemberLeave)) == 1, (seed, name)
-            assert net.told(name, MemberFailed) == [], (seed, name)
+            assert len(net.emitted(name, MemberLeave)) == 1, (seed, name)
+            assert net.emitted(name, MemberFailed) == [], (seed, name)
 
     def test_a_failed_member_that_is_made_to_leave_is_left_for_all(self) -> None:
         """Force it to leave at one node; with prune all nodes forget it."""
@@ -154,7 +154,7 @@ class ClusterTests(SynchronousTestCase):
         net.call("n1", lambda _, now: net.serfs["n1"].force_leave("n4", prune=prune, now=now))
         net.run(5.0)
         assert [net.status(name, "n4") for name in ("n1", "n2", "n3")] == [expected] * 3
-        assert [len(net.told(name, MemberReap)) for name in ("n1", "n2", "n3")] == [int(prune)] * 3
+        assert [len(net.emitted(name, MemberReap)) for name in ("n1", "n2", "n3")] == [int(prune)] * 3
 
     def test_an_alive_node_refutes_a_force_leave(self) -> None:
         """Refute, and be alive for all with a later status time."""

@@ -44,9 +44,9 @@ class MovingTests(SynchronousTestCase):
         net.run(120.0)
         assert net.all_list("n2", NEW)
         for name in ("n1", "n3", "n4"):
-            assert len(net.told(name, MemberFailed)) == 1
-            assert net.told(name, NameConflict) == []
-        assert net.told("n2", NameConflict) == []
+            assert len(net.emitted(name, MemberFailed)) == 1
+            assert net.emitted(name, NameConflict) == []
+        assert net.emitted("n2", NameConflict) == []
 
     def test_lost_packets_are_made_up_for(self) -> None:
         """A fifth of all packets is lost."""

@@ -16,7 +16,7 @@ from onevalue.gossip.wire.internal_queries import decode_conflict_answer
 from onevalue.gossip.wire.memberlist_messages import Dead, User
 from onevalue.gossip.wire.packets import decode_packet, encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, decode_serf
-from tests.support.serf_net import SerfNet, hear, make_serf, member, receive_alive, time_of, told
+from tests.support.serf_net import SerfNet, deliver, emitted, make_serf, member, receive_alive, time_of
 from tests.support.swim_net import PORT, VSN
 
 SECOND: Address = ("10.0.0.99", PORT)
@@ -69,10 +69,10 @@ class DisputeTests(SynchronousTestCase):
         assert dispute is not None
         assert dispute.other == ("10.0.0.1", PORT)
         for name in ("n1", "second"):
-            assert net.told(name, events.LeaveDone) == []
+            assert net.emitted(name, events.LeaveDone) == []
             assert net.serfs[name].clocks.query == 1
         for name in ("n2", "n3", "n4"):
-            assert len(net.told(name, NameConflict)) == 1
+            assert len(net.emitted(name, NameConflict)) == 1
             known = member(net.serfs[name], "n1")
             assert known is not None
             assert (known.gossip_address, known.status) == (("10.0.0.1", PORT), Status.ALIVE)
@@ -85,8 +85,8 @@ class DisputeTests(SynchronousTestCase):
         net.join("second", "n1")
         net.run(10.0)
         for name in ("n1", "second"):
-            assert len(net.told(name, NameConflict)) == 1
-            assert net.told(name, events.LeaveDone) == []
+            assert len(net.emitted(name, NameConflict)) == 1
+            assert net.emitted(name, events.LeaveDone) == []
 
     def test_a_lasting_conflict_is_reported_periodically(self) -> None:
         """Distinguish conflicts by name and address, and remember a bounded number."""
@@ -96,7 +96,7 @@ class DisputeTests(SynchronousTestCase):
 
         def conflicts(name: str, index: int, now: float) -> int:
             receive_alive(serf, name, index, now, incarnation=2)
-            return sum(isinstance(event, NameConflict) for event in told(serf))
+            return sum(isinstance(event, NameConflict) for event in emitted(serf))
 
         assert conflicts("n1", 99, 0.0) == 1
         assert conflicts("n1", 99, REPORT_AGAIN_S - 1) == 0
@@ -207,7 +207,7 @@ class AnswerTests(SynchronousTestCase):
         found = []
         for number, name in enumerate(("n2", "n3", "n1"), 1):
             asker, payload = bytes([10, 0, 9, 9]), name.encode()
-            hear(serf, Query(time_of(number), number, asker, PORT, "a", (), 0, 0, 10**9, CONFLICT, payload))
+            deliver(serf, Query(time_of(number), number, asker, PORT, "a", (), 0, 0, 10**9, CONFLICT, payload))
             for data, _ in serf.datagrams_to_send():
                 for message in decode_packet(data).messages:
                     assert isinstance(message, User)
@@ -221,7 +221,7 @@ class AnswerTests(SynchronousTestCase):
         assert known.tags == {"index": "2"}
         versions = [known.protocol_min, known.protocol_max, known.protocol_cur]
         assert bytes([*versions, known.delegate_min, known.delegate_max, known.delegate_cur]) == VSN
-        assert not any(isinstance(event, events.QueryReceived) for event in told(serf))
+        assert not any(isinstance(event, events.QueryReceived) for event in emitted(serf))
 
 
 class MovedTests(SynchronousTestCase):

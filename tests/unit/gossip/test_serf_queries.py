@@ -28,7 +28,7 @@ from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_
 from onevalue.gossip.wire.memberlist_messages import User
 from onevalue.gossip.wire.packets import decode_packet
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, Relay, SerfMessage, decode_serf, encode_serf
-from tests.support.serf_net import SerfNet, hear, make_serf, receive_alive, time_of, told
+from tests.support.serf_net import SerfNet, deliver, emitted, make_serf, receive_alive, time_of
 from tests.support.swim_net import PORT
 
 ASKER = bytes([10, 0, 9, 9])
@@ -47,7 +47,7 @@ def started(*others: int, settings: SerfSettings | None = None) -> Serf:
     for index in others:
         receive_alive(serf, f"n{index}", index)
     sent(serf)
-    told(serf)
+    emitted(serf)
     return serf
 
 
@@ -65,28 +65,28 @@ class AnswerTests(SynchronousTestCase):
     def test_a_query_with_the_ack_flag_is_acked_and_delivered_once(self) -> None:
         """Send the ack to the address in the query, and ignore a repetition."""
         serf = started()
-        hear(serf, query(), 1.0)
+        deliver(serf, query(), 1.0)
         ack = QueryResponse(time_of(7), 4, "n1", IS_ACK, b"")
         assert sent(serf) == [(ack, to_address(ASKER, PORT))]
-        (event,) = told(serf)
+        (event,) = emitted(serf)
         assert isinstance(event, events.QueryReceived)
         assert (event.received.name, event.received.payload, event.received.deadline) == ("which", b"payload", 2.0)
-        hear(serf, query(), 1.0)
-        assert (sent(serf), told(serf)) == ([], [])
+        deliver(serf, query(), 1.0)
+        assert (sent(serf), emitted(serf)) == ([], [])
 
     def test_without_the_flag_there_is_no_ack(self) -> None:
         """Emit the query all the same."""
         serf = started()
-        hear(serf, query(flags=0))
+        deliver(serf, query(flags=0))
         assert sent(serf) == []
-        assert len(told(serf)) == 1
+        assert len(emitted(serf)) == 1
 
     def test_a_timely_response_is_sent_and_a_late_one_is_not(self) -> None:
         """Count the deadline from the arrival."""
         for now, answers in [(1.9, 1), (2.1, 0)]:
             serf = started()
-            hear(serf, query(flags=0), 1.0)
-            (event,) = told(serf)
+            deliver(serf, query(flags=0), 1.0)
+            (event,) = emitted(serf)
             assert isinstance(event, events.QueryReceived)
             serf.respond(event.received, b"answer", now)
             assert len(sent(serf)) == answers
@@ -94,8 +94,8 @@ class AnswerTests(SynchronousTestCase):
     def test_an_answer_that_is_too_long_is_refused(self) -> None:
         """Send nothing."""
         serf = started()
-        hear(serf, query(flags=0))
-        (event,) = told(serf)
+        deliver(serf, query(flags=0))
+        (event,) = emitted(serf)
         assert isinstance(event, events.QueryReceived)
         with pytest.raises(LocalProtocolError, match="1000 bytes"):
             serf.respond(event.received, bytes(1000), 0.0)
@@ -111,14 +111,14 @@ class AnswerTests(SynchronousTestCase):
             ([b"\x07nonsense"], False),
         ]:
             serf = started()
-            hear(serf, query(filters=tuple(filters)))
-            assert bool(sent(serf)) == bool(told(serf)) == fits
+            deliver(serf, query(filters=tuple(filters)))
+            assert bool(sent(serf)) == bool(emitted(serf)) == fits
             assert len(serf.broadcasts(3, 1000)) == 1
 
     def test_a_query_may_forbid_to_pass_it_on(self) -> None:
         """Answer it, but do not gossip it on."""
         serf = started()
-        hear(serf, query(flags=ACK_WANTED | NO_REBROADCAST))
+        deliver(serf, query(flags=ACK_WANTED | NO_REBROADCAST))
         assert len(sent(serf)) == 1
         assert serf.broadcasts(3, 1000) == []
 
@@ -126,7 +126,7 @@ class AnswerTests(SynchronousTestCase):
         """Use as many relays as wanted if there are more members, up to the bound."""
         for factor, others, relays in [(0, 3, 0), (2, 3, 2), (4, 3, 0), (255, 3, 0), (100, 120, RELAYS_PER_ANSWER_MAX)]:
             serf = started(*range(2, 2 + others))
-            hear(serf, query(relay_factor=factor))
+            deliver(serf, query(relay_factor=factor))
             (first, *copies) = sent(serf)
             assert isinstance(first[0], QueryResponse)
             assert len(copies) == relays
@@ -141,8 +141,8 @@ class AnswerTests(SynchronousTestCase):
         around = len(encode_serf(QueryResponse(time_of(7), 4, "n1", 0, bytes(500)))) - 500
         for size, copies in ((size_max - around, 0), (500, 2)):
             serf = started(2, 3, 4)
-            hear(serf, query(relay_factor=2, flags=0))
-            (event,) = told(serf)
+            deliver(serf, query(relay_factor=2, flags=0))
+            (event,) = emitted(serf)
             assert isinstance(event, events.QueryReceived)
             serf.respond(event.received, bytes(size), 0.0)
             assert len(sent(serf)) == 1 + copies
@@ -150,14 +150,14 @@ class AnswerTests(SynchronousTestCase):
     def test_an_unreachable_sender_gets_no_response(self) -> None:
         """Ignore a query without a port, an address or time."""
         serf = started()
-        hear(serf, query(port=0))
-        assert (sent(serf), told(serf)) == ([], [])
-        hear(serf, query(query_id=5, timeout_ns=-1, flags=0), 1.0)
-        (event,) = told(serf)
+        deliver(serf, query(port=0))
+        assert (sent(serf), emitted(serf)) == ([], [])
+        deliver(serf, query(query_id=5, timeout_ns=-1, flags=0), 1.0)
+        (event,) = emitted(serf)
         assert isinstance(event, events.QueryReceived)
         assert event.received.deadline == 1.0
-        hear(serf, query(query_id=6, timeout_ns=2**62, flags=0), 1.0)
-        (event,) = told(serf)
+        deliver(serf, query(query_id=6, timeout_ns=2**62, flags=0), 1.0)
+        (event,) = emitted(serf)
         assert isinstance(event, events.QueryReceived)
         assert event.received.deadline == 1.0 + QUERY_TIME_MAX_S
 
@@ -165,9 +165,9 @@ class AnswerTests(SynchronousTestCase):
         """Answer `_serf_ping` by its ack alone, and unknown internal queries not at all."""
         for name in ("_serf_ping", "_serf_unknown"):
             serf = started()
-            hear(serf, query(name=name, payload=b""))
+            deliver(serf, query(name=name, payload=b""))
             assert [type(message) for message, _ in sent(serf)] == [QueryResponse]
-            assert told(serf) == []
+            assert emitted(serf) == []
 
 
 class AskTests(SynchronousTestCase):
@@ -184,7 +184,7 @@ class AskTests(SynchronousTestCase):
 
         def answer() -> bool:
             for name in names:
-                for event in net.told(name, events.QueryReceived):
+                for event in net.emitted(name, events.QueryReceived):
                     net.nodes[name].events.remove(event)
                     net.serfs[name].respond(event.received, name.encode(), net.now)
                     net.drain(net.nodes[name])
@@ -216,12 +216,12 @@ class AskTests(SynchronousTestCase):
         begun = net.now
         request = self.ask(net, OutgoingQuery("which", ack=True))
         net.run_until(self.answering(net, *net.names), 1.0)
-        assert sorted(event.sender for event in net.told("n1", events.QueryAcked)) == net.names
-        answers = net.told("n1", events.QueryAnswered)
+        assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
+        answers = net.emitted("n1", events.QueryAnswered)
         assert sorted((event.request_id, event.sender, event.payload) for event in answers) == [
             (request, name, name.encode()) for name in net.names
         ]
-        assert net.told("n1", events.QueryDone) == [events.QueryDone(request)]
+        assert net.emitted("n1", events.QueryDone) == [events.QueryDone(request)]
         assert net.now - begun <= 1.0
 
     def test_a_query_without_responses_ends_at_its_deadline(self) -> None:
@@ -229,17 +229,17 @@ class AskTests(SynchronousTestCase):
         net = self.joined(3)
         self.ask(net, OutgoingQuery("nobody-knows"))
         net.run(3.1)
-        assert net.told("n1", events.QueryDone) == []
+        assert net.emitted("n1", events.QueryDone) == []
         net.run(0.2)
-        assert len(net.told("n1", events.QueryDone)) == 1
+        assert len(net.emitted("n1", events.QueryDone)) == 1
 
     def test_only_those_whom_it_concerns_are_awaited(self) -> None:
         """Wait only for members whose name and tags match."""
         net = self.joined(4)
         self.ask(net, OutgoingQuery("which", filters=[NodeFilter(("n2", "n3")), TagFilter("index", "[3-9]")]))
         net.run_until(self.answering(net, *net.names), 1.0)
-        assert [event.sender for event in net.told("n1", events.QueryAnswered)] == ["n3"]
-        assert len(net.told("n1", events.QueryDone)) == 1
+        assert [event.sender for event in net.emitted("n1", events.QueryAnswered)] == ["n3"]
+        assert len(net.emitted("n1", events.QueryDone)) == 1
 
     def test_it_ends_after_as_many_answers_as_are_expected(self) -> None:
         """Where the asker knows how many match, nobody waits for the time of a query that is slow to count."""
@@ -247,15 +247,15 @@ class AskTests(SynchronousTestCase):
             net = self.joined(9)
             self.ask(net, OutgoingQuery("which", filters=[TagFilter("index", "[34]")], expected=expected))
             net.run_until(self.answering(net, *net.names), 1.0)
-            assert sorted(event.sender for event in net.told("n1", events.QueryAnswered)) == ["n3", "n4"]
-            assert bool(net.told("n1", events.QueryDone)) is is_over
+            assert sorted(event.sender for event in net.emitted("n1", events.QueryAnswered)) == ["n3", "n4"]
+            assert bool(net.emitted("n1", events.QueryDone)) is is_over
 
     def test_a_ping_of_all_ends_with_the_last_ack(self) -> None:
         """Wait for acks only: no member answers it otherwise."""
         net = self.joined(4)
         self.ask(net, OutgoingQuery("_serf_ping", ack=True))
-        assert net.run_until(lambda: bool(net.told("n1", events.QueryDone)), 2.0)
-        assert len(net.told("n1", events.QueryAcked)) == 4
+        assert net.run_until(lambda: bool(net.emitted("n1", events.QueryDone)), 2.0)
+        assert len(net.emitted("n1", events.QueryAcked)) == 4
 
     def test_relays_carry_responses_around_a_broken_link(self) -> None:
         """Count an answer once, whether it comes directly or through a relay."""
@@ -263,8 +263,8 @@ class AskTests(SynchronousTestCase):
         net.cut(["n1"], ["n6"])
         self.ask(net, OutgoingQuery("which", ack=True, relay_factor=4))
         net.run_until(self.answering(net, *net.names), 3.0)
-        assert sorted(event.sender for event in net.told("n1", events.QueryAnswered)) == net.names
-        assert sorted(event.sender for event in net.told("n1", events.QueryAcked)) == net.names
+        assert sorted(event.sender for event in net.emitted("n1", events.QueryAnswered)) == net.names
+        assert sorted(event.sender for event in net.emitted("n1", events.QueryAcked)) == net.names
 
     def test_late_responses_and_those_of_unknown_nodes_are_only_counted(self) -> None:
         """Ignore another id, another time, a second answer of one member, and an answer after the end."""
@@ -272,19 +272,19 @@ class AskTests(SynchronousTestCase):
         request = serf.ask(OutgoingQuery("which", timeout_s=1.0), 0.0)
         (own,) = [m for m in map(decode_serf, serf.broadcasts(3, 1400)) if isinstance(m, Query)]
         good = QueryResponse(own.ltime, own.query_id, "n2", 0, b"a")
-        told(serf)
+        emitted(serf)
         for bad in (replace(good, query_id=own.query_id ^ 1), replace(good, ltime=time_of(own.ltime + 1))):
-            hear(serf, bad)
-        assert told(serf) == []
-        hear(serf, good)
-        hear(serf, good)
-        assert [e for e in told(serf) if isinstance(e, events.QueryAnswered)] == [
+            deliver(serf, bad)
+        assert emitted(serf) == []
+        deliver(serf, good)
+        deliver(serf, good)
+        assert [e for e in emitted(serf) if isinstance(e, events.QueryAnswered)] == [
             events.QueryAnswered(request, "n2", b"a")
         ]
-        hear(serf, replace(good, sender="n3"), 1.0)  # the timer of the end has not run yet
+        deliver(serf, replace(good, sender="n3"), 1.0)  # the timer of the end has not run yet
         serf.handle_timer(1.0)
-        hear(serf, replace(good, sender="n3"), 1.0)
-        assert told(serf) == [events.QueryDone(request)]
+        deliver(serf, replace(good, sender="n3"), 1.0)
+        assert emitted(serf) == [events.QueryDone(request)]
         assert serf.counters["serf_query_responses_late"] == 5
 
     def test_an_invalid_query_is_rejected(self) -> None:
@@ -324,7 +324,7 @@ class AskTests(SynchronousTestCase):
         while now < 5.0:
             now = serf.next_deadline() or 5.0
             serf.handle_timer(now)
-            ended += [(event.request_id, now) for event in told(serf) if isinstance(event, events.QueryDone)]
+            ended += [(event.request_id, now) for event in emitted(serf) if isinstance(event, events.QueryDone)]
         assert ended == [(asked[1], 1.0), (asked[2], 2.0), (asked[0], 3.0), (asked[3], 3.2)]  # the usual time
 
     def test_acks_are_wanted_only_if_asked_for(self) -> None:
@@ -343,16 +343,16 @@ class AskTests(SynchronousTestCase):
         request = serf.ask(OutgoingQuery("q"), 0.0)
         serf.end_query(request)
         serf.end_query(request)
-        assert [e for e in told(serf) if isinstance(e, events.QueryDone)] == [events.QueryDone(request)]
+        assert [e for e in emitted(serf) if isinstance(e, events.QueryDone)] == [events.QueryDone(request)]
 
     def test_a_query_asked_after_a_restart_is_new_to_others(self) -> None:
         """Resume the clock, and ignore queries from before the restart."""
         serf = started()
-        hear(serf, query())
+        deliver(serf, query())
         assert serf.clocks.query == 8
         again = make_serf(1, clocks=serf.clocks)
         again.start(0.0)
-        told(again)
-        hear(again, query())
-        assert told(again) == []
+        emitted(again)
+        deliver(again, query())
+        assert emitted(again) == []
         assert encode_serf(query()) not in again.broadcasts(3, 1400)

@@ -13,7 +13,7 @@ from onevalue.gossip.wire.internal_queries import TagFilter, encode_filter
 from onevalue.gossip.wire.memberlist_messages import NodeState, NodeStatus, PushPull, User
 from onevalue.gossip.wire.packets import encode_message, encode_packet
 from onevalue.gossip.wire.serf_messages import EventSlot, Query, SerfState, encode_serf, encode_tags
-from tests.support.serf_net import STRANGER, make_serf, time_of, told
+from tests.support.serf_net import STRANGER, emitted, make_serf, time_of
 from tests.support.swim_net import PORT, VSN
 
 PEER: Address = ("10.0.0.2", PORT)
@@ -50,7 +50,7 @@ class Node:
         self.serf: Serf = make_serf(1)
         self.now = 0.0
         self.serf.start(self.now)
-        told(self.serf)
+        emitted(self.serf)
 
     def wait(self, seconds: float) -> list[SerfEvent]:
         """Let time pass, with every timer on time; return the events."""
@@ -60,7 +60,7 @@ class Node:
             self.now = max(self.now, deadline)
             self.serf.handle_timer(self.now)
             self.serf.datagrams_to_send()
-            events += told(self.serf)
+            events += emitted(self.serf)
         self.now = end
         return events
 
@@ -87,7 +87,7 @@ class StateTests(SynchronousTestCase):
         times = {f"m{index}": time_of(7) for index in range(LONG)}
         message = PushPull(False, nodes(LONG), state(status_ltimes=times, left_members=("m5",)))
         self.serf.stream_answered(request_id, message, self.node.now)
-        events = told(self.serf)
+        events = emitted(self.serf)
         assert self.node.unmerged[0] == LONG
         events += self.node.wait(1.0)
         joined = [event for event in events if isinstance(event, MemberJoin)]
@@ -105,14 +105,14 @@ class StateTests(SynchronousTestCase):
         self.serf.receive_stream(PushPull(True, (), long), self.node.now)
         assert self.node.unmerged == (0, LONG)
         self.serf.stream_answered(request_id, PushPull(False, (), state()), self.node.now)
-        assert told(self.serf) == []
+        assert emitted(self.serf) == []
         assert self.node.wait(1.0) == [JoinDone(request_id, None)]
 
     def test_many_events_are_delivered_in_batches_oldest_first(self) -> None:
         """Emit each event once."""
         slots = tuple(EventSlot(time_of(ltime), (("deploy", b"x"),)) for ltime in range(1, 1001))
         self.serf.receive_stream(PushPull(True, (), state(events=tuple(reversed(slots)))), self.node.now)
-        groups = [event for event in told(self.serf) + self.node.wait(1.0) if isinstance(event, UserEvents)]
+        groups = [event for event in emitted(self.serf) + self.node.wait(1.0) if isinstance(event, UserEvents)]
         assert {len(group.events) for group in groups} == {EVENTS_PER_BATCH_MAX}
         assert [event.ltime for group in groups for event in group.events] == list(range(1, 1001))
         assert self.serf.counters["serf_user_events"] == 1000
@@ -151,7 +151,7 @@ class QueryFloodTests(SynchronousTestCase):
         packet = encode_packet([encode_message(User(body)) for body in bodies], compress=False, crc=False)
         node.serf.receive_datagram(packet, STRANGER, node.now)
         assert len(node.serf.datagrams_to_send()) == 1
-        assert len(told(node.serf)) == 1
+        assert len(emitted(node.serf)) == 1
         assert len(node.wait(0.1)) == BACKLOG_WORKS_MAX - 1
         counters = node.serf.counters
         assert (counters["serf_queries"], counters["serf_queries_unread"]) == (count, count - BACKLOG_WORKS_MAX)

@@ -250,20 +250,20 @@ class FaultTests(GossipTestCase):
 
     def test_an_observer_that_raises_does_not_block_others(self) -> None:
         """Call the other observers all the same, and the same observer again next time."""
-        told: list[int] = []
+        emitted: list[int] = []
 
         def fault(*_: Any) -> None:
             raise ZeroDivisionError
 
         self.gossip.observe_addresses_tried(fault)
-        self.gossip.observe_addresses_tried(lambda _: told.append(0))
+        self.gossip.observe_addresses_tried(lambda _: emitted.append(0))
         self.gossip.observe_members(fault)
-        self.gossip.observe_members(lambda: told.append(len(self.gossip.members())))
+        self.gossip.observe_members(lambda: emitted.append(len(self.gossip.members())))
         self.gossip.startService()
         self.hear_of("n2")
         self.reactor.advance(0)
-        assert told[-1] == 2
-        assert 0 in told
+        assert emitted[-1] == 2
+        assert 0 in emitted
         assert self.faults_logged() >= 2
 
     def test_an_observer_may_call_back(self) -> None:
@@ -422,22 +422,22 @@ class JoinTests(GossipTestCase):
 
     def test_with_no_addresses_all_have_been_tried(self) -> None:
         """Call observers at the start, and later ones at once."""
-        told: list[bool] = []
-        self.gossip.observe_addresses_tried(told.append)
+        emitted: list[bool] = []
+        self.gossip.observe_addresses_tried(emitted.append)
         self.gossip.startService()
-        self.gossip.observe_addresses_tried(told.append)
-        assert told == [True, True]
+        self.gossip.observe_addresses_tried(emitted.append)
+        assert emitted == [True, True]
 
     def test_an_address_that_does_not_answer_is_dialled_again(self) -> None:
         """Dial without end, and tell observers once that the address was tried."""
-        told: list[bool] = []
+        emitted: list[bool] = []
         self.gossip = self.make(["10.0.0.2"])
-        self.gossip.observe_addresses_tried(told.append)
+        self.gossip.observe_addresses_tried(emitted.append)
         self.gossip.startService()
         for _ in range(1200):
             self.reactor.advance(0.1)
         assert len(self.reactor.tcpClients) > 4
-        assert told == [False]
+        assert emitted == [False]
 
     def test_a_member_that_is_lost_is_not_absent(self) -> None:
         """Leave it to `lost`, as a failed one to `members`: it would be told twice."""

@@ -44,8 +44,8 @@ class TellingOfMembersTest(SynchronousTestCase):
             transport=Sockets(reactor=self.clock, bind=OWN, envelope=envelope, stream_time_max_s=LAN.stream_timeout_s),
             envelope=envelope,
         )
-        self.told: list[int] = []
-        self.gossip.observe_members(lambda: self.told.append(len(self.gossip.members())))
+        self.emitted: list[int] = []
+        self.gossip.observe_members(lambda: self.emitted.append(len(self.gossip.members())))
 
     def hear_of(self, index: int) -> None:
         """Have a packet say that a member is alive."""
@@ -57,9 +57,9 @@ class TellingOfMembersTest(SynchronousTestCase):
         for index in range(STRANGERS):
             self.hear_of(index)
         self.clock.advance(0)
-        assert self.told == [STRANGERS + 1]
+        assert self.emitted == [STRANGERS + 1]
         self.clock.advance(0)
-        assert self.told == [STRANGERS + 1]
+        assert self.emitted == [STRANGERS + 1]
 
     def test_a_later_change_is_reported_again(self) -> None:
         """Call observers once for each burst."""
@@ -67,7 +67,7 @@ class TellingOfMembersTest(SynchronousTestCase):
         self.clock.advance(0)
         self.hear_of(2)
         self.clock.advance(0)
-        assert self.told == [2, 3]
+        assert self.emitted == [2, 3]
 
     def test_nothing_is_reported_after_the_service_has_closed(self) -> None:
         """Leave no delayed call."""

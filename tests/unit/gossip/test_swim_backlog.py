@@ -191,7 +191,7 @@ class LongMergeTests(SynchronousTestCase):
         bench.swim.receive_stream(PushPull(True, _members(LONG)), bench.now)
         last = f"m{LONG - 1}"
         address = b"\x0a\x01" + (LONG - 1).to_bytes(2, "big")
-        bench.hear(Ping(SequenceNumber(7), "a"), alive(last, 9, addr=address))
+        bench.deliver(Ping(SequenceNumber(7), "a"), alive(last, 9, addr=address))
         assert bench.sent_of(Ack)
         assert bench.swim.status()["unmerged"] == LONG
         bench.wait(0.1)

@@ -33,7 +33,7 @@ class JoinTests(SynchronousTestCase):
             net.join(name, "n1")
         assert net.run_until(net.all_alive, 1.0)
         for name in net.names:
-            joined = [event.member.name for _, event in net.told(MemberJoined) if isinstance(event, MemberJoined)]
+            joined = [event.member.name for _, event in net.emitted(MemberJoined) if isinstance(event, MemberJoined)]
             assert joined.count(name) == len(net.names)
 
     def test_two_clusters_become_one_by_a_single_exchange(self) -> None:
@@ -58,7 +58,7 @@ class FailureTests(SynchronousTestCase):
             net.run(5.0)
             net.crash("n3")
             assert net.run_until(partial(net.all_see, DEAD, ["n3"]), 13.0), seed
-            gone = [(at, event.member.name) for at, event in net.told(MemberGone) if isinstance(event, MemberGone)]
+            gone = [(at, event.member.name) for at, event in net.emitted(MemberGone) if isinstance(event, MemberGone)]
             assert sorted(gone) == [(name, "n3") for name in net.names if name != "n3"]
 
     def test_a_node_that_pauses_is_suspected_and_refutes(self) -> None:
@@ -68,10 +68,10 @@ class FailureTests(SynchronousTestCase):
             net.run(5.0)
             net.pause("n3", 3.0)
             net.run(20.0)
-            assert net.told(MemberSuspected), seed
-            assert net.told(Refuted), seed
-            assert net.told(Ended), seed
-            assert net.told(MemberGone) == []
+            assert net.emitted(MemberSuspected), seed
+            assert net.emitted(Refuted), seed
+            assert net.emitted(Ended), seed
+            assert net.emitted(MemberGone) == []
             assert net.all_see(ALIVE, net.names)
             assert net.swims["n3"].local.incarnation > 1
 
@@ -80,7 +80,7 @@ class FailureTests(SynchronousTestCase):
         net = _joined(5)
         net.cut(["n1"], ["n2"])
         net.run(120.0)
-        assert net.told(MemberGone) == []
+        assert net.emitted(MemberGone) == []
         assert net.swims["n1"].counters["probes_failed"] == 0
 
     def test_a_member_that_crashed_is_forgotten_by_all(self) -> None:
@@ -120,10 +120,10 @@ class LeaveTests(SynchronousTestCase):
         net = _joined(5)
         net.call("n3", lambda _, now: net.swims["n3"].leave(now))
         assert net.run_until(lambda: net.all_see(LEFT, ["n3"]), 2.0)
-        assert net.run_until(lambda: bool(net.told(LeaveSent)), 3.0)
+        assert net.run_until(lambda: bool(net.emitted(LeaveSent)), 3.0)
         net.crash("n3")
         net.run(10.0)
-        assert net.told(MemberSuspected) == []
+        assert net.emitted(MemberSuspected) == []
         assert net.all_see(LEFT, ["n3"])
 
     def test_a_member_that_left_may_return_from_another_address(self) -> None:
@@ -178,7 +178,7 @@ class QuietTests(SynchronousTestCase):
             node.packets_sent = node.bytes_sent = 0
         minutes = 10
         net.run(minutes * 60.0)
-        assert net.told(MemberSuspected) == net.told(MemberGone) == net.told(Refuted) == []
+        assert net.emitted(MemberSuspected) == net.emitted(MemberGone) == net.emitted(Refuted) == []
         assert all(swim.health_score == 0 and swim.counters["malformed"] == 0 for swim in net.swims.values())
         for node in net.nodes.values():
             assert node.packets_sent <= PACKETS_PER_S_MAX * minutes * 60, node.name

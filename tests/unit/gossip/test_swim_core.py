@@ -35,22 +35,22 @@ class PingTests(SynchronousTestCase):
         ]:
             bench = Bench()
             bench.delegate.payload = b"coordinate"
-            bench.hear(Ping(SequenceNumber(4), "a", *fields))
+            bench.deliver(Ping(SequenceNumber(4), "a", *fields))
             assert bench.sent() == [(Ack(SequenceNumber(4), b"coordinate"), address), (alive("a"), address)]
 
     def test_a_ping_for_another_name_is_met_with_silence(self) -> None:
         """Compare names exactly; a ping without a name is for any node."""
         bench = Bench()
-        bench.hear(Ping(SequenceNumber(4), "A"), Ping(SequenceNumber(4), "b"))
+        bench.deliver(Ping(SequenceNumber(4), "A"), Ping(SequenceNumber(4), "b"))
         assert bench.sent() == []
-        bench.hear(Ping(SequenceNumber(4), ""))
+        bench.deliver(Ping(SequenceNumber(4), ""))
         assert len(bench.sent_of(Ack)) == 1
 
     def test_no_more_than_a_few_pings_of_one_packet_are_answered(self) -> None:
         """Count the other pings, and handle all other messages of the packet."""
         bench = Bench()
         pings = [Ping(SequenceNumber(number), "a") for number in range(PINGS_PER_PACKET_MAX + 3)]
-        bench.hear(*pings, alive("c"))
+        bench.deliver(*pings, alive("c"))
         answered = [message.seq_no for message, _ in bench.sent_of(Ack) if isinstance(message, Ack)]
         assert answered == list(range(PINGS_PER_PACKET_MAX))
         assert (bench.swim.counters["pings_refused"], len(bench.swim.members())) == (3, 2)
@@ -114,7 +114,7 @@ class DefenceTests(SynchronousTestCase):
         ]
         for messages, answers in table:
             bench.sent()
-            bench.hear(*messages, source=address_of("b"))
+            bench.deliver(*messages, source=address_of("b"))
             assert bench.sent() == [(answer, address_of("b")) for answer in answers], messages
 
     def test_a_leaving_node_does_not_refute(self) -> None:
@@ -122,7 +122,7 @@ class DefenceTests(SynchronousTestCase):
         bench = Bench("b")
         bench.swim.leave(bench.now)
         bench.sent()
-        bench.hear(Dead(Incarnation(1), "a", "b"), source=address_of("b"))
+        bench.deliver(Dead(Incarnation(1), "a", "b"), source=address_of("b"))
         assert bench.sent() == []
 
 
@@ -133,7 +133,7 @@ class PacketTests(SynchronousTestCase):
         """Put urgent messages of the delegate before memberlist's own (gossip-wire.md 4.7)."""
         bench = Bench()
         bench.delegate.urgent, bench.delegate.other = [b"urgent"], [b"other 1", b"other 2"]
-        bench.hear(Ping(SequenceNumber(1), "a"))
+        bench.deliver(Ping(SequenceNumber(1), "a"))
         expected = [Ack(SequenceNumber(1)), User(b"urgent"), alive("a"), User(b"other 1"), User(b"other 2")]
         assert [message for message, _ in bench.sent()] == expected
 
@@ -177,7 +177,7 @@ class PacketTests(SynchronousTestCase):
     def test_gossip_goes_to_the_living_the_suspect_and_the_freshly_dead(self) -> None:
         """Send no gossip to members that left, or have been dead for more than 30 s."""
         bench = Bench("bcde", SwimSettings(gossip_nodes=9, indirect_checks=0, tcp_pings=False))
-        bench.hear(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
+        bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
         bench.sent()
         bench.wait(0.2)
         reached = {address for message, address in bench.sent() if not isinstance(message, Ping | Ack)}
@@ -187,11 +187,11 @@ class PacketTests(SynchronousTestCase):
         """Stop gossip to a dead member after 30 s, though it is remembered for longer."""
         settings = SwimSettings(gossip_nodes=9, probe_interval_s=1000.0)
         bench = Bench("bcde", settings)
-        bench.hear(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
+        bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"), Suspect(Incarnation(1), "d", "x"))
         for incarnation, wait_s, names in ((2, 29.0, "cde"), (3, 2.0, "de")):
             bench.wait(wait_s)
             bench.sent()
-            bench.hear(alive("e", incarnation))
+            bench.deliver(alive("e", incarnation))
             bench.wait(0.3)
             reached = {address for message, address in bench.sent() if isinstance(message, Alive)}
             assert reached == {address_of(name) for name in names}
@@ -213,17 +213,17 @@ class HeardTests(SynchronousTestCase):
         bench = Bench("bc")
         assert bench.swim.last_heard is None
         bench.now = 1.0
-        bench.hear(Ping(SequenceNumber(1), "a"), Ack(SequenceNumber(99)), alive("b"))
+        bench.deliver(Ping(SequenceNumber(1), "a"), Ack(SequenceNumber(99)), alive("b"))
         assert bench.swim.last_heard is None
-        bench.hear(Ack(SequenceNumber(99)), source=("::ffff:10.0.0.2", PORT))
+        bench.deliver(Ack(SequenceNumber(99)), source=("::ffff:10.0.0.2", PORT))
         assert bench.swim.last_heard == 1.0
         bench.now = 2.0
-        bench.hear(Ping(SequenceNumber(1), "a", addr_of("c"), PORT, "c"))
+        bench.deliver(Ping(SequenceNumber(1), "a", addr_of("c"), PORT, "c"))
         assert bench.swim.last_heard == 2.0
         ping, _ = bench.wait_for(Ping)
         assert isinstance(ping, Ping)
         bench.now = 2.1
-        bench.hear(Ack(ping.seq_no))
+        bench.deliver(Ack(ping.seq_no))
         assert bench.swim.last_heard == 2.1
 
     def test_bytes_without_meaning_do_not_count(self) -> None:

@@ -60,7 +60,7 @@ class DirectTests(SynchronousTestCase):
         bench.swim._states.awareness.adjust(3)
         ping = _begin(bench)
         bench.wait(0.25)
-        bench.hear(Ack(ping.seq_no, b"coordinate"), source=address_of(ping.node))
+        bench.deliver(Ack(ping.seq_no, b"coordinate"), source=address_of(ping.node))
         (event,) = bench.events_of(AckReceived)
         assert isinstance(event, AckReceived)
         assert (event.member.name, event.payload) == (ping.node, b"coordinate")
@@ -79,7 +79,7 @@ class DirectTests(SynchronousTestCase):
             bench.swim.probe_soon("c")
             ping = _begin(bench)
             probed.append(ping.node)
-            bench.hear(Ack(ping.seq_no), source=address_of(ping.node))
+            bench.deliver(Ack(ping.seq_no), source=address_of(ping.node))
         assert probed.count("c") >= 4
         assert len(set(probed)) > 2
         assert all("c" in pair for pair in pairwise(probed))
@@ -92,7 +92,7 @@ class DirectTests(SynchronousTestCase):
         for _ in range(21):
             ping = _begin(bench)
             probed.append(ping.node)
-            bench.hear(Ack(ping.seq_no), source=address_of(ping.node))
+            bench.deliver(Ack(ping.seq_no), source=address_of(ping.node))
         assert probed[0] == "c"
         assert probed[1:].count("c") == 4
 
@@ -100,15 +100,15 @@ class DirectTests(SynchronousTestCase):
         """Ignore an ack with an unknown number, and the second ack of one number."""
         bench = Bench("b")
         ping = _begin(bench)
-        bench.hear(Ack(SequenceNumber(ping.seq_no + 1)), Ack(SequenceNumber(0)))
+        bench.deliver(Ack(SequenceNumber(ping.seq_no + 1)), Ack(SequenceNumber(0)))
         assert bench.events_of(AckReceived) == []
-        bench.hear(Ack(ping.seq_no), Ack(ping.seq_no))
+        bench.deliver(Ack(ping.seq_no), Ack(ping.seq_no))
         assert len(bench.events_of(AckReceived)) == 1
 
     def test_a_ping_to_a_suspect_carries_the_suspicion(self) -> None:
         """Send a compound of the ping and the suspect message, without gossip."""
         bench = Bench("b", SwimSettings(gossip_nodes=0))
-        bench.hear(Suspect(Incarnation(1), "b", "x"))
+        bench.deliver(Suspect(Incarnation(1), "b", "x"))
         bench.wait_for(Ping)
         assert bench.sent() == [(Suspect(Incarnation(1), "b", "a"), address_of("b"))]
         assert len(bench.swim._states.queue) > 0, "there was gossip that could have come along"
@@ -121,7 +121,7 @@ class IndirectTests(SynchronousTestCase):
         """Ask alive members other than the target, want nacks, and ping by stream until the verdict."""
         bench = Bench("bcdefg")
         ping, began = _begin(bench), bench.now
-        bench.hear(Suspect(Incarnation(1), next(name for name in "bcdefg" if name != ping.node), "x"))
+        bench.deliver(Suspect(Incarnation(1), next(name for name in "bcdefg" if name != ping.node), "x"))
         bench.sent()
         bench.wait(0.5)
         asked = bench.sent_of(IndirectPing)
@@ -155,10 +155,10 @@ class IndirectTests(SynchronousTestCase):
             bench.swim._states.awareness.adjust(4)
             ping = _begin(bench)
             bench.wait(0.5)
-            bench.hear(*_nacks(ping, nacks))
+            bench.deliver(*_nacks(ping, nacks))
             (request,) = bench.requests
             if how == "late ack":
-                bench.hear(Ack(ping.seq_no))
+                bench.deliver(Ack(ping.seq_no))
             elif how == "stream":
                 bench.swim.stream_answered(request.request_id, Ack(ping.seq_no), bench.now)
             elif how == "stream of another number":
@@ -190,12 +190,12 @@ class IndirectTests(SynchronousTestCase):
     def test_a_suspicion_of_others_ends_sooner_too(self) -> None:
         """Shorten a suspicion that others began, but let the member refute."""
         bench = Bench("b", SwimSettings(probe_interval_s=2.0))
-        bench.hear(Suspect(Incarnation(1), "b", "x"))
+        bench.deliver(Suspect(Incarnation(1), "b", "x"))
         _begin(bench)
         bench.wait(0.5)
         (request,) = bench.requests
         bench.swim.stream_failed(request.request_id, "connection refused", bench.now, refused=True)
-        bench.hear(alive("b", incarnation=2))
+        bench.deliver(alive("b", incarnation=2))
         bench.wait(1.6)
         assert _status(bench, "b") is not NodeStatus.DEAD
 
@@ -204,7 +204,7 @@ class IndirectTests(SynchronousTestCase):
         bench = Bench("bcde")
         ping = _begin(bench)
         bench.wait(0.6)
-        bench.hear(Ack(ping.seq_no, b"payload"))
+        bench.deliver(Ack(ping.seq_no, b"payload"))
         assert bench.events_of(AckReceived) == []
 
     def test_old_members_are_not_asked_for_what_they_do_not_know(self) -> None:
@@ -230,7 +230,7 @@ class IndirectTests(SynchronousTestCase):
         bench = Bench("b")
         ping = _begin(bench)
         bench.wait(0.6)
-        bench.hear(alive("b", 2))
+        bench.deliver(alive("b", 2))
         bench.wait(0.4)
         record = bench.swim.member(ping.node)
         assert record is not None
@@ -250,7 +250,7 @@ class IndirectTests(SynchronousTestCase):
     def test_members_that_are_gone_are_not_probed(self) -> None:
         """Skip members that are dead or left, and this node itself."""
         bench = Bench("bc")
-        bench.hear(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"))
+        bench.deliver(Dead(Incarnation(1), "b", "b"), Dead(Incarnation(1), "c", "x"))
         bench.sent()
         bench.wait(5.0)
         assert bench.sent_of(Ping) == []
@@ -265,7 +265,7 @@ class RelayTests(SynchronousTestCase):
 
     def _ask(self, bench: Bench, *, nack: bool, source: bool) -> Ping:
         fields = (addr_of("c"), PORT, "c") if source else (b"", 0, "")
-        bench.hear(IndirectPing(SequenceNumber(900), addr_of("z"), 5000, "z", nack, *fields))
+        bench.deliver(IndirectPing(SequenceNumber(900), addr_of("z"), 5000, "z", nack, *fields))
         (sent,) = bench.sent_of(Ping)
         assert sent[1] == ("10.0.0.26", 5000)
         return _ping(sent[0])
@@ -281,7 +281,7 @@ class RelayTests(SynchronousTestCase):
         for source, address in [(True, address_of("c")), (False, STRANGER)]:
             bench = Bench()
             ping = self._ask(bench, nack=True, source=source)
-            bench.hear(Ack(ping.seq_no, b"coordinate of z"))
+            bench.deliver(Ack(ping.seq_no, b"coordinate of z"))
             assert bench.sent_of(Ack) == [(Ack(SequenceNumber(900), None), address)]
             bench.wait(1.0)
             assert bench.sent_of(Nack) == []
@@ -294,7 +294,7 @@ class RelayTests(SynchronousTestCase):
         assert bench.sent_of(Nack) == []
         bench.wait(0.02)
         assert bench.sent_of(Nack) == [(Nack(SequenceNumber(900)), address_of("c"))]
-        bench.hear(Ack(ping.seq_no))
+        bench.deliver(Ack(ping.seq_no))
         assert bench.sent_of(Ack) == []
 
     def test_silence_stays_silence_if_no_nack_is_wanted(self) -> None:
@@ -308,7 +308,7 @@ class RelayTests(SynchronousTestCase):
     def test_port_0_is_the_own_port(self) -> None:
         """Take port 0 in a request as the port of this node."""
         bench = Bench()
-        bench.hear(IndirectPing(SequenceNumber(1), addr_of("z"), 0, "z", False))
+        bench.deliver(IndirectPing(SequenceNumber(1), addr_of("z"), 0, "z", False))
         assert bench.sent_of(Ping)[0][1] == ("10.0.0.26", PORT)
 
     def test_a_flood_of_requests_is_bounded(self) -> None:
@@ -316,7 +316,7 @@ class RelayTests(SynchronousTestCase):
         bench = Bench()
         request = IndirectPing(SequenceNumber(1), addr_of("z"), 1, "z", False)
         for _ in range(RELAYS_MAX // PINGS_PER_PACKET_MAX + 1):
-            bench.hear(*[request] * PINGS_PER_PACKET_MAX)
+            bench.deliver(*[request] * PINGS_PER_PACKET_MAX)
         assert bench.swim.status()["relays"] == RELAYS_MAX
         assert bench.swim.counters["relays_refused"] > 0
         bench.wait(1.0)

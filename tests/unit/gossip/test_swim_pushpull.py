@@ -124,7 +124,7 @@ class MergeTests(SynchronousTestCase):
     def test_the_answer_is_the_state_before_the_merge_with_join_copied(self) -> None:
         """Emit the members in order, then the user state."""
         bench = Bench("bc")
-        bench.hear(Dead(Incarnation(1), "c", "x"))
+        bench.deliver(Dead(Incarnation(1), "c", "x"))
         bench.events()
         bench.delegate.state = b"ours"
         request = PushPull(True, (_entry("d"), _entry("b", DEAD), _entry("c")), b"theirs")
@@ -170,9 +170,9 @@ class MergeTests(SynchronousTestCase):
                     bench.swim.leave(bench.now)
                 entry = replace(_entry("a", status), addr=addr, port=told_port)
                 bench.swim.receive_stream(PushPull(False, (_entry("b", status), entry)), bench.now)
-                told = [(event.addr, event.port) for event in bench.events() if isinstance(event, NameConflict)]
-                assert told == ([] if conflict is None else [conflict])
-                assert bench.swim.counters["conflicts"] == len(told)
+                emitted = [(event.addr, event.port) for event in bench.events() if isinstance(event, NameConflict)]
+                assert emitted == ([] if conflict is None else [conflict])
+                assert bench.swim.counters["conflicts"] == len(emitted)
 
     def test_a_restarted_node_that_others_remember_refutes_upwards(self) -> None:
         """Refute with a larger incarnation than the entry has, whether that is alive or dead."""
@@ -244,9 +244,9 @@ class NewsTests(SynchronousTestCase):
         bench.swim.receive_stream(_list("m", 500), bench.now)
         bench.wait(0.005)
         answer = _push_pull(bench.swim.receive_stream(PushPull(True, (_entry("z"),)), bench.now))
-        told = len(answer.nodes) - 1
-        assert 0 < told < 500
-        assert self.gossiped(bench) == 500 - told + 1
+        emitted = len(answer.nodes) - 1
+        assert 0 < emitted < 500
+        assert self.gossiped(bench) == 500 - emitted + 1
 
 
 class RequestTests(SynchronousTestCase):
@@ -296,7 +296,7 @@ class RequestTests(SynchronousTestCase):
     def test_a_random_alive_member_is_met_every_interval(self) -> None:
         """Begin one push/pull in each interval, without join, and never with members that are gone or suspect."""
         bench = Bench("bcd", SwimSettings(push_pull_interval_s=10.0, probe_interval_s=1000.0, probe_timeout_s=1.0))
-        bench.hear(Dead(Incarnation(1), "c", "x"), Dead(Incarnation(1), "d", "d"))
+        bench.deliver(Dead(Incarnation(1), "c", "x"), Dead(Incarnation(1), "d", "d"))
         bench.wait(50.0)
         assert len(bench.requests) == 5
         assert {request.address for request in bench.requests} == {address_of("b")}

@@ -39,7 +39,7 @@ class SuspicionTests(SynchronousTestCase):
     def suspected(self) -> Bench:
         """Make a bench on which b has just become suspect."""
         bench = Bench("bcde", QUIET)
-        bench.hear(Suspect(Incarnation(1), "b", "x"))
+        bench.deliver(Suspect(Incarnation(1), "b", "x"))
         return bench
 
     def test_a_refutation_that_came_meanwhile_counts(self) -> None:
@@ -47,7 +47,7 @@ class SuspicionTests(SynchronousTestCase):
         bench = self.suspected()
         stand_still(bench, 30_000.0)
         assert status(bench, "b") is NodeStatus.SUSPECT
-        bench.hear(alive("b", 2))
+        bench.deliver(alive("b", 2))
         bench.wait(60.0)
         assert status(bench, "b") is NodeStatus.ALIVE
 
@@ -79,7 +79,7 @@ class SuspicionTests(SynchronousTestCase):
         """Wait for a refutation that may be unread behind the confirmations."""
         bench = self.suspected()
         stand_still(bench, 30_000.0)
-        bench.hear(*(Suspect(Incarnation(1), "b", accuser) for accuser in "cde"))
+        bench.deliver(*(Suspect(Incarnation(1), "b", accuser) for accuser in "cde"))
         bench.wait(0.1)
         assert status(bench, "b") is NodeStatus.SUSPECT
 
@@ -112,7 +112,7 @@ class ProbeTests(SynchronousTestCase):
         assert (again.node, address) == (first.node, address_of(first.node))
         assert bench.swim.counters["probes_dropped"] == 1
         bench.wait(0.4)
-        bench.hear(Ack(again.seq_no))
+        bench.deliver(Ack(again.seq_no))
         assert bench.swim.counters["probes_failed"] == 0
         assert bench.swim.status()["suspicions"] == 0
 
@@ -121,7 +121,7 @@ class ProbeTests(SynchronousTestCase):
         bench, first = self.begun()
         stand_still(bench, 30.0)
         health = bench.swim.health_score
-        bench.hear(Ack(first.seq_no))
+        bench.deliver(Ack(first.seq_no))
         assert bench.swim.health_score == health
 
     def test_probes_are_not_dropped_for_ever(self) -> None:
@@ -171,9 +171,9 @@ class HealthTests(SynchronousTestCase):
     def test_an_expired_deadline_is_not_a_stall(self) -> None:
         """Ignore the past deadline of a suspicion that confirmations have shortened."""
         bench = Bench("bcde", QUIET)
-        bench.hear(Suspect(Incarnation(1), "b", "x"))
+        bench.deliver(Suspect(Incarnation(1), "b", "x"))
         bench.wait(10_000.0)
-        bench.hear(*(Suspect(Incarnation(1), "b", accuser) for accuser in "cde"))
+        bench.deliver(*(Suspect(Incarnation(1), "b", accuser) for accuser in "cde"))
         bench.wait(0.01)
         assert status(bench, "b") is NodeStatus.DEAD
         assert bench.swim.counters["stalls"] == 0
@@ -189,7 +189,7 @@ class HealthTests(SynchronousTestCase):
     def test_it_takes_nothing_of_chance(self) -> None:
         """Draw no random numbers, so that the runs of a seed stay the same."""
         bench = Bench("bcde", QUIET)
-        bench.hear(Suspect(Incarnation(1), "b", "x"))
+        bench.deliver(Suspect(Incarnation(1), "b", "x"))
         before = bench.swim._common.rng.getstate()
         bench.swim._stalls.check(bench.now + 100.0)
         assert bench.swim._common.rng.getstate() == before
@@ -203,7 +203,7 @@ class IdleTests(SynchronousTestCase):
         """Make a bench whose member has told all that it knows, and whose probe has just been answered."""
         bench = Bench("bcde")
         for _ in range(20):
-            bench.hear(Ack(bench.wait_for(Ping)[0].seq_no))
+            bench.deliver(Ack(bench.wait_for(Ping)[0].seq_no))
         return bench
 
     def test_it_wakes_only_to_probe(self) -> None:
@@ -216,7 +216,7 @@ class IdleTests(SynchronousTestCase):
         """The rounds keep their beat, and those that were left out are no stall."""
         bench = self.idle()
         bench.wait(0.7)
-        bench.hear(alive("b", 2))
+        bench.deliver(alive("b", 2))
         assert 0 < bench.swim.next_deadline() - bench.now <= LAN.gossip_interval_s
         bench.wait(LAN.gossip_interval_s)
         assert len(bench.sent_of(Alive)) == LAN.gossip_nodes
@@ -228,6 +228,6 @@ class IdleTests(SynchronousTestCase):
             bench = self.idle()
             bench.now += 4.5
             if reads_first:
-                bench.hear(alive("b", 2))
+                bench.deliver(alive("b", 2))
             stand_still(bench, 0.0)
             assert (bench.swim.health_score, bench.swim.counters["stalls"]) == (4, 1)

@@ -48,22 +48,22 @@ class NewsTests(SynchronousTestCase):
     def test_a_member_joins_is_updated_suspected_cleared_dies_and_returns(self) -> None:
         """Emit one event for each change, in order."""
         bench = Bench()
-        bench.hear(alive("b"), alive("b"))
+        bench.deliver(alive("b"), alive("b"))
         assert _kinds(bench) == [MemberJoined]
-        bench.hear(alive("b", 2, meta=b"new"), alive("b", 3, meta=b"new"))
+        bench.deliver(alive("b", 2, meta=b"new"), alive("b", 3, meta=b"new"))
         assert _kinds(bench) == [MemberUpdated]
-        bench.hear(_suspect("b", 3))
+        bench.deliver(_suspect("b", 3))
         assert _kinds(bench) == [MemberSuspected]
-        bench.hear(alive("b", 4, meta=b"new"))
+        bench.deliver(alive("b", 4, meta=b"new"))
         assert _kinds(bench) == [SuspicionEnded]
-        bench.hear(_dead("b", 4))
+        bench.deliver(_dead("b", 4))
         assert _kinds(bench) == [MemberGone]
         assert _known(bench, "b").status is NodeStatus.DEAD
-        bench.hear(_dead("b", 4, "b"))
+        bench.deliver(_dead("b", 4, "b"))
         assert _known(bench, "b").status is NodeStatus.DEAD
-        bench.hear(alive("b", 5))
+        bench.deliver(alive("b", 5))
         assert _kinds(bench) == [MemberJoined]
-        bench.hear(_dead("b", 5, "b"))
+        bench.deliver(_dead("b", 5, "b"))
         assert _known(bench, "b").status is NodeStatus.LEFT
 
     def test_only_accepted_updates_are_gossiped(self) -> None:
@@ -71,7 +71,7 @@ class NewsTests(SynchronousTestCase):
         bench = Bench("bc")
         bench.wait(5.0)
         bench.sent()
-        bench.hear(alive("b", 2), _suspect("b", 2), _suspect("c", 0), alive("c", 1))
+        bench.deliver(alive("b", 2), _suspect("b", 2), _suspect("c", 0), alive("c", 1))
         bench.wait(0.3)
         news = [message for message, _ in bench.sent() if isinstance(message, Alive | Suspect)]
         assert set(news) == {_suspect("b", 2)}
@@ -79,15 +79,15 @@ class NewsTests(SynchronousTestCase):
     def test_a_port_of_0_is_the_own_port(self) -> None:
         """Report no conflict with the member at that port."""
         bench = Bench("b")
-        bench.hear(Alive(Incarnation(2), "b", addr_of("b"), 0, b"", VSN))
+        bench.deliver(Alive(Incarnation(2), "b", addr_of("b"), 0, b"", VSN))
         assert (_known(bench, "b").port, _known(bench, "b").incarnation) == (PORT, 2)
 
     def test_an_announced_port_becomes_the_members_port(self) -> None:
         """Allow a port of its own for each member."""
         bench = Bench()
-        bench.hear(Alive(Incarnation(1), "b", addr_of("b"), 7999, b"", VSN))
+        bench.deliver(Alive(Incarnation(1), "b", addr_of("b"), 7999, b"", VSN))
         assert _known(bench, "b").address == (address_of("b")[0], 7999)
-        bench.hear(Alive(Incarnation(2), "b", addr_of("b"), PORT, b"", VSN))
+        bench.deliver(Alive(Incarnation(2), "b", addr_of("b"), PORT, b"", VSN))
         assert [type(event) for event in bench.events()] == [MemberJoined, NameConflict]
 
     def test_a_member_without_a_name_or_an_address_is_none(self) -> None:
@@ -96,7 +96,7 @@ class NewsTests(SynchronousTestCase):
         before = bench.swim.members()
         odd = [("", addr_of("c")), ("c", b""), ("b", b"")]
         for name, addr in odd:
-            bench.hear(Alive(Incarnation(9), name, addr, PORT, b"", VSN))
+            bench.deliver(Alive(Incarnation(9), name, addr, PORT, b"", VSN))
         assert bench.swim.members() == before
         assert bench.swim.counters["malformed"] == len(odd)
         assert bench.events() == []
@@ -104,24 +104,24 @@ class NewsTests(SynchronousTestCase):
     def test_a_known_member_keeps_its_versions_if_an_update_has_none(self) -> None:
         """Keep the old versions if the message has none, else take the new ones."""
         bench = Bench("b")
-        bench.hear(alive("b", 2, vsn=b""))
+        bench.deliver(alive("b", 2, vsn=b""))
         assert (_known(bench, "b").incarnation, _known(bench, "b").vsn) == (2, VSN)
         newer = bytes([1, 5, 3, 2, 5, 4])
-        bench.hear(alive("b", 3, vsn=newer))
+        bench.deliver(alive("b", 3, vsn=newer))
         assert _known(bench, "b").vsn == newer
 
     def test_the_mapped_form_is_kept_as_it_came_and_dialled_as_ipv4(self) -> None:
         """Keep the 16 bytes in the record."""
         bench = Bench()
         mapped = bytes(10) + b"\xff\xff" + addr_of("b")
-        bench.hear(alive("b", addr=mapped))
+        bench.deliver(alive("b", addr=mapped))
         assert (_known(bench, "b").addr, _known(bench, "b").address) == (mapped, address_of("b"))
 
     def test_a_used_name_from_another_address_is_a_conflict_and_changes_nothing(self) -> None:
         """Report it for other members and for this node."""
         bench = Bench("b")
         before = bench.swim.members()
-        bench.hear(alive("b", 9, addr=addr_of("q")), alive("a", 9, addr=addr_of("q")))
+        bench.deliver(alive("b", 9, addr=addr_of("q")), alive("a", 9, addr=addr_of("q")))
         events = [event for event in bench.events() if isinstance(event, NameConflict)]
         assert [(event.existing.name, event.addr) for event in events] == [("b", addr_of("q")), ("a", addr_of("q"))]
         assert bench.swim.members() == before
@@ -129,11 +129,11 @@ class NewsTests(SynchronousTestCase):
     def test_the_name_of_the_left_and_of_the_long_dead_may_come_back_from_elsewhere(self) -> None:
         """Accept any incarnation, at once after a leave and a second after a death."""
         bench = Bench("bc")
-        bench.hear(_dead("b", 1, "b"), _dead("c"))
-        bench.hear(alive("b", 1, addr=addr_of("q")), alive("c", 1, addr=addr_of("r")))
+        bench.deliver(_dead("b", 1, "b"), _dead("c"))
+        bench.deliver(alive("b", 1, addr=addr_of("q")), alive("c", 1, addr=addr_of("r")))
         assert (_known(bench, "b").addr, _known(bench, "c").addr) == (addr_of("q"), addr_of("c"))
         bench.wait(1.1)
-        bench.hear(alive("c", 1, addr=addr_of("r")))
+        bench.deliver(alive("c", 1, addr=addr_of("r")))
         assert (_known(bench, "c").addr, _known(bench, "c").status) == (addr_of("r"), NodeStatus.ALIVE)
 
     def test_a_flood_of_names_stops_at_the_bound(self) -> None:
@@ -141,17 +141,17 @@ class NewsTests(SynchronousTestCase):
         bench = Bench("b")
         with patch.object(bench.swim._states.table, "_members_max", 10):
             for number in range(40):
-                bench.hear(Alive(Incarnation(1), f"forged {number}", addr_of("b"), 1000 + number, b"", VSN))
+                bench.deliver(Alive(Incarnation(1), f"forged {number}", addr_of("b"), 1000 + number, b"", VSN))
             assert (len(bench.swim.members()), bench.swim.counters["members_refused"]) == (10, 32)
-            bench.hear(alive("b", 2))
+            bench.deliver(alive("b", 2))
         assert _known(bench, "b").incarnation == 2
 
     def test_the_gone_are_forgotten_in_time_however_long_a_round_of_probes_takes(self) -> None:
         """Forget a dead member after 30 s, though a thousand forged members make a round of probes last long."""
         bench = Bench("b")
         for number in range(1000):
-            bench.hear(Alive(Incarnation(1), f"invented {number}", addr_of("c"), 1000 + number, b"", VSN))
-        bench.hear(_dead("b"))
+            bench.deliver(Alive(Incarnation(1), f"invented {number}", addr_of("c"), 1000 + number, b"", VSN))
+        bench.deliver(_dead("b"))
         bench.wait(29.0)
         assert bench.swim.member("b") is not None
         bench.wait(2.0)
@@ -160,15 +160,15 @@ class NewsTests(SynchronousTestCase):
     def test_only_departed_members_are_forgotten_after_their_timeout(self) -> None:
         """Forget members 30 s after they died or left; keep alive ones and this node."""
         bench = Bench("bcd")
-        bench.hear(_dead("b"), _dead("c", 1, "c"))
+        bench.deliver(_dead("b"), _dead("c", 1, "c"))
         for _ in range(290):
             bench.wait(0.1)
-            bench.hear(alive("d", int(_known(bench, "d").incarnation) + 1))
+            bench.deliver(alive("d", int(_known(bench, "d").incarnation) + 1))
         assert [record.name for record in bench.swim.members()] == ["a", "b", "c", "d"]
         bench.events()
         for _ in range(40):
             bench.wait(0.1)
-            bench.hear(alive("d", int(_known(bench, "d").incarnation) + 1))
+            bench.deliver(alive("d", int(_known(bench, "d").incarnation) + 1))
         assert [record.name for record in bench.swim.members()] == ["a", "d"]
 
 
@@ -178,9 +178,9 @@ class SuspicionTests(SynchronousTestCase):
     def _death(self, confirm: str) -> float:
         """Return how long b stays suspect, of six members, if those of `confirm` agree with x."""
         bench = Bench("bcdef")
-        bench.hear(_suspect("b"))
+        bench.deliver(_suspect("b"))
         began = bench.now
-        bench.hear(*(_suspect("b", 1, accuser) for accuser in confirm))
+        bench.deliver(*(_suspect("b", 1, accuser) for accuser in confirm))
         with patch.object(bench.swim._prober, "_next_target", return_value=None):
             while _known(bench, "b").status is NodeStatus.SUSPECT:
                 bench.wait(0.01)
@@ -194,18 +194,18 @@ class SuspicionTests(SynchronousTestCase):
     def test_confirmations_that_count_are_gossiped_on(self) -> None:
         """Gossip each confirmation unchanged, with its accuser, and no duplicate."""
         bench = Bench("bcdef")
-        bench.hear(_suspect("b"))
+        bench.deliver(_suspect("b"))
         for accuser, expected in [("c", 1), ("c", 0), ("d", 1), ("e", 0)]:
             bench.swim._states.queue.take(0, 100000, 1)
             before = bench.swim._states.queue._added
-            bench.hear(_suspect("b", 1, accuser))
+            bench.deliver(_suspect("b", 1, accuser))
             assert bench.swim._states.queue._added - before == expected, accuser
 
     def test_a_refutation_ends_it_permanently(self) -> None:
         """Cancel the timer of the suspicion."""
         bench = Bench("bc")
-        bench.hear(_suspect("b"))
-        bench.hear(alive("b", 2))
+        bench.deliver(_suspect("b"))
+        bench.deliver(alive("b", 2))
         with patch.object(bench.swim._prober, "_next_target", return_value=None):
             bench.wait(100.0)
         assert _known(bench, "b").status is NodeStatus.ALIVE
@@ -219,7 +219,7 @@ class LocalTests(SynchronousTestCase):
         """Gossip it to the first member that is known."""
         bench = Bench()
         assert (bench.swim.local.status, bench.swim.local.incarnation) == (NodeStatus.ALIVE, 1)
-        bench.hear(alive("b"))
+        bench.deliver(alive("b"))
         bench.wait(0.3)
         assert alive("a", 1) in [message for message, _ in bench.sent()]
 
@@ -235,7 +235,7 @@ class LocalTests(SynchronousTestCase):
         ]
         for accusation, incarnation in table:
             bench = Bench("b")
-            bench.hear(accusation)
+            bench.deliver(accusation)
             assert (bench.swim.local.incarnation, bench.swim.health_score) == (incarnation, 1), accusation
             assert len(bench.events_of(Refuted)) == 1
             assert bench.swim.local.status is NodeStatus.ALIVE
@@ -246,7 +246,7 @@ class LocalTests(SynchronousTestCase):
         """Send both the new meta and the refutation."""
         bench = Bench("b")
         bench.swim.update_meta(b"tags", bench.now)
-        bench.hear(_suspect("a", 5))
+        bench.deliver(_suspect("a", 5))
         bench.wait(0.3)
         sent = [message for message, _ in bench.sent()]
         assert alive("a", 2, meta=b"tags") in sent
@@ -255,15 +255,15 @@ class LocalTests(SynchronousTestCase):
     def test_old_accusations_are_ignored(self) -> None:
         """Do nothing for an accusation that was refuted before."""
         bench = Bench("b")
-        bench.hear(_suspect("a", 1))
+        bench.deliver(_suspect("a", 1))
         bench.events()
-        bench.hear(_suspect("a", 1), _dead("a", 1), alive("a", 1), alive("a", 2))
+        bench.deliver(_suspect("a", 1), _dead("a", 1), alive("a", 1), alive("a", 2))
         assert (bench.events(), bench.swim.local.incarnation, bench.swim.health_score) == ([], 2, 1)
 
     def test_after_the_largest_incarnation_the_counting_begins_anew(self) -> None:
         """Gossip new meta with incarnation 1."""
         bench = Bench("b")
-        bench.hear(_suspect("a", INCARNATION_MAX - 1))
+        bench.deliver(_suspect("a", INCARNATION_MAX - 1))
         assert bench.swim.local.incarnation == INCARNATION_MAX
         bench.swim.update_meta(b"m", bench.now)
         assert (bench.swim.local.incarnation, bench.swim.local.meta) == (1, b"m")
@@ -288,7 +288,7 @@ class LocalTests(SynchronousTestCase):
         bench.wait(3.0)
         departures = [entry for entry in bench.sent() if entry[0] == _dead("a", 1, "a")]
         assert (len(departures), len(bench.events_of(LeaveSent))) == (4, 1)
-        bench.hear(_suspect("a", 9), _dead("a", 9), alive("a", 9))
+        bench.deliver(_suspect("a", 9), _dead("a", 9), alive("a", 9))
         bench.swim.leave(bench.now)
         bench.swim.update_meta(b"late", bench.now)
         assert (bench.swim.local.incarnation, bench.events()) == (1, [])
@@ -296,7 +296,7 @@ class LocalTests(SynchronousTestCase):
     def test_a_node_that_left_long_ago_still_knows_itself(self) -> None:
         """Forget other members that are gone, but never this node."""
         bench = Bench("bc")
-        bench.hear(_dead("c"))
+        bench.deliver(_dead("c"))
         bench.swim.leave(bench.now)
         bench.wait(100.0)
         assert bench.swim.member("c") is None
@@ -306,10 +306,10 @@ class LocalTests(SynchronousTestCase):
         """Emit LeaveSent at once if there is no other member, or all are gone."""
         for peers in ("", "b"):
             bench = Bench(peers)
-            bench.hear(*(_dead(name) for name in peers))
+            bench.deliver(*(_dead(name) for name in peers))
             bench.swim.leave(bench.now)
             assert len(bench.events_of(LeaveSent)) == 1
-            bench.hear(alive("c"))
+            bench.deliver(alive("c"))
             bench.wait(5.0)
             assert _dead("a", 1, "a") in [message for message, _ in bench.sent()]
             assert bench.events_of(LeaveSent) == []

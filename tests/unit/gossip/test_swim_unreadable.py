@@ -50,8 +50,8 @@ class UnreadableTests(SynchronousTestCase):
         seen = Unreadable()
         for port in range(1, UNREADABLE_MAX + 3):
             seen.note(("10.0.0.2", port), KEY, 0.0)
-        told = [port for port in range(UNREADABLE_MAX + 3) if seen.why(("10.0.0.2", port), 0.0)]
-        assert told == list(range(3, UNREADABLE_MAX + 3))
+        emitted = [port for port in range(UNREADABLE_MAX + 3) if seen.why(("10.0.0.2", port), 0.0)]
+        assert emitted == list(range(3, UNREADABLE_MAX + 3))
 
     def test_a_packet_does_not_replace_what_a_stream_reported(self) -> None:
         """A packet without encryption looks like one of another key."""
@@ -76,12 +76,12 @@ class SwimTests(SynchronousTestCase):
     def test_a_key_that_was_mended_explains_no_later_failure(self) -> None:
         """Forget it when the member is back, and not at old news of it."""
         bench, address = self.bench, address_of("b")
-        bench.hear(alive("b", 1))
+        bench.deliver(alive("b", 1))
         for each in (address, (address[0], ANY_PORT)):
             bench.swim.unreadable.note(each, KEY, bench.now)
-        bench.hear(alive("b", 1))
+        bench.deliver(alive("b", 1))
         assert self.why(address) == OTHER_KEY
-        bench.hear(alive("b", 2))
+        bench.deliver(alive("b", 2))
         assert bench.swim.unreadable.found(bench.now) == {}
 
     def ask(self) -> int:

@@ -86,10 +86,10 @@ class OwnAddressTests(SynchronousTestCase):
         """As soon as the host has one, and not while it has none."""
         engine = self.start(self.config)
         self.add_member(engine, "10.0.0.2")
-        for host, told in ((FIRST, FIRST), (None, FIRST), (NEXT, NEXT)):
+        for host, emitted in ((FIRST, FIRST), (None, FIRST), (NEXT, NEXT)):
             self.host = host
             self.tick()
-            assert engine.serf_side.address == (told, PORT)
+            assert engine.serf_side.address == (emitted, PORT)
         assert engine.serf_side.tags == {"of": "tests", HTTP_TAG: "http:8080"}
 
     def test_an_unreachable_address_is_replaced(self) -> None:
@@ -209,7 +209,7 @@ class OwnAddressTests(SynchronousTestCase):
         """A name may have an IPv6 address to which the network carries nothing."""
         ipv4, ipv6 = "10.0.0.2", "2001:db8::2"
         self.patch(own_address, "source_towards", lambda host: "2001:db8::1" if ":" in host else FIRST)
-        for answers, told in [((), "2001:db8::1"), ((ipv4,), FIRST), ((ipv6, ipv4), "2001:db8::1")]:
+        for answers, emitted in [((), "2001:db8::1"), ((ipv4,), FIRST), ((ipv6, ipv4), "2001:db8::1")]:
             engine = self.start(replace(self.config, bind=("::", PORT), advertise=("127.0.0.1", PORT)))
             joiner = engine.serf_side._joiner
             joiner.about_to_join((ipv6, PORT))
@@ -217,7 +217,7 @@ class OwnAddressTests(SynchronousTestCase):
                 joiner.has_joined((host, PORT))
             self.tick()
             self.tick()
-            assert engine.serf_side.address == (told, PORT), answers
+            assert engine.serf_side.address == (emitted, PORT), answers
 
     def test_an_unresolved_name_is_retried(self) -> None:
         """Until then the node is where it speaks from. After that it stays, as with an address."""
