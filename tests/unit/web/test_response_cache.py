@@ -457,7 +457,7 @@ class TwinTests(SynchronousTestCase):
             st.tuples(st.just("learn"), st.integers(0, 9)),
             st.tuples(st.just("pass_time"), st.sampled_from([0.25, 0.5, 1.0, REQUEST_TIME_MAX_S, IDLE_TIME_MAX_S])),
             st.tuples(st.just("read"), numbers),
-            st.tuples(st.just("hear"), st.sampled_from([None, 0.5, 2.0])),
+            st.tuples(st.just("set_last_contact"), st.sampled_from([None, 0.5, 2.0])),
         ),
         max_size=12,
     )
