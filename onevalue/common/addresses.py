@@ -43,7 +43,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
     """Split `HOST`, `HOST:PORT`, `[IPV6]`, `[IPV6]:PORT` or a bare IPv6 address into host and port.
 
     Raises:
-        ValueError: the host is missing or the port is invalid. The message is a predicate, to follow the input.
+        ValueError: the host is missing or the port is invalid. The caller prefixes the message with the input.
     """
     host, port = text, ""
     if text.startswith("["):
@@ -92,7 +92,7 @@ def choose_addresses(bind: Address, advertise: Address, join: Sequence[str]) -> 
 
     Args:
         bind: --bind, with "" for a missing host and 0 for a missing port.
-        advertise: --advertise, likewise. An unresolved name counts as missing.
+        advertise: --advertise, in the same form as `bind`. An unresolved name counts as missing.
         join: the --join addresses.
 
     Raises:
@@ -127,14 +127,14 @@ def own_address(text: str) -> Address:
     """Parse HOST[:PORT] and resolve the host. The port is 0 if it is missing.
 
     Raises:
-        ValueError: the address is invalid or does not resolve. The message is a predicate, to follow the input.
+        ValueError: the address is invalid or does not resolve. The caller prefixes the message with the input.
     """
     host, port = split_host_port(text, 0)
     return _resolved(host), port
 
 
 def advertised_address(text: str) -> Address:
-    """Like `own_address`, but return a name unchanged if it does not resolve yet."""
+    """Parse HOST[:PORT] and resolve the host. A name that does not resolve yet is returned unchanged."""
     host, port = split_host_port(text, 0)
     try:
         return _resolved_soon(host), port
@@ -154,7 +154,7 @@ def _resolved(host: str) -> str:
 
 
 def _resolved_soon(host: str) -> str:
-    """Like `_resolved`, but fail after LOOKUP_TIME_MAX_S."""
+    """Resolve a host name, and fail if the lookup takes longer than LOOKUP_TIME_MAX_S."""
     found: Future[str] = Future()
 
     def look_up() -> None:
@@ -290,7 +290,7 @@ class HttpAddress:
 
     @property
     def open_to_others(self) -> bool:
-        """Whether other hosts may reach the service."""
+        """Whether the HTTP service may be reachable from other hosts."""
         return self.host != "localhost" and not is_loopback(self.host)
 
     def tag(self, advertise_host: str) -> str:

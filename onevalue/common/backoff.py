@@ -1,4 +1,4 @@
-"""Exponential backoff. The pure core and the command cannot use `backoffPolicy`, since they do not load Twisted."""
+"""Exponential backoff for the pure core and the CLI, which do not load Twisted and so cannot use `backoffPolicy`."""
 
 
 class Backoff:
@@ -19,5 +19,5 @@ class Backoff:
         return self.delay_s
 
     def reset(self) -> None:
-        """Count a success."""
+        """Reset the delay after a success."""
         self.delay_s = 0.0

@@ -1,4 +1,4 @@
-"""Deadlines of components that have no clock: a time in seconds, or None for no deadline."""
+"""Helpers for deadlines in components that have no clock. A deadline is a time in seconds, or None if there is none."""
 
 
 def earliest(*deadlines: float | None) -> float | None:

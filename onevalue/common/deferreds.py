@@ -38,7 +38,7 @@ class Waiters(InFlight, Generic[T]):
     """Callers that wait for the same event. Each has its own Deferred, and may cancel it."""
 
     def wait(self) -> Deferred[T]:
-        """Return a Deferred for the next `fire`."""
+        """Return a Deferred that fires at the next call of `fire`."""
         return self.add(Deferred())
 
     def fire(self, result: T) -> None:

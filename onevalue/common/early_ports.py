@@ -23,13 +23,13 @@ _LOG = Logger(namespace="onevalue")
 
 
 class EarlyPorts:
-    """Pass this to a server endpoint in place of the reactor. Its ports wait for a missing address."""
+    """A reactor wrapper for server endpoints. Its ports can bind to an address that the host does not have yet."""
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
 
     def __getattr__(self, name: str) -> Any:
-        """Delegate everything else, such as `listenUNIX`."""
+        """Delegate all other attributes, such as `listenUNIX`, to the real reactor."""
         return getattr(self._reactor, name)
 
     def listenTCP(self, *args: Any, **keywords: Any) -> Any:

@@ -29,7 +29,7 @@ class RemoteProtocolError(OneValueError):
 
 
 class TooLargeError(RemoteProtocolError):
-    """A value is too large. The message has the limit."""
+    """A value is too large. The message states the limit."""
 
 
 class NoJsonError(RemoteProtocolError):
@@ -54,7 +54,7 @@ class NoJsonError(RemoteProtocolError):
 
 
 class MislabelledError(RemoteProtocolError):
-    """A packet or stream has another cluster's label, or lacks ours."""
+    """A packet or stream has another cluster's gossip label, or has none although this cluster uses one."""
 
 
 class UndecipherableError(RemoteProtocolError):
@@ -86,11 +86,11 @@ class BusyError(LocalProtocolError):
 
 
 class AwayError(BusyError):
-    """The Serf agent is not connected. The request had no effect, unless only its response was lost."""
+    """The Serf agent is not connected. The request had no effect, unless the agent got it and the response was lost."""
 
 
 class WriteRefusedError(OneValueError):
-    """A local write was rejected, and no node will ever see it. InDoubtError is the exception."""
+    """A local write was rejected. No node will ever see it, except in the case of the subclass InDoubtError."""
 
 
 class NotReadyError(WriteRefusedError):
@@ -121,7 +121,7 @@ class InDoubtError(WriteRefusedError):
     """The disk or a majority of voters did not respond during a write, which may still take effect.
 
     Args:
-        why: a sentence without its full stop.
+        why: the cause, as a sentence without a final period.
     """
 
     def __init__(self, why: str) -> None:
@@ -131,7 +131,7 @@ class InDoubtError(WriteRefusedError):
 
 
 class ExhaustedError(WriteRefusedError):
-    """The generation has reached its maximum."""
+    """The value's generation (its version counter) has reached its maximum, so no further write is possible."""
 
 
 class ClientError(OneValueError):
@@ -171,9 +171,9 @@ class UnconfirmedError(ClientError):
 class OutcomeOpenError(ClientError):
     """The connection was lost after the write was sent. Read the value to find out whether it succeeded.
 
-    If there is a `document["written"]`, it succeeded, but may be on fewer members than requested.
+    If there is a `document["written"]`, the write succeeded, but may be on fewer members than requested.
     """
 
 
 class UnfitValueError(ClientError):
-    """The value cannot be stored as JSON, or would not round-trip. Nothing was sent."""
+    """The value cannot be stored as JSON, or would be different when read back. Nothing was sent."""

@@ -21,5 +21,5 @@ def blanked(text: str) -> str:
 
 
 def ellipsized(text: str, length_max: int) -> str:
-    """Return at most `length_max` characters, which end in dots if the string was longer."""
+    """Truncate a string to at most `length_max` characters, ending it with dots if it was too long."""
     return text if len(text) <= length_max else f"{text[: length_max - 3]}..."

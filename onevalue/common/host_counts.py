@@ -4,7 +4,7 @@ from collections import Counter
 from ipaddress import ip_address
 
 CONNECTIONS_PER_ADDRESS_PERCENT_MAX = 50
-"""The share of all connections that one remote address may have."""
+"""The percentage of all connections that one remote address may use."""
 
 
 class HostCounts:
@@ -14,7 +14,7 @@ class HostCounts:
         self._counts: Counter[str] = Counter()
 
     def admit(self, peer: object, connections_max: int) -> bool:
-        """Return whether the host at this address may have one more of `connections_max` connections."""
+        """Return whether this host may open another connection to a server that allows `connections_max` in total."""
         host = _counted_host(peer)
         return host is None or self._counts[host] < connections_max * CONNECTIONS_PER_ADDRESS_PERCENT_MAX // 100
 

@@ -1,4 +1,4 @@
-"""Helpers for the HTTP clients of the node and of Twisted programs: a quiet connection pool, and bounded bodies."""
+"""Helpers for Twisted HTTP clients: a connection pool that does not log, and size-limited reading of responses."""
 
 from collections.abc import Hashable
 from typing import Any, Self
@@ -19,7 +19,7 @@ from onevalue.common.errors import RemoteProtocolError
 class QuietPool(HTTPConnectionPool):
     """A pool that does not log "Starting factory" and "Stopping factory" for every connection.
 
-    Make it persistent only if a request may fail now and then: the server may be closing an idle connection.
+    Make it persistent only if occasional failures are acceptable: the server may be closing an idle connection.
     """
 
     cachedConnectionTimeout = 5  # seconds; nodes close idle connections much later

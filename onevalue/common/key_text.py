@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from hashlib import sha256
 
 KEY_SIZES = (16, 24, 32)
-"""Bytes of a key, for AES-128, AES-192 and AES-256."""
+"""The valid key sizes in bytes, for AES-128, AES-192 and AES-256."""
 
 KEYS_MAX = 64
-"""The most keys in a keyring. An undecipherable packet is tried with all of them.
+"""The maximum number of keys in a keyring. Decrypting a packet may require trying all of them.
 
 DEPARTURE (keys-max): memberlist has no bound.
 """
@@ -34,12 +34,12 @@ def decode_key(text: str) -> bytes:
 
 
 def encode_key(key: bytes) -> str:
-    """Return a key in base64, which is as secret as the key."""
+    """Encode a key in base64. The result must be kept secret."""
     return b64encode(key).decode("ascii")
 
 
 def fingerprint(key: bytes) -> str:
-    """Return 16 hex digits that anybody may see: the start of SHA-256 of "onevalue key" and the key."""
+    """Return a key's public fingerprint: the first 16 hex digits of the SHA-256 of "onevalue key" and the key."""
     return sha256(_FINGERPRINT_SALT + key).digest()[:FINGERPRINT_SIZE].hex()
 
 

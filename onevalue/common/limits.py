@@ -1,10 +1,10 @@
-"""Bounds on query parameters. Nodes enforce them, and the command checks them before it sends a request."""
+"""Limits on HTTP query parameters. Nodes enforce them, and the CLI checks them before it sends a request."""
 
 ACKS_MAX = 10_000
-"""Largest number of nodes that `ack` may name."""
+"""The largest number of nodes that the `ack` parameter can require."""
 
 ACK_WORDS = ("all", "majority")
-"""Words that `ack` may have instead of a number of nodes."""
+"""The keywords that the `ack` parameter accepts instead of a number of nodes."""
 
 ACK_TIMEOUT_S = 5.0
 """The default `timeout`: how long a write waits for its acknowledgements."""
@@ -21,10 +21,10 @@ FOR_MAX_S = 31 * 86400.0
 """The longest TTL."""
 
 WAIT_MAX_S = 60.0
-"""The largest `wait` of a read. More is rejected rather than capped, so that no client relies on it."""
+"""The largest `wait` of a read. A larger value is rejected rather than capped, so that no client relies on it."""
 
 QUERY_TIME_MAX_S = 25.0
-"""The longest query, for the same reason as ACK_TIMEOUT_MAX_S."""
+"""The longest timeout of a Serf query. The response must be sent before the HTTP server's own deadline."""
 
 STALE_MAX_S = 1e9
 """The largest `max_stale`: about thirty years."""

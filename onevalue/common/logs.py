@@ -17,7 +17,7 @@ LINES_MAX = 200
 PERIOD_S = 10.0
 
 SHOWN_MAX = 200
-"""Characters of an untrusted string in one line: enough for the message of a write."""
+"""The maximum length of an untrusted string in a log line: enough for the message attached to a write."""
 
 
 class LimitedLog:
@@ -38,7 +38,7 @@ class LimitedLog:
         self._emit(LogLevel.info, line, fields)
 
     def info_of(self, compute: Callable[[], tuple[str, dict[str, object]]]) -> None:
-        """Log the format and fields that `compute` returns. It is not called if the line would be suppressed."""
+        """Log the format and fields that `compute` returns. If the line would be suppressed, skip `compute`."""
         if self._passes():
             self._write(LogLevel.info, *compute())
 

@@ -14,16 +14,16 @@ VERSION_TAG = "ov"
 """Name of the Serf tag that says which version of OneValue a member runs. Releases before 0.2.0 have none."""
 
 CALLS_TAG = "ov-calls"
-"""Name of the Serf tag of members that accept calls at the gossip port. Older nodes and Serf agents lack it."""
+"""Name of the Serf tag of members that accept HTTP calls on their gossip port. Older nodes and Serf agents lack it."""
 
 CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
-"""That tag with its value."""
+"""CALLS_TAG with its value."""
 
 KEYS_TAG = "ov-keys"
-"""Name of the Serf tag of members that merge by key at any depth."""
+"""Name of the Serf tag of members that merge concurrent writes key by key, at any nesting depth."""
 
 MERGES_BY_KEY = (KEYS_TAG, "1")
-"""That tag with its value."""
+"""KEYS_TAG with its value."""
 
 CLUSTER_TAG = "ov-cluster"
 """Name of the Serf tag with a member's cluster name (replication/cluster_name.py)."""
@@ -69,7 +69,7 @@ class Member:
 
     @property
     def gossip_address(self) -> Address:
-        """Host and port of gossip."""
+        """The host and port at which the member receives gossip."""
         return self.address, self.port
 
     @property
@@ -79,7 +79,7 @@ class Member:
 
 
 class Candidate(NamedTuple):
-    """A node that gossip reports as a member."""
+    """A node that gossip reports as a member, and that the `MemberFilter` has yet to accept or refuse."""
 
     name: str
     address: str
@@ -96,7 +96,7 @@ class MemberFilter(Protocol):
     tag: str
 
     def refuse_member(self, member: Candidate) -> str | None:
-        """Return why another node must not be a member; None if it may."""
+        """Return the reason for refusing another node as a member; None if it is accepted."""
 
     def refuse_members(self, members: Sequence[Candidate]) -> str | None:
         """Return why a whole member list must be ignored; None if `refuse_member` decides about each entry."""
@@ -117,14 +117,14 @@ def reported_version(tags: Mapping[str, str]) -> str | None:
 
 
 def older_members(members: Iterable[Member]) -> list[str]:
-    """Return the names of those that are present and run a release before 0.2.0."""
+    """Return the names of the alive or leaving members that run a release before 0.2.0."""
     return [m.name for m in members if m.is_present and HTTP_TAG in m.tags and VERSION_TAG not in m.tags]
 
 
 def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
     """Return whether no known node, whatever its status, runs a release before 0.3.
 
-    Serf agents do not count. But the tags of a lost member may be unknown, so it counts unless it has KEYS_TAG.
+    Serf agents are ignored. A lost (failed and forgotten) member may have unknown tags, so it must have KEYS_TAG.
     """
     return all(KEYS_TAG in each.tags for each in (*(m for m in members if HTTP_TAG in m.tags), *lost))
 

@@ -24,7 +24,7 @@ from onevalue.common.metrics import Histogram
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineFigures:
-    """An engine's metrics. It omits those that it does not have.
+    """A membership engine's metrics. An engine omits those that it does not measure.
 
     Attributes:
         health_score: Lifeguard's local health; 0 is best.
@@ -52,7 +52,7 @@ class IMembership(Interface):
         """Return all known members, including this node, sorted by name."""
 
     def lost() -> Sequence[Member]:
-        """Return the members that were forgotten, but that this node still tries to reach. Their status is failed."""
+        """Return the lost members: those that failed and were forgotten, but that this node still tries to reach."""
 
     def absent() -> Mapping[str, str]:
         """Return the expected hosts that are missing, each with the reason: `{"web-3": "has not joined"}`.
@@ -63,7 +63,7 @@ class IMembership(Interface):
         """
 
     def namesakes() -> Mapping[str, Sequence[str]]:
-        """Return the names that several machines are using, each with their addresses, without the default port."""
+        """Return each node name that several machines are using, with their addresses (default port omitted)."""
 
     def last_contact_s() -> float | None:
         """Return the seconds since the last contact with any other member; None if there was none."""
@@ -72,7 +72,7 @@ class IMembership(Interface):
         """Record an HTTP response from a member as contact, for an engine that does not receive gossip itself."""
 
     def compare_held(held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        """Attach the digest from `held` to each ack, and pass the name and digest of each acking member to `heard`.
+        """Exchange state digests in probe acks: `held` returns ours, and `heard` gets each member's name and digest.
 
         An engine that does not probe members itself ignores this.
         """
@@ -81,31 +81,31 @@ class IMembership(Interface):
         """Return why the engine cannot work now, as a sentence; None if it can."""
 
     def unreached() -> str | None:
-        """Return a sentence if this node and others cannot reach each other at the addresses that they advertise."""
+        """Return a warning if this node and its peers cannot reach each other at their advertised addresses."""
 
     def observe_members(observer: Callable[[], None]) -> None:
         """Call `observer` after each change of the members. It must not raise."""
 
     def observe_events(observer: Callable[[Sequence[UserEvent]], None]) -> None:
-        """Call `observer` with user events as they arrive: one that came as gossip, or all of one push/pull."""
+        """Call `observer` with each batch of user events: a single gossiped event, or all events of a push/pull."""
 
     def observe_member_events(observer: Callable[[MemberEvent], None]) -> None:
         """Call `observer` with each membership event. It must not raise."""
 
     def observe_addresses_tried(observer: Callable[[bool], None]) -> None:
-        """Call `observer` once all join addresses have been dialled, or at once if they have.
+        """Call `observer` once all join addresses have been dialled, or immediately if that has already happened.
 
-        Its argument is True if they all lead to this node, so that there is nobody to join.
+        Its argument is True if all the addresses lead to this node, so that there is nobody to join.
         """
 
     def send_value_event(payload: bytes, direct: Sequence[Member]) -> None:
-        """Send a value event of this node: at once to the members in `direct`, and to all by gossip."""
+        """Send an event that announces this node's new value: directly to `direct`, and to all members by gossip."""
 
     def relay_value_event(raw: bytes, direct: Sequence[Member]) -> None:
         """Relay another node's value event unchanged."""
 
     def copy_value_event(direct: Sequence[Member], raw: bytes | None = None) -> None:
-        """Send the value event `raw`, by default the newest one, to some more members directly."""
+        """Send direct copies of the value event `raw`, by default the newest one, to additional members."""
 
     def send_event(name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
         """Send a user event of this node by gossip.
@@ -134,7 +134,7 @@ class IMembership(Interface):
         """
 
     def force_leave(name: str, prune: bool) -> Deferred[None]:
-        """Mark a failed member as left; with `prune` forget it.
+        """Mark a failed member as left. With `prune`, also remove it from the member list.
 
         The result fails with LocalProtocolError if the member is this node, or the engine cannot do it now.
         """
@@ -159,7 +159,7 @@ class IEngine(IMembership, IService):
     """A membership engine as a service. The node is a member from its start to its stop."""
 
     def filter_members(member_filter: MemberFilter) -> None:
-        """Advertise the filter's current tag, and ignore the members that it refuses. Call this before the start."""
+        """Advertise the filter's current tag, and ignore the members that it refuses. Call this before starting."""
 
     def exposure() -> Sequence[str]:
-        """Return a sentence for each port or service that the engine itself opens to other hosts."""
+        """Describe each port or service that the engine itself exposes to other hosts, in one sentence each."""

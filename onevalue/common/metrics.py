@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from itertools import accumulate
 
 LATENCIES_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Bounds for times between half a millisecond and ten seconds."""
+"""Histogram bucket bounds for durations between half a millisecond and ten seconds."""
 
 
 class Histogram:
-    """Count observed values by upper bounds.
+    """A histogram that counts observed values in buckets with fixed upper bounds.
 
     Args:
         bounds: in ascending order. Values above the last bound count too.
@@ -27,7 +27,7 @@ class Histogram:
         self._counts = [0] * (len(self.bounds) + 1)
 
     def observe(self, value: float) -> None:
-        """Count a value. One that equals a bound counts below that bound."""
+        """Record a value. A value equal to a bucket's upper bound belongs to that bucket."""
         self._counts[bisect_left(self.bounds, value)] += 1
         self.sum += value
 
@@ -38,7 +38,7 @@ class Histogram:
 
     @property
     def cumulative(self) -> list[int]:
-        """Number of values up to each bound, in the order of `bounds`, and last the number of all values."""
+        """The cumulative count for each bucket, in the order of `bounds`, followed by the total count."""
         return list(accumulate(self._counts))
 
 

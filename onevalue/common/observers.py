@@ -15,14 +15,14 @@ MEMBER_EVENTS_PER_TURN = 50
 """Membership events reported per reactor turn. Each takes time to format, and the page shows fewer."""
 
 PAUSE_PER_MEMBER_S = 0.0001
-"""Pause between two notifications, per member: ten times what observers need to process one."""
+"""The pause between two notifications, per cluster member: ten times the observers' processing time per member."""
 
 SINGLE_TURN_MEMBERS_MAX = 100
 """With up to this many members, all observers are called in one reactor turn; with more, each gets its own."""
 
 
 class Observers:
-    """The signals of one engine.
+    """The signals through which a membership engine notifies its observers.
 
     Attributes:
         nobody_else: whether all join addresses lead to this node; None until all were tried.
@@ -42,11 +42,11 @@ class Observers:
         self.addresses.send(nobody_else)
 
     def begin_turn(self) -> None:
-        """Allow another MEMBER_EVENTS_PER_TURN reports."""
+        """Reset the limit of MEMBER_EVENTS_PER_TURN reports at the start of a reactor turn."""
         self._events_left = MEMBER_EVENTS_PER_TURN
 
     def report(self, found: Callable[[], Iterable[MemberEvent]]) -> None:
-        """Send the events that `found` returns. It is not called if there are no observers, or beyond the limit."""
+        """Send the events that `found` returns, unless there are no observers or this turn's limit is reached."""
         if self.member_events and self._events_left:
             self._events_left -= 1
             for event in found():

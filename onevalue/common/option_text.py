@@ -17,10 +17,10 @@ SECONDS: Final = {
     **dict.fromkeys(("h", "hour", "hours"), 3600),
     **dict.fromkeys(("d", "day", "days"), 86400),
 }
-"""Units of a time, and what they are in seconds."""
+"""The accepted time units, and the length of each in seconds."""
 
 BYTES: Final = {"b": 1, **dict.fromkeys(("k", "kb", "kib"), 1024), **dict.fromkeys(("m", "mb", "mib"), 1024**2)}
-"""Units of a size, as Docker and nginx take them."""
+"""The accepted size units, as in Docker and nginx."""
 
 _AROUND = re.compile(r"^[\s\ufeff\u200b]+|[\s\ufeff\u200b]+$")
 _BETWEEN = re.compile(r"[\s,;]+")

@@ -1,4 +1,4 @@
-"""How to install the packages that only some options need."""
+"""Installation instructions for optional dependencies."""
 
 import sys
 
@@ -6,4 +6,4 @@ INSTALL_ALL = (
     "Install the packages of --ofrep and --schema: "
     f"{sys.executable} -m pip install 'openfeature-flagd-core>=2,<3' 'jsonschema-rs>=0.60'"
 )
-"""Names the running interpreter, since pipx, the service and a clone each have their own."""
+"""The install hint. It names the running interpreter, since pipx, the service and a clone each have their own."""

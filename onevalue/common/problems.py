@@ -1,9 +1,9 @@
-"""The record by which any component reports a problem to the health report."""
+"""The `Problem` record, which any component can add to the health report."""
 
 from typing import NamedTuple
 
 NAMED_MAX = 3
-"""The most hosts that a message lists by name. It counts the rest."""
+"""The maximum number of hosts that a message lists by name. Any further hosts are only counted."""
 
 
 class Problem(NamedTuple):

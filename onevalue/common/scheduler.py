@@ -24,7 +24,10 @@ DONE_PER_TURN = 100
 """Clients served per reactor turn, which takes 3 ms for streams and 15 ms for long polls."""
 
 PAUSE_PER_WATCHER_S = 0.00002
-"""The pause after a round, per client. It about equals the round, which leaves half of the time for other work."""
+"""The pause per client after notifying all clients.
+
+It roughly equals the work, leaving half the time for other tasks.
+"""
 
 TURN_TIME_S = 0.005
 """The budget per reactor turn for one kind of work: task steps, or HTTP requests."""
@@ -33,17 +36,17 @@ HALF_TURN_S = TURN_TIME_S / 2
 """The HTTP budget is not reset until this much is used, since most turns are short and the reset needs a timer."""
 
 CACHED_TIME_S = 0.00001
-"""The time charged for a cached response. Measuring it would add a tenth."""
+"""The time charged for serving a cached response. Measuring the real time would make it 10% slower."""
 
 ONE_REQUEST_S = 0.000001
 """The budget of a queued connection: enough to start one request, but not a second."""
 
 Pace = Callable[[int], tuple[int, float]]
-"""Maps the number of items in a round to the items per turn, and the pause after the round."""
+"""A function from the number of items in a fan-out round to (items per reactor turn, pause after the round)."""
 
 
 def pace_of_watchers(count: int) -> tuple[int, float]:
-    """Return the pace for items that are HTTP clients."""
+    """Return the items per reactor turn and the pause after a round, for a fan-out to `count` HTTP clients."""
     return DONE_PER_TURN, PAUSE_PER_WATCHER_S * count
 
 
@@ -75,7 +78,7 @@ class FanOut(Generic[T]):
         self._next: IDelayedCall | None = None  # continues the round, or ends the pause
 
     def notify(self) -> None:
-        """Start a round in the next turn, or after the current round and its pause."""
+        """Start a round of calls in the next reactor turn, or after the current round and its pause."""
         self._is_triggered = True
         if self._next is None:
             self._next = self._reactor.callLater(0, self._turn)
@@ -181,15 +184,15 @@ class RequestTime:
 
     @property
     def over(self) -> bool:
-        """True if no further request may begin in this turn."""
+        """Whether this reactor turn's time budget is used up, so that further requests must wait."""
         return self.spent_s >= TURN_TIME_S
 
     def begin_work(self) -> None:
-        """Start to measure."""
+        """Start measuring the time spent on requests."""
         self._measured_s = self._reactor.seconds()
 
     def count_work(self) -> None:
-        """Add the time since the last call of this method or of `begin_work`."""
+        """Charge the budget for the time since the last call of this method or of `begin_work`."""
         now_s = self._reactor.seconds()
         self.spent_s += max(0.0, now_s - self._measured_s)  # the reactor's clock may have been set back
         self._measured_s = now_s
@@ -202,12 +205,12 @@ class RequestTime:
             self._call = self._reactor.callLater(0, self._serve_waiting)
 
     def wait(self, serve: Callable[[], None]) -> None:
-        """Call `serve` in a later turn, after the connections that wait already."""
+        """Call `serve` in a later reactor turn, after the connections that are already waiting."""
         self._waiting.append(serve)
         self.mark_next()
 
     def stop(self) -> None:
-        """Forget the connections that wait."""
+        """Discard the queue of waiting connections."""
         self._waiting.clear()
         cancel(self._call)
         self._call = None
@@ -234,12 +237,12 @@ class Worker:
         self._one_at_a_time = DeferredSemaphore(1)
 
     def run(self, compute: Callable[..., T], *arguments: object) -> "Deferred[T]":
-        """Call `compute` in a thread, and fire with its result. It must not use shared mutable state."""
+        """Call `compute` in a thread, and fire with its result. `compute` must not use shared mutable state."""
         pool = self._reactor.getThreadPool()
         return self._one_at_a_time.run(deferToThreadPool, self._reactor, pool, compute, *arguments)
 
 
 def cancel(call: IDelayedCall | None) -> None:
-    """Cancel a delayed call, unless there is none or it was made already."""
+    """Cancel a delayed call if it exists and is still pending."""
     if call is not None and call.active():
         call.cancel()

@@ -29,7 +29,7 @@ OTHERS_MODE = 0o077
 """Permission bits that a secret file must not have."""
 
 HANDED_OVER_MODE = 0o037
-"""The same for a root-owned file whose mode this process cannot change.
+"""Permission bits that are forbidden on a root-owned secret file, whose mode this process cannot change.
 
 Kubernetes makes a secret readable by the pod's group. systemd grants access to a credential by an ACL, which looks like
 a group permission.
@@ -44,7 +44,7 @@ class SecretFile(Generic[T]):
         option: the option's name, for errors.
         what: what it contains, for errors: "keys".
         size_max: in bytes.
-        parse: parses the content. The message of its ValueError is a predicate, to follow the path.
+        parse: parses the content. The message of its ValueError is shown after the path.
         path: absolute, because a daemon changes its working directory.
     """
 
@@ -111,7 +111,7 @@ def _check(path: Path, status: os.stat_result, what: str) -> None:
 
 
 KEY_FILE_SIZE_MAX = 16384
-"""Enough for KEYS_MAX of the longest keys, and comments."""
+"""The maximum size of a key file: enough for KEYS_MAX of the longest keys, plus comments."""
 
 KeyFile = SecretFile[tuple[bytes, ...]]
 
@@ -229,12 +229,12 @@ TOKENS_MAX = 64
 """The most tokens in a file. Each request is compared with all of them."""
 
 TOKEN_LENGTH_MIN = 16
-"""16 random base64 characters have 96 bits."""
+"""The minimum length of a token. 16 random base64 characters have 96 bits of entropy."""
 
 TOKEN_LENGTH_MAX = 256
 
 TOKEN_FILE_SIZE_MAX = 65536
-"""Enough for TOKENS_MAX of the longest tokens, and comments."""
+"""The maximum size of a token file: enough for TOKENS_MAX of the longest tokens, plus comments."""
 
 _TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # b64token of RFC 6750, 2.1
 
@@ -246,10 +246,10 @@ _RANDOM = re.compile(
 
 _ENTRY = rf"(?:read|write)\s++(?=[A-Za-z0-9._~+/=-]{{{TOKEN_LENGTH_MIN}}})"
 _SECOND_ENTRY = re.compile(rf"\S{_ENTRY}|^\S+\s+{_ENTRY}|{_ENTRY}\S*[0-9]")
-"""Finds another entry in `TOKEN COMMENT`, but not prose such as "may write release-configuration"."""
+"""Matches a second token entry in a token's comment, but not prose such as "may write release-configuration"."""
 
 _SWALLOWED_ENTRY = re.compile(rf"#.*[^#\s]{_ENTRY}(?:{_RANDOM.pattern})")
-"""Matches a comment line to which an entry was appended."""
+"""Matches a comment line to which a token entry was appended without a line break."""
 
 _LEAKING_COMMENT = (
     "the comment contains what looks like a token, and comments are public. Put each token on its own line (a newline"
@@ -299,7 +299,7 @@ class Tokens:
         return self.comments.get(self._known(token), "")
 
     def entry_of(self, digest: bytes) -> object:
-        """Return everything that the file determines for a token's digest, or for b"", an anonymous client."""
+        """Return the right, comment and read access of the token with this digest; b"" means an anonymous client."""
         right = self.rights.get(digest)
         return right, self.comments.get(digest), self.permits(right, Right.READ)
 
@@ -324,7 +324,7 @@ class Tokens:
 
 
 def agree(before: Tokens | None, now: Tokens | None, digest: bytes) -> bool:
-    """Return whether a reload left a client's access unchanged, so that it may keep its open streams."""
+    """Return whether reloading the token file left a client's access unchanged, so that its streams can stay open."""
     return (before and before.entry_of(digest)) == (now and now.entry_of(digest))
 
 
@@ -333,7 +333,7 @@ def parse_tokens(text: str) -> Tokens:
 
     Raises:
         ValueError: there is no token or too many, a line is invalid, or a token is repeated or appears in a comment.
-            The message is a predicate, to follow the path. It names the line without quoting it.
+            The caller prefixes the message with the path. It names the line without quoting it.
     """
     rights: dict[bytes, Right] = {}
     comments: dict[bytes, str] = {}
@@ -382,7 +382,7 @@ TokenFile = SecretFile[Tokens]
 
 
 def token_file(path: Path) -> TokenFile:
-    """Return the `--token-file`. `parse_tokens` describes its format."""
+    """Return the SecretFile for `--token-file`, whose format `parse_tokens` describes."""
     return SecretFile("token-file", "tokens", TOKEN_FILE_SIZE_MAX, parse_tokens, path.absolute())
 
 
@@ -393,7 +393,7 @@ AuthFile = SecretFile[str]
 
 
 def auth_file(option: str, path: Path) -> AuthFile:
-    """Return a file with the key of an agent RPC, ours or a Serf agent's. The key is its first line, stripped."""
+    """Return the SecretFile for the auth key of an agent RPC, ours or Serf's. The key is the first line, stripped."""
     return SecretFile(option, "key", AUTH_KEY_SIZE_MAX, _parse_auth_key, path.absolute())
 
 

@@ -66,7 +66,7 @@ class ListeningService(Service):
         """Prepare for the first client, just before the port opens."""
 
     def _not_listening(self) -> None:
-        """Undo `_about_to_listen`, because the port could not be opened."""
+        """Undo the preparations of `_about_to_listen` after the port could not be opened."""
 
     def _listens(self, port: IListeningPort) -> None:
         """Remember the open port."""
@@ -112,7 +112,7 @@ class ClientsService(ListeningService, ServerFactory):
     _log = Logger()
 
     meaning: str
-    """The name in messages, such as "agent RPC"."""
+    """The server's name in messages, such as "agent RPC"."""
 
     name: str
     requests: dict[str, int]

@@ -1,4 +1,4 @@
-"""A list of observers in which one that raises affects neither the others nor the sender."""
+"""The observer pattern: an exception in one observer affects neither the other observers nor the sender."""
 
 from collections.abc import Callable
 from typing import Generic, ParamSpec
@@ -10,7 +10,7 @@ OnError = Callable[[Exception], object]
 
 
 def reraise(error: Exception) -> None:
-    """Propagate an observer's exception: the default outside a node, where nothing would log it."""
+    """Re-raise an observer's exception. This is the default outside a node, where nothing would log it."""
     raise error
 
 

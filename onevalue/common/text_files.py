@@ -1,4 +1,4 @@
-"""Decode text however editors and shells have saved it, with the same result as for plain UTF-8.
+"""Decode text in any encoding that editors and shells commonly use, with the same result as for plain UTF-8.
 
 All input from files, standard input, request bodies and editors passes through here. Notepad and Excel add a byte order
 mark (BOM), and redirection in PowerShell 5 writes UTF-16.

@@ -1,4 +1,4 @@
-"""What the core needs to know about consensus: its limits, and the errors of a node that runs without voters."""
+"""The consensus limits and errors that the core needs, even on a node that runs without voters."""
 
 VOTERS_MAX = 9
 """The most voters in a cluster. Each write waits for a majority."""
