@@ -10,7 +10,7 @@ from onevalue.gossip.swim.unreadable import ANY_PORT, OTHER_LABEL
 
 
 def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapping[Address, str]) -> dict[str, str]:
-    """Return the missing hosts, each with the reason as a predicate; see IMembership.
+    """Return the missing hosts, each with a reason such as "has not joined"; see IMembership.
 
     Args:
         targets: the join addresses, after their last attempts.
@@ -65,7 +65,7 @@ def short(host: str, port: int) -> str:
 
 
 def _is_this_machine(addresses: Sequence[Address], taken: Iterable[str]) -> bool:
-    """Return whether the addresses lead only to this machine, while the members are on others.
+    """Return whether the addresses lead only to this machine, while the members are on other machines.
 
     Debian maps a machine's own name to 127.0.1.1, where its node may not listen.
     """

@@ -83,7 +83,7 @@ class Driver:
         return left
 
     def drain(self) -> None:
-        """Do everything that the core asks for, then set the timer. A nested call leaves that to the outer one."""
+        """Process all pending output of the core, then set the timer. A nested call leaves this to the outer one."""
         if self._is_draining:
             return
         self._is_draining = True
@@ -105,7 +105,7 @@ class Driver:
 
     @contextmanager
     def guarded(self, what: str) -> Iterator[None]:
-        """Log an exception of the block, which handles `what`, and continue after the block."""
+        """Log and suppress any exception in the `with` block. `what` describes the input that was being handled."""
         try:
             yield
         except Exception:  # noqa: BLE001  # one bug must not stop the node
@@ -116,7 +116,7 @@ class Driver:
         self._log.failure("{what} failed; the node continues", Failure(), what=what)
 
     def _drain_once(self) -> bool:
-        """Return True if there was work, which may have caused more."""
+        """Process the core's output once. Return True if there was any, since it may have produced more."""
         busy = False
         while (event := self._serf.next_event()) is not None:
             busy = True

@@ -90,7 +90,7 @@ class Joiner:
         return self.outcomes(addresses).addCallback(lambda outcomes: sum(errors.count(None) for errors in outcomes))
 
     def outcomes(self, addresses: Sequence[str]) -> Deferred[list[Errors]]:
-        """Dial these addresses once, and fire with the results for each. An invalid address has one error."""
+        """Dial these addresses once, and fire with a list of results for each. An invalid address yields one error."""
         attempts = [maybeDeferred(self._attempt, text, list) for text in addresses]
         for attempt in attempts:
             attempt.addErrback(lambda failure: [failure.getErrorMessage()])
@@ -103,7 +103,7 @@ class Joiner:
             waiter.callback([error])
 
     def moved(self, own: Address) -> None:
-        """Redial lost members. This node has a new address, so the network may have been down."""
+        """Redial lost members after this node's address has changed, since the network may have been down."""
         self._dialler.moved(own, self._reactor.seconds())
 
     def settled(self) -> Deferred[None]:
@@ -123,7 +123,7 @@ class Joiner:
         self._lookups.cancel()
 
     def _attempt(self, text: str, choose: Callable[[Sequence[Address]], Sequence[Address]]) -> Deferred[Errors]:
-        """Make one push/pull with each address that `choose` picks from those of `HOST`, `HOST:PORT` or `NAME/HOST`."""
+        """Resolve `HOST`, `HOST:PORT` or `NAME/HOST`, and push/pull with each address that `choose` selects."""
         name, _, where = text.rpartition("/")
         host, port = split_host_port(where, GOSSIP_PORT_DEFAULT)
         lookup = self._lookups.add(self._resolver.resolve(host))
@@ -204,7 +204,7 @@ class Resolver:
 
 
 def _is_resolvable(host: str) -> bool:
-    """Return False for a name that Twisted's resolver cannot encode. It would log a traceback and never fire."""
+    """Return False for a name that Twisted's resolver cannot encode, since that lookup would log and never end."""
     try:
         return bool(host.encode("idna"))
     except UnicodeError:

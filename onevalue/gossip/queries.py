@@ -29,7 +29,7 @@ KEEPING_TIME_MAX_S = 10.0
 """The timeout for saving a keyring. After it, the key change is rejected."""
 
 Keep = Callable[[Sequence[bytes]], None]
-"""Writes the keys of a keyring to disk, in a thread. Raises OSError."""
+"""A function that writes a keyring to disk. It runs in a thread, and may raise OSError."""
 
 T = TypeVar("T")
 
@@ -127,7 +127,7 @@ class QueryManager:
         return self.ask_about_keys(KeyAction[action.upper()], key, relay_factor).addCallback(_key_result)
 
     def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int) -> Deferred[events.KeyOutcome]:
-        """Like `change_keys`, but fire with the keys instead of their fingerprints."""
+        """Send a key request to all members, and fire with a result that has the actual keys, not fingerprints."""
         outcome = events.KeyOutcome(self._serf.present)
 
         def heard(news: QueryNews) -> None:

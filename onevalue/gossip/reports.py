@@ -22,7 +22,7 @@ UNREACHED_AFTER = 2
 """This node reports itself unreachable after refuting this many suspicions without receiving a ping."""
 
 Line = tuple[str, dict[str, object]]
-"""A format, and its fields."""
+"""A log line: a format string and its fields."""
 
 _MemberEvent = events.MemberJoin | events.MemberLeave | events.MemberFailed | events.MemberUpdate | events.MemberReap
 
@@ -50,12 +50,12 @@ _KINDS: dict[type, str] = {
 
 
 def lines_of(event: events.SerfEvent, local_name: str) -> list[Line]:
-    """Return the lines of an event; most events have one, some have none."""
+    """Return the log lines for an event. Most events have one, and some have none."""
     return list(_lines(event, local_name))
 
 
 def write_lines(log: LimitedLog, event: events.SerfEvent, lines: Sequence[Line]) -> None:
-    """Write the lines of an event to the log."""
+    """Log an event of the gossip core."""
     write = log.error if isinstance(event, NameConflict) else log.info
     for line, fields in lines:
         write(line, **fields)
@@ -129,7 +129,7 @@ def unreached(serf: Serf, own: Sequence[Address], lacks: str | None = None) -> s
     Args:
         serf: the core.
         own: this node's addresses.
-        lacks: its bind address, while the host does not have it.
+        lacks: this node's bind address, if the host does not currently have that address.
     """
     if lacks is not None:
         return f"other nodes cannot reach {serf.name}: this host does not have {lacks}, the address of --bind"
@@ -171,7 +171,7 @@ def status_of(serf: Serf, envelope: Envelope, now: float) -> dict[str, object]:
 
 
 def _encryption_status(envelope: Envelope) -> dict[str, object] | None:
-    """Return the keys by fingerprint, and which directions are verified; None without keys."""
+    """Return the key fingerprints, and whether encryption is enforced in each direction; None without keys."""
     if envelope.keyring is None:
         return None
     prints = [fingerprint(key) for key in envelope.keyring.keys]

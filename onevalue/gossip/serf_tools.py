@@ -50,7 +50,7 @@ class SerfSide:
         on_error: logs an observer's exception.
 
     Attributes:
-        lacks: this node's bind address, while the host does not have it.
+        lacks: this node's bind address, if the host does not currently have that address.
     """
 
     def __init__(
@@ -89,7 +89,7 @@ class SerfSide:
 
     @property
     def tags(self) -> Mapping[str, str]:
-        """The tags of this node; none before it has started."""
+        """This node's tags; empty until it has started."""
         own = self._serf.member(self.name)
         return {} if own is None else own.tags
 
@@ -144,7 +144,7 @@ class SerfSide:
     def join(self, addresses: Sequence[str], *, replay: bool) -> Deferred[JoinResult]:
         """Make a push/pull with each address, and fire with the results.
 
-        Without `replay`, observers do not get the user events that push/pulls bring until then.
+        Without `replay`, observers do not get the user events that arrive by push/pull during the join.
         """
         self._joins_without_replay += not replay
 
@@ -164,7 +164,7 @@ class SerfSide:
         self._drain()
 
     def sent(self, raw: bytes) -> bytes:
-        """Show a user event of this node to observers, since the core reports only those of others; return `raw`."""
+        """Pass this node's own user event to observers, since the core reports only received ones. Return `raw`."""
         self._tell_user_events([raw])
         return raw
 

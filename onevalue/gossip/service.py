@@ -46,7 +46,7 @@ from onevalue.gossip.transport import Transport
 from onevalue.gossip.wire.encryption import Envelope
 
 LEAVE_TIME_MAX_S = 10.0
-"""The ports close after so many seconds at the latest. A leave normally takes up to 7 s."""
+"""The maximum time for leaving the cluster before the ports are closed. A leave normally takes up to 7 s."""
 
 
 @implementer(IEngine)
@@ -147,7 +147,7 @@ class GossipService(Observable, Service):
     def stopService(self) -> Deferred[None]:
         """Leave the cluster, then close; fire when ports, timers and streams are gone.
 
-        A second call waits for the same end.
+        A second call waits for the same shutdown.
         """
         super().stopService()
         stopped = self._stops.wait()

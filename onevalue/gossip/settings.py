@@ -1,6 +1,6 @@
 """Settings of gossip and replication, validated on construction.
 
-`SwimSettings` are memberlist's and `SerfSettings` are Serf's; each field's summary ends with its name there.
+`SwimSettings` are memberlist's and `SerfSettings` are Serf's; each field's summary ends with its upstream name.
 `SpreadSettings` control replication. LAN, WAN and LOCAL are memberlist's three profiles.
 """
 
@@ -12,12 +12,12 @@ from onevalue.common.errors import ConfigError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwimSettings:
-    """memberlist's settings (gossip-wire.md 4.1). The defaults are its LAN profile, but for the departures marked."""
+    """memberlist's settings (gossip-wire.md 4.1). The defaults are its LAN profile, except where marked DEPARTURE."""
 
     probe_interval_s: float = 1.0
-    """Seconds between two probes, each of one member. ProbeInterval.
+    """Seconds between two probes. Each probe pings one member. ProbeInterval.
 
-    Smaller finds failures sooner and sends more packets.
+    A smaller value finds failures sooner and sends more packets.
     """
 
     probe_timeout_s: float = 0.5
@@ -29,61 +29,61 @@ class SwimSettings:
     indirect_checks: int = 3
     """How many members are asked to ping a member that did not respond. IndirectChecks.
 
-    Larger means fewer false suspicions and more packets.
+    A larger value means fewer false suspicions and more packets.
     """
 
     retransmit_mult: int = 4
     """Each message is sent `retransmit_mult * ceil(log10(members + 1))` times. RetransmitMult.
 
-    Larger tolerates more packet loss, and sends more.
+    A larger value tolerates more packet loss, and sends more.
     """
 
     suspicion_mult: int = 4
     """A suspicion lasts at least `suspicion_mult * max(1, log10(members))` probe intervals. SuspicionMult.
 
-    Larger gives slow members more time to refute; smaller detects failures sooner.
+    A larger value gives slow members more time to refute; smaller detects failures sooner.
     """
 
     suspicion_max_timeout_mult: int = 6
     """A suspicion that no other member confirms lasts this many times longer. SuspicionMaxTimeoutMult.
 
-    Larger means fewer false alarms by a node with a bad network of its own; smaller finds failures sooner.
+    A larger value means fewer false alarms by a node with a bad network of its own; smaller finds failures sooner.
     """
 
     awareness_max_multiplier: int = 8
     """A node that detects its own slowness probes up to this many times more slowly. AwarenessMaxMultiplier.
 
-    Larger means fewer false suspicions by such a node; 1 disables this.
+    A larger value means fewer false suspicions by such a node; 1 disables this.
     """
 
     gossip_interval_s: float = 0.2
     """Seconds between two rounds of gossip. GossipInterval.
 
-    Smaller spreads updates faster and sends more packets.
+    A smaller value spreads updates faster and sends more packets.
     """
 
     gossip_nodes: int = 3
     """Number of random members that get each round of gossip. GossipNodes.
 
-    Larger spreads updates faster and sends more packets.
+    A larger value spreads updates faster and sends more packets.
     """
 
     gossip_to_the_dead_s: float = 30.0
     """Seconds for which a dead member still gets gossip, so that it can refute. GossipToTheDeadTime.
 
-    Larger recovers more false failures, and sends more packets to dead hosts.
+    A larger value recovers more false failures, and sends more packets to dead hosts.
     """
 
     push_pull_interval_s: float = 30.0
-    """Seconds between two exchanges of all state with a random member; more above 32 members. PushPullInterval.
+    """Seconds between full state exchanges with a random member; scaled up above 32 members. PushPullInterval.
 
-    Smaller repairs sooner what gossip has lost, and costs more traffic.
+    A smaller value repairs lost gossip sooner, and costs more traffic.
     """
 
     dead_node_reclaim_s: float = 1.0
-    """Seconds after which the name of a dead member may come back from another address; 0: never. DeadNodeReclaimTime.
+    """Seconds until another address can take a dead member's name; 0 means never. DeadNodeReclaimTime.
 
-    Larger protects the name longer; smaller lets a host that restarts with a new address join sooner.
+    A larger value protects the name longer; smaller lets a host that restarts with a new address join sooner.
 
     DEPARTURE (reclaim): memberlist's default is 0, off, so a restarted host with a new address is refused for hours.
     """
@@ -91,17 +91,17 @@ class SwimSettings:
     stream_timeout_s: float = 10.0
     """The timeout of a TCP exchange. TCPTimeout.
 
-    Larger tolerates slower links; smaller notices a dead peer sooner.
+    A larger value tolerates slower links; smaller notices a dead peer sooner.
     """
 
     packet_size_max: int = 1400
-    """Bytes of UDP payload in a packet that this node builds, from 512 to 65000. UDPBufferSize.
+    """The maximum UDP payload of an outgoing packet in bytes, from 512 to 65000. UDPBufferSize.
 
-    Larger than the network's MTU, packets are fragmented or lost; smaller, more packets are needed.
+    Packets above the network's MTU are fragmented or lost. A smaller value needs more packets.
     """
 
     compression: bool = True
-    """Whether packets are compressed if that makes them smaller, and short streams always. EnableCompression.
+    """Whether to compress short streams, and packets that get smaller by it. EnableCompression.
 
     Without compression gossip takes less processor time and more bytes.
     """
@@ -132,7 +132,7 @@ class SerfSettings:
     broadcast_timeout_s: float = 3.0
     """Seconds that a leave waits for its intent to be gossiped, and again for its dead message. BroadcastTimeout.
 
-    Larger informs more members that the leave was intentional; smaller stops the node sooner.
+    A larger value informs more members that the leave was intentional; smaller stops the node sooner.
 
     DEPARTURE (leave-time): Serf waits 5 s, but a stopping node has a budget of 3 s for each.
     """
@@ -140,83 +140,83 @@ class SerfSettings:
     leave_propagate_delay_s: float = 1.0
     """Seconds for which a node keeps responding after it has left. LeavePropagateDelay.
 
-    Larger lets the leave reach more members first; smaller stops the node sooner.
+    A larger value lets the leave reach more members first; smaller stops the node sooner.
     """
 
     reap_interval_s: float = 15.0
     """Seconds between two searches for members to forget. ReapInterval.
 
-    Smaller forgets them closer to their time, and costs more work.
+    A smaller value forgets them more promptly, and costs more work.
     """
 
     reconnect_interval_s: float = 30.0
     """Seconds between two attempts to reach a failed member. ReconnectInterval.
 
-    Smaller finds a member that is back sooner, and dials dead hosts more often.
+    A smaller value finds a member that is back sooner, and dials dead hosts more often.
     """
 
     reconnect_timeout_s: float = 24 * 3600.0
     """Seconds after which a failed member is forgotten. ReconnectTimeout.
 
-    Larger finds members again after longer outages; smaller clears the list of members sooner.
+    A larger value finds members again after longer outages; smaller clears the list of members sooner.
     """
 
     tombstone_timeout_s: float = 24 * 3600.0
     """Seconds after which a member that left is forgotten. TombstoneTimeout.
 
-    Larger shows it in the list of members for longer; smaller clears the list sooner.
+    A larger value shows it in the list of members for longer; smaller clears the list sooner.
     """
 
     recent_intent_timeout_s: float = 300.0
     """Seconds for which a join or leave intent of an unknown member is kept. RecentIntentTimeout.
 
-    Larger tolerates more delay between the intent and the alive message; smaller takes less memory.
+    A larger value tolerates more delay between the intent and the alive message; smaller takes less memory.
     """
 
     user_event_size_max: int = 512
-    """Bytes of a user event of this node, name and payload, and also encoded; from 64 to 9216. UserEventSizeLimit.
+    """The maximum bytes of an outgoing user event, both raw and encoded; from 64 to 9216. UserEventSizeLimit.
 
-    Larger carries more, in packets that the network may split or lose.
+    A larger value allows more data, in packets that the network may split or lose.
     """
 
     flap_timeout_s: float = 60.0
-    """Seconds after its failure within which a member that is back counts as flapping. FlapTimeout.
+    """A member that returns within this many seconds of failing counts as flapping. FlapTimeout.
 
-    Larger counts more members in `serf_flaps`; nothing else depends on it.
+    A larger value counts more members in `serf_flaps`; nothing else depends on it.
     """
 
     query_timeout_mult: int = 16
     """By default a query lasts `query_timeout_mult * ceil(log10(members + 1))` gossip intervals. QueryTimeoutMult.
 
-    Larger waits for slower responses; smaller gives up sooner on a silent member.
+    A larger value waits for slower responses; smaller gives up sooner on a silent member.
     """
 
     query_size_max: int = 1024
-    """Bytes of a query of this node, encoded; from 256 to 9216. QuerySizeLimit.
+    """The maximum bytes of an encoded outgoing query; from 256 to 9216. QuerySizeLimit.
 
-    Larger carries more, in packets that the network may split or lose.
+    A larger value allows more data, in packets that the network may split or lose.
     """
 
     query_response_size_max: int = 1024
-    """Bytes of an encoded query response, including a relay header; from 256 to 9216. QueryResponseSizeLimit.
+    """The maximum bytes of a query response with its relay header; from 256 to 9216. QueryResponseSizeLimit.
 
-    Larger carries more, in packets that the network may fragment or lose.
+    A larger value allows more data, in packets that the network may fragment or lose.
     """
 
     join_retry_min_s: float = 0.25
     """The first delay before a join address is redialled. It then doubles each time.
 
-    Smaller joins sooner when a cluster starts; larger sends less to hosts that are not up yet.
+    A smaller value joins sooner when a cluster starts; larger sends less to hosts that are not up yet.
 
     DEPARTURE (dial-for-ever): Serf gives up.
     """
 
     join_retry_max_s: float = 30.0
-    """Seconds up to which that pause grows. A join address is dialled until it leads to an alive member.
+    """The maximum delay before a join address is redialled. It is dialled until it leads to an alive member.
 
     After that, this is the interval at which a DNS name is resolved again.
 
-    Smaller joins sooner after a long outage; larger sends less to dead hosts.
+    A smaller value joins sooner after a long outage; larger sends less to dead hosts.
     """
 
     def __post_init__(self) -> None:
@@ -238,20 +238,20 @@ class SpreadSettings:
     members_to_notify: int = 2
     """Number of random members with which each round of anti-entropy exchanges states, from 0 to 64.
 
-    Larger repairs missed values sooner and costs more requests; 0 leaves the repair to other nodes.
+    A larger value repairs missed values sooner and costs more requests; 0 leaves the repair to other nodes.
     """
 
     join_timeout_s: float = 5.0
-    """Seconds for which a node that starts refuses writes while no member has sent it the value of the cluster.
+    """The maximum time for which a starting node rejects writes while it waits for the cluster's value.
 
-    Larger avoids more writes on an outdated value; smaller makes a node without a cluster ready sooner.
+    A larger value avoids more writes on an outdated value; smaller makes a node without a cluster ready sooner.
     """
 
     plain_member_retry_s: float = 60.0
-    """Seconds between two HTTP attempts to a member without the `http` tag.
+    """Seconds between two HTTP attempts to a member without the `http` tag, which may be the original program.
 
-    They end when it responds like the original program. Smaller finds such a node sooner; larger sends less to Serf
-    agents.
+    The attempts end once it responds like that program. A smaller value finds such a node sooner; a larger one sends
+    less to Serf agents.
     """
 
     encrypted: bool = False
@@ -262,25 +262,25 @@ class SpreadSettings:
     """
 
     tie_patience_s: float = 5.0
-    """Seconds for which an original program may push another value of our generation before we raise ours.
+    """Seconds to tolerate a different value at our generation from the original program, before raising ours.
 
-    Larger writes fewer new generations; smaller ends the disagreement sooner.
+    A larger value writes fewer new generations; smaller ends the disagreement sooner.
     """
 
     events_per_s: float = 5.0
     """Value events per second that this node originates, on average.
 
-    Larger spreads a value that changes often faster; smaller keeps gossip free for other updates.
+    A larger value spreads a value that changes often faster; smaller keeps gossip free for other updates.
     """
 
     events_burst: int = 5
-    """Value events that this node may originate at once before `events_per_s` holds.
+    """The number of value events that this node can originate in a burst before `events_per_s` applies.
 
-    Larger spreads some quick writes without delay; smaller keeps the traffic even.
+    A larger value spreads some quick writes without delay; smaller keeps the traffic even.
     """
 
     direct_members_max: int = 100
-    """The most members to which the origin sends a value event directly. In a larger cluster, slice heads relay it.
+    """The most members to which a writer sends a value event directly. Larger clusters use a two-level relay tree.
 
     All copies should leave at once, and a thousand take 0.5 s at `direct_copies_per_s`. Larger saves a hop; smaller
     reduces the origin's load.
@@ -289,7 +289,7 @@ class SpreadSettings:
     direct_copies_per_s: float = 2000.0
     """Copies of value events per second that this node sends directly to members, at most.
 
-    Larger spreads faster in large clusters; smaller protects the network from bursts.
+    A larger value spreads faster in large clusters; smaller protects the network from bursts.
     """
 
     def __post_init__(self) -> None:

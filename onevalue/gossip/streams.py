@@ -34,12 +34,12 @@ CALL_START = b"P"
 
 
 TakeCall = Callable[[IAddress], IProtocol | None]
-"""Maps a peer's address to the protocol for its HTTP calls, or to None to close the connection."""
+"""A function that returns the protocol for HTTP calls from a peer's address, or None to close the connection."""
 
 
 @dataclass(frozen=True, slots=True)
 class StreamContext:
-    """What all streams of a node share.
+    """The objects that all gossip streams of a node share.
 
     Attributes:
         reactor: clock.
@@ -119,7 +119,7 @@ class MessageReader(Protocol):
             self._open_streams.remove(self)
 
     def close(self) -> None:
-        """End the connection when all is sent. The deadline stays until then, for a peer that does not read."""
+        """Close the connection once it is flushed. The timeout still applies, in case the peer does not read."""
         self._over = True
         if self.transport is not None:
             self.transport.loseConnection()
@@ -131,7 +131,7 @@ class MessageReader(Protocol):
             cast("Any", self.transport).abortConnection()
 
     def write(self, data: Outgoing) -> Deferred[None]:
-        """Encode and write; fire when the transport has the bytes, or is gone. Fails if the message is too long."""
+        """Encode and send a message. Fire when it is buffered or the connection is gone; fail if it is too long."""
         done: Deferred[None] = Deferred()
         if not data.is_long:
             self._write(data.encode())
@@ -249,7 +249,7 @@ class InboundStream(MessageReader):
         protocol.dataReceived(data)
 
     def message_received(self, message: StreamMessage) -> None:
-        """Respond and close."""
+        """Respond to the request, and close the connection."""
         reply = self._answer(message)
         if reply is None:
             self.close()
@@ -284,19 +284,19 @@ class OutboundStream(MessageReader):
         self.write(self._request).addErrback(lambda failure: self._fail(failure.getErrorMessage()))
 
     def message_received(self, message: StreamMessage) -> None:
-        """Close, and fire `done`."""
+        """Close the connection, and fire `done` with the response."""
         self.close()
         self.done.callback(message)
 
     def reading_failed(self, error: RemoteProtocolError) -> None:
-        """Close, and fail `done`."""
+        """Close the connection, and fail `done` with the error."""
         self.close()
         if not self.done.called:
             self.done.errback(Failure(error))
 
 
 class StreamFactory(Factory):
-    """Gives each connection the stream that `make` returns, and closes the connection if that returns None."""
+    """A factory that gets each connection's protocol from `make`, and closes the connection if that returns None."""
 
     noisy = False  # a log line per connection would bury what matters
 
@@ -304,5 +304,5 @@ class StreamFactory(Factory):
         self._make = make
 
     def buildProtocol(self, addr: IAddress | None) -> Protocol | None:  # noqa: ARG002  # Twisted's signature
-        """Return a stream, or None."""
+        """Return the stream protocol for a new connection, or None to close it."""
         return self._make()

@@ -36,7 +36,7 @@ from onevalue.gossip.wire.memberlist_messages import StreamMessage
 from onevalue.gossip.wire.streams import Outgoing
 
 RECEIVE_BUFFER = 65536
-"""Bytes of the largest datagram that is received whole."""
+"""The size of the largest datagram that can be received without truncation, in bytes."""
 
 UDP_BUFFER = 2 * 1024 * 1024
 """The UDP receive buffer to request, as in memberlist. The default 208 KiB hold only about 200 packets.
@@ -51,11 +51,11 @@ TURN_TIME_MAX_S = 0.01
 """The time spent on packets per reactor turn, plus at most one packet. Twisted limits only the bytes."""
 
 INBOUND_STREAMS_MAX = 128
-"""Number of connections that others may have open to this node. More are closed unread, as memberlist does."""
+"""The maximum number of inbound connections. Further ones are closed unread, as in memberlist."""
 
 
 class Receiver(TypingProtocol):
-    """Gets what a transport receives. None of these methods may raise."""
+    """The callbacks to which a transport delivers its input. They must not raise."""
 
     def datagram_received(self, data: bytes, source: Address) -> None:
         """Handle a packet."""
@@ -78,7 +78,7 @@ class Transport(TypingProtocol):
         """Number of open streams that other nodes opened."""
 
     def open(self, receiver: Receiver) -> None:
-        """Pass what arrives to `receiver` from now on.
+        """Open the ports, and deliver all input to `receiver`.
 
         Raises:
             CannotListenError: a port is taken. Nothing is open then.

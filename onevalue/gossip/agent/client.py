@@ -47,7 +47,7 @@ REQUESTS_MAX: Final = 256
 """The most pending requests per connection."""
 
 APART_MAX: Final = 8
-"""The most concurrent requests with a dedicated connection."""
+"""The maximum number of concurrent slow requests, each of which gets a dedicated connection."""
 
 LARGE: Final = 1 << 15
 """Bodies of this size or more are decoded in a thread. A list of thousands of members takes a second."""
@@ -61,7 +61,7 @@ _WITHOUT_BODY: Final = (
     rpc.ErrorText.HANDSHAKE_REQUIRED,
     rpc.ErrorText.UNSUPPORTED_COMMAND,
 )
-"""Errors that no body follows, whatever the command."""
+"""Error responses that never have a body, whatever the command."""
 
 Steps = Callable[["AgentConnection"], Coroutine[Deferred[Any], Any, None]]
 
@@ -112,7 +112,7 @@ class AgentLink:
 
     @property
     def is_connected(self) -> bool:
-        """Whether requests reach the agent, even if `begin` is not done yet."""
+        """Whether requests reach the agent, even if the `begin` callback has not finished yet."""
         return self._connection is not None
 
     def start(self) -> None:
@@ -164,7 +164,7 @@ class AgentLink:
         connecting: Deferred[Any] = self._endpoint.connect(factory)
         try:
             connection: AgentConnection = await connecting.addTimeout(CONNECT_TIME_MAX_S, self._reactor)
-        except Exception as error:  # noqa: BLE001  # each kind of endpoint has its own
+        except Exception as error:  # noqa: BLE001  # each kind of endpoint raises its own exception types
             raise AwayError(f"cannot connect: {error}") from None
         try:
             await connection.request("handshake", rpc.Handshake())
@@ -181,13 +181,13 @@ class AgentLink:
             try:
                 await self._hold_one()
             except Exception as error:  # noqa: BLE001  # retry after any error
-                if self._stopped:  # what is cancelled may raise anything
+                if self._stopped:  # cancellation may surface as any exception
                     return
                 self._set_away(self._reason(error))
             await deferLater(self._reactor, self._backoff.failed())
 
     async def _hold_one(self) -> None:
-        """Make one connection, and use it until it is lost. Always raise."""
+        """Connect to the agent and use the connection until it is lost. This always ends with an exception."""
         connection = await self._open()
         try:
             self._connection = connection
@@ -225,7 +225,7 @@ class AgentLink:
 
 @dataclass(slots=True)
 class _Request:
-    """A request that was sent; `on_record` gets the records that follow its response."""
+    """A request that was sent. `on_record` gets the records (streamed messages) that follow its response."""
 
     command: str
     answered: Deferred[Any]
@@ -332,7 +332,7 @@ class AgentConnection(Protocol):
     # What the agent sends
 
     async def _listen(self) -> None:
-        """Process responses and records in order. Those behind a large one wait until it is decoded."""
+        """Process responses and records in order. A large message delays later ones until it is decoded."""
         try:
             while True:
                 header = rpc.decode(rpc.ResponseHeader, await self._incoming.next())

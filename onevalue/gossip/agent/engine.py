@@ -148,7 +148,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         self._screened.filter = member_filter
 
     def lost(self) -> Sequence[Member]:
-        """See IMembership: the members that an agent without its cluster is asked to join."""
+        """See IMembership. Return the former members that the agent is asked to rejoin after losing all its peers."""
         return self._members.lost()
 
     def absent(self) -> Mapping[str, str]:
@@ -156,7 +156,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         return self._screened.absent()
 
     def namesakes(self) -> Mapping[str, Sequence[str]]:
-        """See IMembership. Return nothing: agents of one name vote, and the loser stops."""
+        """See IMembership. Return nothing: Serf resolves a duplicate name by a vote, and the losing agent stops."""
         return {}
 
     def last_contact_s(self) -> float | None:
@@ -178,7 +178,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         return f"The Serf agent at {self._at} is unavailable: {why}. Using the last known members."
 
     def exposure(self) -> list[str]:
-        """See IEngine: gossip without encryption, and an RPC without a key."""
+        """See IEngine. Report whether the agent has unencrypted gossip, or an RPC without an auth key."""
         own = self._members.get(self.local_name)
         if own is None or is_loopback(own.address):
             return []
@@ -201,7 +201,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         return self._clocks
 
     def unreached(self) -> str | None:
-        """See IMembership: the address is the agent's."""
+        """See IMembership. Return None, because the agent owns the advertised address."""
         return None
 
     def status(self) -> Mapping[str, object]:
@@ -236,7 +236,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         """Do nothing: the agent has relayed the event."""
 
     def copy_value_event(self, direct: Sequence[Member], raw: bytes | None = None) -> None:
-        """Do nothing: an agent only gossips."""
+        """Do nothing: a Serf agent can only gossip events, not send direct copies."""
 
     def answer_query(self, name: str, answer: Callable[[bytes], bytes]) -> None:
         """See IMembership."""
@@ -275,7 +275,7 @@ class AgentEngine(AgentRequests, Observable, Service):
                 f"{stats.name}, or give it the agent of its own host"
             )
         self._stats = stats
-        self._clocks = tuple(map(max, self._clocks, stats.clocks))  # type: ignore[assignment]  # of three, both
+        self._clocks = tuple(map(max, self._clocks, stats.clocks))  # type: ignore[assignment]  # both tuples have three items
         return stats
 
     async def _renew(self, connection: AgentConnection) -> None:
@@ -341,7 +341,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         )  # the agent relays
 
     def _not_sent(self, failure: Failure) -> None:
-        """Log why an event or a response was not sent. Anti-entropy or a later query compensates."""
+        """Log why an event or a response was not sent. Anti-entropy or a later query makes up for the loss."""
         failure.trap(AgentError, LocalProtocolError)
         if not failure.check(AwayError):  # that is in the log already
             self._lines.info("the agent rejected an event or a query response: {why}", why=failure.getErrorMessage())

@@ -26,10 +26,10 @@ BEHIND_TIME_MAX_S = 30.0
 
 
 class Incoming:
-    """The msgpack objects that a peer sends. Reading pauses while any of them waits.
+    """A queue of the msgpack objects received from a peer. Reading from the socket pauses until the queue is empty.
 
     Args:
-        transport: from the peer.
+        transport: the connection to the peer.
         size_max: largest size of one object in bytes.
     """
 
@@ -61,11 +61,11 @@ class Incoming:
         self.finish()
 
     async def next(self) -> bytes:
-        """Return the next object, when it has come.
+        """Wait for the next object, and return it.
 
         Raises:
-            RemoteProtocolError: no object begins like this, or it is too large.
-            ConnectionDone: nothing more will come.
+            RemoteProtocolError: the data is not valid msgpack, or the object is too large.
+            ConnectionDone: the input has ended.
         """
         while True:
             while self._objects:
@@ -114,7 +114,7 @@ class ClientOutput:
             await self._caught_up
 
     def respond(self, data: bytes) -> None:
-        """Write a response, however long. Call `wait_for_room` before each."""
+        """Write a response of any length. Call `wait_for_room` first."""
         if not self._ended:
             self._transport.write(data)
 
@@ -154,7 +154,7 @@ class ClientOutput:
         self._set_deadline(BEHIND_TIME_MAX_S)
 
     def resumeProducing(self) -> None:
-        """Resume: the output is flushed."""
+        """Resume writing, now that the output is flushed."""
         self._set_deadline(None)
         caught_up, self._caught_up = self._caught_up, None
         if caught_up is not None:

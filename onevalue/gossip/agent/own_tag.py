@@ -15,14 +15,14 @@ TAG_PATIENCE_S: Final = 10.0
 """How long to wait for the agent to list a new tag before setting it again."""
 
 CONTESTED_MAX: Final = 3
-"""A warning is raised after this many foreign changes of the tag in quick succession."""
+"""The number of times that another client may change the tag in quick succession before this node warns."""
 
 CONTESTED_PAUSE_S: Final = 60.0
-"""Changes that are further apart are not counted together."""
+"""Changes of the tag that are further apart than this do not add up towards CONTESTED_MAX."""
 
 
 class OwnTag:
-    """The agent's tags for this node. Its other tags are left alone.
+    """Maintains the tags that this node sets on its Serf agent. The agent's other tags are left alone.
 
     Args:
         http_tag: returns the `http` tag for a node at a given address.
@@ -43,12 +43,12 @@ class OwnTag:
         self._contested_at = float("-inf")
 
     def begin(self) -> None:
-        """Set the tag at once if it is missing: a new connection may lead to a new agent."""
+        """Prepare to set a missing tag without delay, since a new connection may lead to a restarted agent."""
         self._set_at = float("-inf")
         self._contested = 0
 
     async def keep(self, connection: AgentConnection, own: Member, cluster: str = "") -> None:
-        """Set the tag if the agent shows another or none. Raise AwayError if the connection is lost.
+        """Set the tag if the agent's copy is wrong or missing. Raise AwayError if the connection is lost.
 
         Args:
             connection: to the agent.
@@ -95,7 +95,7 @@ class OwnTag:
         await connection.request("tags", rpc.Tags({HTTP_TAG: http}))
 
     def _note_change(self, now: float) -> None:
-        """Count a change that another client made."""
+        """Record that another client of the agent has changed this node's tag."""
         soon = now < self._contested_at + CONTESTED_PAUSE_S
         self._contested = self._contested + 1 if soon else 1
         self._contested_at = now

@@ -13,7 +13,7 @@ from onevalue.gossip.agent import rpc
 from onevalue.gossip.agent.client import AgentLink
 
 SLOW_TIME_MAX_S: Final = 60.0
-"""Seconds for an agent to join addresses, or to have all members change their keys."""
+"""The timeout for slow agent commands: joining addresses, and changing the keys of all members."""
 
 QUERIES_MAX: Final = 64
 """The most concurrent queries, as in the built-in engine."""
@@ -23,9 +23,9 @@ _KEY_COMMANDS: Final = {"install": "install-key", "use": "use-key", "remove": "r
 
 
 class AgentRequests:
-    """The base of the engine: the IMembership methods that send a command to the agent.
+    """The base class of AgentEngine, with the IMembership methods that send a command to the agent.
 
-    Their results fail with LocalProtocolError if the agent rejects it, and with AwayError while it is unavailable.
+    Their results fail with LocalProtocolError if the agent rejects the command, or AwayError if it is unavailable.
     """
 
     local_name: str
@@ -72,7 +72,7 @@ class AgentRequests:
         return query.done
 
     def change_keys(self, action: str, key: bytes, relay_factor: int) -> Deferred[KeyResult]:  # noqa: ARG002  # an agent takes none
-        """See IMembership. An agent takes no relay factor from its clients."""
+        """See IMembership. The relay factor is ignored, because the agent RPC cannot pass it on."""
         body = None if action == "list" else rpc.Key(encode_key(key))
         return self._request_slow(_KEY_COMMANDS[action], body).addCallback(_key_result)
 
@@ -91,7 +91,7 @@ class AgentRequests:
 
 
 class _Query:
-    """A pending query and its responses. It ends after the expected number, although the agent continues."""
+    """A pending query and its responses. It ends after the expected number of responses, even if the agent goes on."""
 
     def __init__(self, seconds: Callable[[], float], expected: int | None) -> None:
         self.done: Deferred[QueryResult] = Deferred()

@@ -1,11 +1,10 @@
-"""The messages of the agent RPC (gossip-wire.md 6), and their bytes: modern msgpack.
+"""The messages of Serf's agent RPC (gossip-wire.md 6), and their encoding as modern msgpack.
 
 Example: `encode_request("force-leave", 7, ForceLeave("n2", prune=True))` gives the bytes of `{"Command": "force-leave",
 "Seq": 7}` and `{"Node": "n2", "Prune": true}`.
 
-Each message is a dataclass, and the types of its fields say how they travel. The key of a field is its name in Go's
-case (`filter_nodes` is `FilterNodes`), unless the type names another. A body does not say what it is: the command of
-the request does.
+Each message is a dataclass whose field types define the encoding. A field's key is its name in Go's CamelCase
+(`filter_nodes` is `FilterNodes`), unless the type names another. The request's command determines the type of a body.
 """
 
 from collections.abc import Mapping, Sequence
@@ -18,16 +17,16 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, pack_array, pack_modern
 from onevalue.gossip.wire.schema import Flag, Float64, Int64, UInt8, UInt16, UInt64
 
 REQUEST_SIZE_MAX: Final = 1 << 16
-"""Bytes of one object that a client sends. DEPARTURE (rpc-bounds): a Serf agent has no bound."""
+"""The maximum size of one object from a client, in bytes. DEPARTURE (rpc-bounds): a Serf agent has no bound."""
 
 RESPONSE_SIZE_MAX: Final = 1 << 25
-"""Bytes of one object that an agent sends. The list of some 60,000 members fits."""
+"""The maximum size of one object from an agent, in bytes: enough for a list of about 60,000 members."""
 
 REQUEST_ENTRIES_MAX: Final = 1 << 12
-"""Entries of all maps and arrays in one object that a client sends."""
+"""The maximum total number of map and array entries in one object from a client."""
 
 RESPONSE_ENTRIES_MAX: Final = 1 << 21
-"""Entries of all maps and arrays in one object that an agent sends."""
+"""The maximum total number of map and array entries in one object from an agent."""
 
 VERSION: Final = 1
 """The only version of the agent RPC."""
@@ -74,7 +73,7 @@ class _Struct(schema.Struct[_T]):
     """Reads and writes a dataclass as a map with string keys."""
 
     def plain(self, value: _T) -> dict[Any, Any]:
-        """Return the map."""
+        """Convert the dataclass to a dict that is ready for packing."""
         return {key.decode(): each for key, each in super().plain(value).items()}
 
 
@@ -109,7 +108,7 @@ class Handshake:
 
 @dataclass(frozen=True, slots=True)
 class Auth:
-    """The second request, where the agent has a key."""
+    """The authentication request. It follows the handshake if the agent requires a key."""
 
     key: Annotated[Text, "AuthKey"] = field(repr=False)
 
@@ -125,7 +124,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class ForceLeave:
-    """Mark a failed member as left, and with `prune` forget it."""
+    """A request to mark a failed member as left. With `prune`, the member is also forgotten."""
 
     node: Text
     prune: Flag
@@ -133,7 +132,7 @@ class ForceLeave:
 
 @dataclass(frozen=True, slots=True)
 class Join:
-    """Join these addresses. Without `replay`, streams leave out the user events from before."""
+    """A request to join these addresses. Without `replay`, event streams omit user events from before the join."""
 
     existing: Strings
     replay: Flag
@@ -158,14 +157,17 @@ class Tags:
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """Follow events: a comma separated list of kinds of events, `user:NAME`, `query:NAME` or `*`."""
+    """A subscription to events.
+
+    The filter is a comma-separated list of event kinds, `user:NAME`, `query:NAME` or `*`.
+    """
 
     kinds: Annotated[Text, "Type"]
 
 
 @dataclass(frozen=True, slots=True)
 class Monitor:
-    """Follow the agent's log from this level on."""
+    """A subscription to the agent's log messages of this level and above."""
 
     log_level: Text
 
@@ -242,7 +244,7 @@ REQUESTS: Final[Mapping[str, type | None]] = {
 
 @dataclass(frozen=True, slots=True)
 class RpcMember:
-    """A member. The six versions are those of memberlist's and of Serf's protocol."""
+    """A member as the RPC describes it, including the six version numbers of the memberlist and Serf protocols."""
 
     name: Text = ""
     addr: Octets = b""
@@ -262,14 +264,14 @@ MemberList = Annotated[tuple[RpcMember, ...], schema.array(schema.nested(_Struct
 
 @dataclass(frozen=True, slots=True)
 class Joined:
-    """The number of addresses that responded."""
+    """The response to `join`: the number of addresses that responded."""
 
     num: I32 = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """The members that were asked for."""
+    """The response to a request for the member list."""
 
     members: MemberList = ()
 
@@ -315,7 +317,7 @@ class CoordinateReply:
 
 @dataclass(frozen=True, slots=True)
 class Stats:
-    """String maps by section. The sections are the keys of the body."""
+    """The response to `stats`: a map of strings for each section. The section names are the keys of the body."""
 
     sections: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
@@ -343,7 +345,7 @@ class LogRecord:
 
 @dataclass(frozen=True, slots=True)
 class StreamRecord:
-    """An event. `event` is one of MEMBER_EVENTS, USER or QUERY, and says which other fields count."""
+    """A streamed event. `event` is one of MEMBER_EVENTS, USER or QUERY, and determines which other fields are set."""
 
     event: Text
     members: MemberList = ()
@@ -364,7 +366,7 @@ class QueryRecord:
 
 
 RECORDS: Final[Mapping[str, type]] = {"monitor": LogRecord, "stream": StreamRecord, "query": QueryRecord}
-"""The records that follow the response to each of these commands."""
+"""The type of the records that the agent streams after its response, by command."""
 
 _MEMBER_KEYS: Final = ("Event", "Members")
 _STREAM_KEYS: Final = {
@@ -387,10 +389,10 @@ _BODIES: Final[Mapping[type, Any]] = {
 
 
 def encode(message: Any) -> bytes:
-    """Return a header, or the body of a request, a response or a record.
+    """Encode a header, or the body of a request, a response or a record.
 
     Raises:
-        LocalProtocolError: a field, which is named, has a value that the wire cannot carry.
+        LocalProtocolError: the value of a field cannot be encoded. The message names the field.
     """
     plain = _BODIES[type(message)].plain(message)
     if isinstance(message, StreamRecord):
@@ -399,12 +401,12 @@ def encode(message: Any) -> bytes:
 
 
 def encode_request(command: str, seq: int, body: object | None = None) -> bytes:
-    """Return a request: its header, and its body if the command has one. Raise as `encode`."""
+    """Encode a request's header, and its body if it has one. Raise LocalProtocolError for an invalid field."""
     return encode(RequestHeader(command, seq)) + (b"" if body is None else encode(body))
 
 
 def encode_members(members: Sequence[bytes]) -> bytes:
-    """Return the body of the response to `members`. Thousands of members take long, so each is encoded before."""
+    """Build the body of the `members` response from pre-encoded members, since encoding thousands at once is slow."""
     return b"\x81" + pack_modern("Members") + pack_array(members)  # a map with one entry
 
 

@@ -26,7 +26,7 @@ class ScreenedMembers:
         return "" if self.filter is None else self.filter.tag
 
     def update(self, members: Sequence[Member]) -> None:
-        """Take the agent's list. A refused member stays hidden after it has failed or left."""
+        """Filter the agent's member list. A refused member stays hidden after it has failed or left."""
         self.refused = {m.name: self.refused[m.name] for m in members if m.name in self.refused and not m.is_present}
         if self.filter is not None:
             others = [
@@ -37,6 +37,6 @@ class ScreenedMembers:
         self.members = tuple(m for m in members if m.name not in self.refused) if self.refused else members
 
     def absent(self) -> Mapping[str, str]:
-        """Return the refused members if no other node is accepted: then the agent has joined the wrong cluster."""
+        """Return the refused members if all peers were refused, which means that the agent joined the wrong cluster."""
         has_peers = any(HTTP_TAG in each.tags and each.name != self._local_name for each in self.members)
         return {} if has_peers else self.refused

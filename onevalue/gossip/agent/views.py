@@ -12,16 +12,16 @@ from onevalue.gossip.agent.rpc import MEMBER_EVENTS, RpcMember, StreamRecord
 from onevalue.gossip.swim.members import is_addr, to_address
 
 REJOIN_AFTER_S: Final = 10.0
-"""An agent that has had no peers for this long is asked to join some."""
+"""An agent that has had no peers for this long is asked to rejoin some of its former ones."""
 
 REJOIN_PAUSE_S: Final = 30.0
-"""Seconds until the agent is asked again."""
+"""Seconds between two requests to the agent to rejoin its former peers."""
 
 REJOIN_MAX: Final = 3
-"""Members that the agent is asked to join at once."""
+"""The maximum number of members in one rejoin request."""
 
 KNOWN_MAX: Final = 256
-"""Members that are remembered for that."""
+"""The maximum number of former members that are remembered for rejoining."""
 
 JOIN, LEAVE, FAILED, UPDATE, REAP = MEMBER_EVENTS
 
@@ -32,7 +32,7 @@ _MEMBER_EVENTS: Mapping[str, tuple[str, str]] = {
     UPDATE: ("changed", "member changed its tags"),
     REAP: ("forgotten", "member forgotten"),
 }
-"""The kind and message of the page event for each agent event."""
+"""For each kind of agent event, the kind and message that the web page shows."""
 
 _NOWHERE = "0.0.0.0"  # noqa: S104  # shown, never bound
 """This node's address until the agent has reported it."""
@@ -70,7 +70,7 @@ class AgentMembers:
         return None if member is self._unplaced else member
 
     def sorted(self) -> Sequence[Member]:
-        """Return all members by name: the same object as before while nothing has changed."""
+        """Return all members, sorted by name. The same object is returned until a member changes."""
         if self._sorted is None:
             self._sorted = tuple(self._members[name] for name in sorted(self._members))
         return self._sorted
@@ -80,14 +80,14 @@ class AgentMembers:
         return (member for member in self._members.values() if member.name != self._unplaced.name)
 
     def counts(self) -> tuple[int, int, int]:
-        """Return the numbers that `AgentStats.counts` has."""
+        """Return the member counts in the form of `AgentStats.counts`, for comparison with the agent's."""
         counts = count_by_status(self.sorted())
         return len(self._members), counts[Status.FAILED], counts[Status.LEFT]
 
     # What the agent shows
 
     def renew(self, listed: Sequence[RpcMember]) -> bool:
-        """Take over the agent's list of members. Return whether anything has changed."""
+        """Replace the member list with the agent's. Return whether anything has changed."""
         members = {each.name: self._member(each) for each in listed if each.status in _STATUS}
         members.setdefault(self._unplaced.name, self._unplaced)
         if members == self._members:
@@ -111,7 +111,7 @@ class AgentMembers:
             yield MemberEvent(kind, f"{words}: {shown(each.name)}", each.name)
 
     def _member(self, listed: RpcMember) -> Member:
-        """Convert a member. One that has not changed stays the same object, so that observers find changes quickly.
+        """Convert an RPC member. An unchanged member keeps its object, so that observers find changes quickly.
 
         Raises:
             RemoteProtocolError: the member has no address.
@@ -126,13 +126,13 @@ class AgentMembers:
     # What the agent has lost
 
     def lost(self) -> Sequence[Member]:
-        """Return the members that an agent has lost, as failed; none while it knows any that has not left."""
+        """Return the agent's former peers, marked as failed; none while it still knows a peer that has not left."""
         return [] if self._has_others else [replace(each, status=Status.FAILED) for each in self._to_join.values()]
 
     def to_join(self, now: float) -> Sequence[str]:
-        """Return the addresses that the agent is to join now: none while it knows another member.
+        """Return the addresses that the agent should rejoin now; none while it knows another member.
 
-        A failed member counts: the agent itself goes on looking for it.
+        That includes a failed member, because the agent itself keeps trying to reconnect to it.
         """
         if self._has_others:
             self._alone_since = None

@@ -1,1 +1,1 @@
-"""Serf on top of SWIM: tags, intents ordered by Lamport time, user events, queries and graceful leaves. Pure."""
+"""Serf on top of SWIM, without I/O: tags, join and leave intents, user events, queries and graceful leaves."""

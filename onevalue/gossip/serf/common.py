@@ -1,6 +1,6 @@
-"""What the parts of one Serf node share.
+"""State shared by the components of one Serf node.
 
-`SerfShared` has the members, settings and timers that each part gets. `Broadcasts` has the messages to gossip.
+`SerfShared` has the members, settings and timers that each component gets. `Broadcasts` has the messages to gossip.
 """
 
 from collections.abc import Callable, Mapping
@@ -16,10 +16,10 @@ from onevalue.gossip.swim.core import Swim
 from onevalue.gossip.swim.timers import Timers
 
 QUEUE_MAX: Final = 4096
-"""Messages in one queue; above it those sent most often are dropped. Serf's MaxQueueDepth."""
+"""The maximum length of a broadcast queue (Serf's MaxQueueDepth). On overflow, the most-sent messages are dropped."""
 
 PACKET_MARGIN: Final = 64
-"""Bytes of a packet that a Serf message must leave free, for id byte, compound, encryption and label."""
+"""Bytes of a packet that are reserved for the id byte, compound header, encryption and label of a Serf message."""
 
 COUNTER_NAMES: Final = (
     "serf_malformed",  # unreadable or invalid messages
@@ -38,7 +38,7 @@ COUNTER_NAMES: Final = (
 
 
 class Broadcasts:
-    """Serf messages that wait to be gossiped: a queue each for intents, queries and user events, and the urgent one.
+    """Serf messages waiting to be gossiped: queues of intents, queries and user events, plus one urgent message.
 
     `Swim` asks for them whenever it builds a packet (gossip-wire.md 4.6 and 4.7). Each message that `take` or
     `take_urgent` returns counts as sent once more.
@@ -57,7 +57,7 @@ class Broadcasts:
         self._urgent = BroadcastQueue(mult, 1)
 
     def add_intent(self, message: bytes, token: object | None = None) -> None:
-        """Queue an intent; `take_finished` returns the token when the intent has left the queue."""
+        """Queue a join or leave intent. `take_finished` returns its token once it has left the queue."""
         self._add(self._intents, message, token=token)
 
     def add_query(self, message: bytes) -> None:
@@ -69,7 +69,7 @@ class Broadcasts:
         self._add(self._events, message)
 
     def put_urgent(self, message: bytes) -> None:
-        """Replace the urgent message."""
+        """Replace the urgent message, which is sent before all other gossip."""
         self._add(self._urgent, message, slot="urgent")
 
     def take_finished(self) -> list[object]:
@@ -77,11 +77,11 @@ class Broadcasts:
         return self._intents.take_finished()
 
     def take_urgent(self, overhead: int, space: int, nodes: int) -> list[bytes]:
-        """Return the urgent message if there is one that fits the space."""
+        """Return the urgent message, if there is one and it fits in the packet's remaining space."""
         return self._urgent.take(overhead, space, nodes)
 
     def take(self, overhead: int, space: int, nodes: int) -> list[bytes]:
-        """Return messages that fill the space: intents, then queries, then user events."""
+        """Return queued messages to fill the packet's remaining space: intents, then queries, then user events."""
         bodies: list[bytes] = []
         for queue in (self._intents, self._queries, self._events):
             taken = queue.take(overhead, space, nodes)
@@ -111,7 +111,7 @@ class Broadcasts:
 
 @dataclass(frozen=True, slots=True)
 class SerfShared:
-    """Members, queues and timers of one node; each part has the same object.
+    """The members, queues and timers that all components of one Serf node share.
 
     Attributes:
         name: of this node.
@@ -119,7 +119,7 @@ class SerfShared:
         swim: the SWIM member below.
         roster: the members.
         broadcasts: Serf messages to gossip.
-        timers: deadlines; each part uses keys of its own.
+        timers: deadlines; each component uses keys of its own.
         rng: the random source.
         emit: appends an event for the owner.
         counters: counts by COUNTER_NAMES.

@@ -23,7 +23,7 @@ from onevalue.gossip.swim.members import MEMBERS_MAX
 from onevalue.gossip.wire.serf_messages import DIMENSIONS, Coordinate, decode_coordinate, encode_coordinate
 
 ERROR_MAX: Final = 1.5
-"""Error of a new coordinate, and the largest one."""
+"""The error estimate of a new coordinate, which is also the maximum."""
 
 ERROR_GAIN: Final = 0.25
 """`ce` of Vivaldi: how far one update moves the error."""
@@ -37,12 +37,12 @@ NEAR_ZERO: Final = 1e-6
 """Smallest divisor; smaller distances, round trips and sums of errors are replaced by this."""
 
 LATENCY_SAMPLES: Final = 3
-"""Number of round trips to one member of which the median is used."""
+"""The number of recent round-trip times per member that the median filter uses."""
 
 ADJUSTMENT_SAMPLES: Final = 20
 
 GRAVITY_RHO: Final = 150.0
-"""Strength of the pull to the origin, which keeps all coordinates from drifting off together; less pulls harder."""
+"""Controls the pull towards the origin, which keeps the coordinates from drifting. Smaller values pull harder."""
 
 RTT_MAX_S: Final = 10.0
 """Longer round trips are ignored."""
@@ -70,7 +70,7 @@ class _Peer:
 
 
 class CoordinateClient:
-    """The coordinate of this node, and the last ones of at most MEMBERS_MAX other members.
+    """The coordinate of this node, and the last known coordinates of at most MEMBERS_MAX other members.
 
     Attributes:
         resets: how often this node's coordinate began again at the origin.
@@ -145,7 +145,7 @@ class CoordinateClient:
         return sorted(known.rtts_s)[len(known.rtts_s) // 2]
 
     def _follow(self, me: Coordinate, other: Coordinate, rtt_s: float) -> Coordinate:
-        """Move nearer to `other` if the round trip was shorter than estimated, else away from it."""
+        """Move this node's coordinate towards `other` if the round trip was shorter than estimated, else away."""
         estimated_s = distance_s(me, other)
         rtt_s = max(rtt_s, NEAR_ZERO)
         wrong = abs(estimated_s - rtt_s) / rtt_s
@@ -159,12 +159,12 @@ class CoordinateClient:
         return replace(me, adjustment=_total(self._samples_s) / (2 * ADJUSTMENT_SAMPLES))
 
     def _attract(self, me: Coordinate) -> Coordinate:
-        """Move towards the origin, with a force that grows with the distance."""
+        """Move this node's coordinate towards the origin, with a force that grows with the distance."""
         pull = distance_s(ORIGIN, me) / GRAVITY_RHO
         return self._push(me, -(pull * pull), ORIGIN)
 
     def _push(self, me: Coordinate, force_s: float, other: Coordinate) -> Coordinate:
-        """Move away from `other`, in a random direction if both are at one point."""
+        """Move this node's coordinate away from `other`, in a random direction if the two coincide."""
         apart = _minus(me.vec, other.vec)
         magnitude = _magnitude(apart)
         if magnitude <= NEAR_ZERO:

@@ -54,7 +54,7 @@ from onevalue.gossip.wire.serf_messages import COORDINATE_SIZE, Coordinate, Serf
 from onevalue.gossip.wire.streams import Outgoing
 
 VSN: Final = bytes((1, 5, 2, 2, 5, 5))
-"""Protocol versions as Serf agents send them: memberlist 1 to 5, speaks 2; Serf 2 to 5, speaks 5."""
+"""The protocol versions that Serf agents advertise: memberlist 1 to 5 (using 2), and Serf 2 to 5 (using 5)."""
 
 
 class Serf:
@@ -98,7 +98,7 @@ class Serf:
             settings: of Serf.
             rng: the random source.
             clocks: the Lamport clocks before a restart; events older than that are not delivered again.
-            held_events: names of user events that this core does not gossip on. The owner gets them with `relay_wanted`
+            held_events: names of user events that this core does not re-gossip. The owner gets them with `relay_wanted`
                 and decides.
             envelope: label and keys of the cluster.
             lost: lost members to dial from the start, the most recently lost first.
@@ -142,7 +142,7 @@ class Serf:
         self._roster.preload(members)
 
     def start(self, now: float, more_tags: Mapping[str, str] | None = None) -> None:
-        """Become the only member of a new cluster, with `more_tags` if they fit, and begin the periodic tasks."""
+        """Start as the only member of a new cluster, and begin the periodic tasks. Add `more_tags` if they fit."""
         now, meta = self.swim.advance(now), None
         with suppress(LocalProtocolError):
             meta = encode_tags({**decode_tags(self.swim.local.meta), **more_tags}) if more_tags else None
@@ -227,7 +227,7 @@ class Serf:
 
     @property
     def counters(self) -> Mapping[str, int]:
-        """Counts since the start, SWIM's and Serf's; the COUNTER_NAMES of each explain them."""
+        """The SWIM and Serf counters since the start. Each layer's COUNTER_NAMES describes them."""
         return {**self.swim.counters, **self._common.counters}
 
     @property
@@ -246,11 +246,11 @@ class Serf:
         return None if self._roster.get(name) is None else self.coordinates.of(name)
 
     def member(self, name: str) -> SerfMember | None:
-        """Return the member of a name, or None."""
+        """Return the member with this name, or None."""
         return self._roster.get(name)
 
     def status(self) -> dict[str, object]:
-        """Return members by status, clocks, queue lengths and counters, for people to read."""
+        """Return a human-readable summary: members by status, clocks, queue lengths and counters."""
         numbers = {status.value: self._roster.count(status) for status in Status}
         return {
             "members": {**numbers, "lost": len(self._roster.lost())},
@@ -290,7 +290,7 @@ class Serf:
             name: of the event.
             payload: any bytes.
             coalesce: receivers may deliver only the newest event of this name.
-            is_urgent: the event replaces the urgent one before it, and is sent before all other gossip.
+            is_urgent: the event replaces the previous urgent event, and is sent before all other gossip.
             direct: addresses to which the event is sent at once.
             now: seconds.
 
@@ -352,11 +352,11 @@ class Serf:
         self._queries.respond(received, payload, self.swim.advance(now))
 
     def keyring_kept(self, change_id: int, error: str | None, now: float) -> None:
-        """Finish a KeyringChange: use the keys, which the owner has saved. With an `error` keep the old ones."""
+        """Finish a KeyringChange: use the new keys, now that they are saved, or keep the old ones on `error`."""
         self._queries.keys.kept(change_id, error, self.swim.advance(now))
 
     def leave(self, now: float) -> None:
-        """Begin the graceful leave (gossip-wire.md 5.6); a LeaveDone event ends it. A second call does nothing."""
+        """Begin the graceful leave (gossip-wire.md 5.6), which ends with a LeaveDone event. Later calls do nothing."""
         now = self.swim.advance(now)
         is_over = self._leaving.begin(now)
         self._settle(now)
@@ -366,7 +366,7 @@ class Serf:
     def force_leave(self, name: str, *, prune: bool, now: float) -> None:
         """Mark a failed member as left in the whole cluster; with `prune` forget it, too.
 
-        A member that is alive refutes. The name need not be known here: other members may know it.
+        A member that is still alive refutes this. The name need not be known here: other members may know it.
 
         Raises:
             LocalProtocolError: the name is that of this node, which must use `leave`; nothing changed.
@@ -380,7 +380,7 @@ class Serf:
     # Delegate of Swim
 
     def broadcasts(self, overhead: int, space: int) -> list[bytes]:
-        """Return intents, queries and user events that fill the space."""
+        """Return queued intents, queries and user events to fill a packet's remaining space."""
         return self._broadcasts.take(overhead, space, len(self._roster))
 
     def urgent_broadcasts(self, overhead: int, space: int) -> list[bytes]:
@@ -405,7 +405,7 @@ class Serf:
     # Internals
 
     def _settle(self, now: float) -> None:
-        """Handle the events of `swim`, and advance a leave whose intent has been sent."""
+        """Handle the pending SWIM events, and advance this node's leave once its intent has been sent."""
         if INTENT_SENT in self._broadcasts.take_finished():
             self._leaving.intent_sent(now)
         while (event := self.swim.next_event()) is not None:

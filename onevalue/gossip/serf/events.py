@@ -14,7 +14,7 @@ from onevalue.gossip.wire.serf_messages import Query
 
 @dataclass(frozen=True, slots=True)
 class MemberJoin:
-    """An unknown, failed or departed member is alive. `failed_s` is the time since it failed; None if it had not."""
+    """A new, failed or departed member is now alive. `failed_s` is the time since it failed; None if it had not."""
 
     member: SerfMember
     failed_s: float | None = None
@@ -29,7 +29,7 @@ class MemberLeave:
 
 @dataclass(frozen=True, slots=True)
 class MemberFailed:
-    """A member is gone without a leave intent."""
+    """A member has disappeared without announcing that it was leaving."""
 
     member: SerfMember
 
@@ -50,7 +50,7 @@ class MemberReap:
 
 @dataclass(frozen=True, slots=True)
 class UserEvents:
-    """New user events: one that came as gossip, or those of one push/pull, oldest first."""
+    """A batch of new user events: a single gossiped event, or all events of a push/pull, oldest first."""
 
     events: tuple[UserEvent, ...]
 
@@ -88,7 +88,7 @@ class ReceivedQuery:
 
 @dataclass(frozen=True, slots=True)
 class QueryReceived:
-    """A query that matches this node has arrived, perhaps its own. `Serf.respond` responds to it."""
+    """A query that matches this node has arrived, possibly from this node itself. Reply with `Serf.respond`."""
 
     received: ReceivedQuery
 
@@ -119,7 +119,7 @@ class QueryDone:
 
 @dataclass(frozen=True, slots=True)
 class KeyringChange:
-    """The keyring changes: save these keys, the primary one first, then call `Serf.keyring_kept` with this id."""
+    """A request to save a changed keyring (primary key first), and then call `Serf.keyring_kept` with this id."""
 
     change_id: int
     keys: tuple[bytes, ...] = field(repr=False)

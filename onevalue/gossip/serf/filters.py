@@ -13,19 +13,19 @@ from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.wire.internal_queries import NodeFilter, decode_filter
 
 FILTERS_MAX: Final = 8
-"""Filters of one query; no node matches a query with more."""
+"""The maximum number of filters in a query. A query with more filters matches no node."""
 
 EXPRESSION_SIZE_MAX: Final = 512
-"""Bytes of an expression; all tags of a node together have no more.
+"""The maximum size of a regular expression in bytes, equal to the limit for all of a node's tags.
 
-DEPARTURE (filters): Serf has no bound, here and for the other three.
+DEPARTURE (filters): Serf has none of the four limits in this module.
 """
 
 UNICODE_CLASSES_MAX: Final = 8
 """Uses of \\p or \\P in an expression; each takes 0.2 ms to compile."""
 
 EXPRESSION_MEMORY_MAX: Final = 32 << 10
-"""Bytes of the compiled expression. Compiling takes time by their square, matching in proportion."""
+"""The maximum size of a compiled expression in bytes. Compile time is quadratic in it, and match time linear."""
 
 
 def matches(filters: Sequence[bytes], name: str, tags: Mapping[str, str]) -> bool:

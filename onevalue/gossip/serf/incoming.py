@@ -47,7 +47,7 @@ class EventLog:
     """Serf's event buffer (gossip-wire.md 5.8), which deduplicates recent user events, including this node's own."""
 
     def __init__(self, settings: SerfSettings, clock: LamportClock, minimum: LamportTime) -> None:
-        """Treat events below the time `minimum` as old: they were delivered before a restart."""
+        """Treat events with a Lamport time below `minimum` as old, since they were delivered before a restart."""
         self._size_max = settings.user_event_size_max
         self._clock = clock
         self._ring: LamportRing[tuple[str, bytes]] = LamportRing(clock, minimum)
@@ -69,11 +69,11 @@ class EventLog:
         return raw
 
     def receive(self, message: UserEventMessage) -> RingVerdict:
-        """Record an event if it is new; return the verdict. Raises RemoteProtocolError for an impossible time."""
+        """Record an event if it is new, and return a RingVerdict. Raise RemoteProtocolError for an invalid time."""
         return self._ring.offer(message.ltime, (message.name, message.payload), _size(message))
 
     def merge(self, slots: Sequence[EventSlot | None]) -> Iterator[UserEvent | None]:
-        """Record the events of a push/pull, oldest first. Yield each new event, and None for each other one."""
+        """Record the events of a push/pull, oldest first. Yield each new event, and None for each of the others."""
         for slot in sorted((slot for slot in slots if slot is not None), key=lambda slot: slot.ltime):
             for name, payload in slot.events:
                 message = UserEventMessage(slot.ltime, name, payload)
@@ -93,10 +93,10 @@ def _size(message: UserEventMessage) -> int:
 
 
 class Intake:
-    """Handles Serf's messages.
+    """Handles the Serf messages that this node receives.
 
     Attributes:
-        refutes_leaving: this node refutes leave intents about itself; False once it leaves.
+        refutes_leaving: whether this node refutes leave intents about itself; False once it is really leaving.
         event_log: the recent user events.
     """
 
@@ -117,13 +117,13 @@ class Intake:
     # Intents of this node
 
     def announce_join(self, now: float) -> None:
-        """Gossip the join intent of this node: it is a member and does not leave."""
+        """Gossip this node's join intent, which declares that it is a member and is not leaving."""
         intent = JoinIntent(self._member_clock.time, self._common.name)
         self._receive_join(intent, now)
         self._common.broadcasts.add_intent(encode_serf(intent))
 
     def announce_leave(self, name: str, now: float, *, prune: bool = False, token: object | None = None) -> None:
-        """Gossip a leave intent about `name`; `token` comes out of the queue when that was sent often enough."""
+        """Gossip a leave intent about `name`. The queue returns `token` once the intent has been sent often enough."""
         intent = LeaveIntent(self._member_clock.time, name, prune)
         self._receive_leave(intent, now)
         self._common.broadcasts.add_intent(encode_serf(intent), token)
@@ -261,7 +261,7 @@ class Intake:
                 clock.witness(LamportTime(time - 1))
 
     def _merge_intents(self, state: SerfState, now: float) -> Work:
-        """Merge the members that left first. A push/pull lacks the time of a leave, so take the status time + 1."""
+        """Merge a push/pull's intents, leaves first. It has no leave times, so each is taken as status time + 1."""
         left = dict.fromkeys(state.left_members)
         for name in left:
             ltime = min(state.status_ltimes.get(name, 0) + 1, LAMPORT_TIME_MAX)

@@ -1,4 +1,4 @@
-"""Which join addresses to dial now, and which members of the last run.
+"""Decide when to dial each join address, and each member remembered from this node's last run.
 
 A target is one join address as the user wrote it, such as `cluster.example:7946`. The owner of the `Dialler` looks up
 its addresses and dials them. A target is satisfied while one of its addresses is that of an alive member. An
@@ -31,10 +31,10 @@ from onevalue.common.types import Address, Rng
 from onevalue.gossip.settings import SerfSettings
 
 TARGETS_MAX: Final = 1024
-"""Different join addresses of one node."""
+"""The maximum number of distinct join addresses."""
 
 ATTEMPTS_MAX: Final = 32
-"""Targets dialled at the same time. Those never dialled come first, and join addresses before peers."""
+"""The maximum number of targets dialled at once. Untried targets go first, and join addresses before old peers."""
 
 ALONE_PAUSE_S: Final = 3.0
 """The longest backoff of a node without alive peers, which should rejoin soon after its network returns.
@@ -43,13 +43,13 @@ A lookup that is already running may add 5 s.
 """
 
 ADDRESSES_PER_TARGET_MAX: Final = 32
-"""Addresses of one name that one attempt dials, chosen at random; a name server may return any number."""
+"""The maximum number of addresses per DNS name that one attempt dials. They are chosen at random."""
 
 REFRESH_NODES_MAX: Final = 8
-"""Expected number of nodes of a cluster that refresh a name in each interval."""
+"""The expected number of nodes in a cluster that re-resolve a DNS join address in each interval."""
 
 REFRESH_DIALS_MAX: Final = 3
-"""Addresses that one refresh dials, chosen at random."""
+"""The maximum number of addresses, chosen at random, to dial after re-resolving a DNS name."""
 
 
 @dataclass(slots=True)
@@ -84,7 +84,7 @@ class Tried:
 
 
 class Dialler:
-    """Chooses the targets to dial, and knows the addresses of this node in `own`.
+    """Decides which targets (join addresses and old peers) to dial. `own` holds this node's addresses.
 
     For each target that `due` returns, the owner looks up its addresses, passes them to `resolved`, dials those that it
     returns, and calls `over` at the end, whatever the result. A target has at most one attempt at a time.
@@ -128,7 +128,7 @@ class Dialler:
 
     @property
     def first_round_done(self) -> bool:
-        """Whether each target was tried, or needs no attempt: it is this node, or a peer that is alive already.
+        """Whether every join target has been tried, apart from this node itself and peers that are already alive.
 
         True without targets.
         """
@@ -144,7 +144,7 @@ class Dialler:
         return self._deadline is not None and now >= self._deadline
 
     def due(self, now: float) -> list[str]:
-        """Begin an attempt at each target that is due, and return them; call `over` for each at its end."""
+        """Start an attempt for each join target that is due, and return those targets. Call `over` as each ends."""
         if not self.is_due(now):
             return []
         self._skip_refreshes(now)
@@ -158,9 +158,9 @@ class Dialler:
         return begun
 
     def resolved(self, text: str, addresses: Sequence[Address]) -> list[Address]:
-        """Note the addresses of a target; return those to dial, without this node's own.
+        """Record the addresses that a join target resolved to, and return those to dial, excluding this node's own.
 
-        If none was found, those of the last time stay: a name server that is down does not move hosts.
+        If the lookup found none, the previous addresses are kept: a DNS outage does not mean that the hosts have moved.
         """
         target = self._targets[text]
         if not addresses:
@@ -180,7 +180,7 @@ class Dialler:
         return self._targets[text].is_satisfied
 
     def over(self, text: str, now: float, *, answered: bool = False) -> None:
-        """End the attempt at a target, and start its backoff. `answered` is whether a push/pull succeeded."""
+        """End the attempt to join a target, and start its backoff. `answered` says whether a push/pull succeeded."""
         target = self._targets[text]
         self._in_flight -= target.in_flight
         target.in_flight = False
@@ -197,7 +197,7 @@ class Dialler:
         self._set_deadline()
 
     def observe(self, alive: Sequence[Address], now: float) -> None:
-        """Note the addresses of all other alive members: a target that has lost its member is dialled again soon."""
+        """Record the addresses of all other alive members. A join target that no longer has one is redialled soon."""
         self._alive = frozenset(alive)
         for target in self._targets.values():
             was_satisfied = target.is_satisfied
@@ -214,7 +214,7 @@ class Dialler:
         self._set_deadline()
 
     def moved(self, own: Address, now: float) -> None:
-        """Note the new address of this node, and dial at once whatever has lost its member."""
+        """Record this node's new address, and immediately redial each join target that has no alive member."""
         self.own = (own, *self.own[1:])
         for target in self._targets.values():
             if self._is_waiting(target):
@@ -227,7 +227,7 @@ class Dialler:
             target.is_forgotten |= address in target.addresses
 
     def tried(self) -> list[Tried]:
-        """Return the join addresses that were tried and are still expected, except peers and this node's own."""
+        """Return the join addresses that were tried and are still expected, except old peers and this node itself."""
         return [
             Tried(text, target.addresses, target.has_answered)
             for text, target in self._targets.items()
@@ -243,14 +243,14 @@ class Dialler:
         self._deadline = min(waiting, default=None) if self._in_flight < ATTEMPTS_MAX else None
 
     def _skip_refreshes(self, now: float) -> None:
-        """Postpone each due refresh by one interval, unless this node is in this interval's sample of the cluster."""
+        """Postpone each due DNS refresh by one interval, unless this node is randomly chosen to refresh now."""
         for target in self._targets.values():
             is_due = target.is_satisfied and self._is_waiting(target) and target.next_at <= now
             if is_due and self._rng.randrange(len(self._alive) + 1) >= REFRESH_NODES_MAX:
                 target.next_at = now + self._settings.join_retry_max_s
 
     def _sample(self, addresses: list[Address], count: int) -> list[Address]:
-        """Return at most `count` addresses. A fixed choice could consist of dead ones indefinitely."""
+        """Return at most `count` random addresses. A fixed choice could keep selecting only dead ones."""
         return addresses if len(addresses) <= count else self._rng.sample(addresses, count)
 
     @staticmethod

@@ -24,13 +24,13 @@ from onevalue.gossip.wire.internal_queries import (
 )
 
 CHANGES_MAX: Final = 16
-"""Changes of the keyring that wait to be saved."""
+"""The maximum number of keyring changes waiting to be saved."""
 
 MESSAGES_MAX: Final = 1024
-"""Members whose message is kept for one request; the others are only counted."""
+"""The maximum number of members' messages kept per key request. Further responses are only counted."""
 
 KEYS_LISTED_MAX: Final = 1024
-"""Different keys that are counted for one request."""
+"""The maximum number of distinct keys counted per key request."""
 
 
 class KeyAction(Enum):
@@ -43,7 +43,7 @@ class KeyAction(Enum):
 
     @property
     def change(self) -> Callable[[Keyring, bytes], Keyring]:
-        """The function that changes a keyring. Raises KeyError for LIST."""
+        """The function that applies this action to a keyring. Raises KeyError for LIST."""
         return _CHANGES[self]
 
 
@@ -56,7 +56,7 @@ _CHANGES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class _Change:
-    """A change that waits to be saved."""
+    """A keyring change that is waiting to be saved."""
 
     received: ReceivedQuery
     action: KeyAction
@@ -111,7 +111,7 @@ class KeyRequests:
         self._begin(now)
 
     def _begin(self, now: float) -> None:
-        """Pass the next change to the owner, after responding to earlier requests that change nothing."""
+        """Emit the next keyring change for saving, after responding to earlier requests that change nothing."""
         while self._waiting:
             change, ring = self._waiting[0], self._envelope.keyring
             assert ring is not None, "a keyring never loses its last key"

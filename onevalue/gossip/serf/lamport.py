@@ -4,7 +4,7 @@ A node has three clocks: for intents about members, for user events and for quer
 that the node has seen, so a new message has a later time than all messages that its sender knew.
 
 A `LamportRing` remembers the entries of the last 512 times, and so finds out whether a user event or a query is new. An
-entry from before that may be new or a repetition: it counts as too old.
+older entry cannot be checked for duplicates, so it is rejected as too old.
 """
 
 from dataclasses import dataclass
@@ -33,11 +33,11 @@ class LamportClock:
 
     @property
     def time(self) -> LamportTime:
-        """The current time, at least 1. A new message gets this time, which the clock then witnesses."""
+        """The current time, at least 1. A new message is stamped with it, and the clock then advances past it."""
         return LamportTime(self._time)
 
     def witness(self, time: LamportTime) -> None:
-        """Move the clock above `time`. Raises RemoteProtocolError above LAMPORT_TIME_MAX; nothing changed."""
+        """Advance the clock past `time`. If that exceeds LAMPORT_TIME_MAX, raise RemoteProtocolError instead."""
         if time > LAMPORT_TIME_MAX:
             raise RemoteProtocolError(f"a Lamport time is at most {LAMPORT_TIME_MAX}, not {time}")
         if time >= self._time:
@@ -46,7 +46,7 @@ class LamportClock:
 
 @dataclass(frozen=True, slots=True)
 class Clocks:
-    """The times of the three clocks. The journal keeps them, or messages after a restart would be "too old"."""
+    """The times of the three Lamport clocks. They are saved, so that messages sent after a restart are not too old."""
 
     member: LamportTime
     event: LamportTime
@@ -54,23 +54,23 @@ class Clocks:
 
 
 RING_SLOTS: Final = 512
-"""Lamport times of one ring; Serf's EventBuffer and QueryBuffer."""
+"""The number of Lamport times that a ring buffer covers; Serf's EventBuffer and QueryBuffer."""
 
 EVENTS_PER_SLOT_MAX: Final = 256
-"""Entries of one Lamport time; more are refused.
+"""The maximum number of entries with the same Lamport time. Further entries are refused.
 
 DEPARTURE (slot-entries): Serf has no bound.
 """
 
 RING_SIZE_MAX: Final = 2 * 1024 * 1024
-"""Bytes of all entries of one ring, which keeps a push/pull with them far below 8 MiB.
+"""The maximum total size of a ring's entries in bytes, which keeps a push/pull far below 8 MiB.
 
 DEPARTURE (ring-size): Serf has no bound. The oldest slots are emptied, and entries of their times are then too old.
 """
 
 
 class RingVerdict(Enum):
-    """What a ring says about an entry."""
+    """The result of offering an entry to a LamportRing, such as new or too old."""
 
     NEW = "new"
     DUPLICATE = "duplicate"
@@ -88,7 +88,7 @@ class _Slot(Generic[_Key]):
 
 
 class LamportRing(Generic[_Key]):
-    """The entries of the last RING_SLOTS times before `clock`. Entries with the same time and key are one entry."""
+    """A ring buffer that deduplicates entries by time and key, over the last RING_SLOTS Lamport times of `clock`."""
 
     def __init__(self, clock: LamportClock, minimum: LamportTime) -> None:
         """Treat entries below the time `minimum` as too old: they were delivered before a restart."""

@@ -30,14 +30,14 @@ class LeaveStage(IntEnum):
 
 
 INTENT_SENT: Final = "leave intent"
-"""Queue token of the leave intent of this node."""
+"""The token that identifies this node's leave intent in the broadcast queue."""
 
 
 class Leaving:
-    """Does what each stage of the leave needs.
+    """Takes this node through the stages of a graceful leave.
 
     Args:
-        common: of the node.
+        common: the node's shared state.
         intake: gossips the leave intent, and stops refuting leave intents about this node.
         healing: stopped by the leave.
 
@@ -57,7 +57,7 @@ class Leaving:
         self._healing = healing
 
     def begin(self, now: float) -> bool:
-        """Start the leave, once. Return True if no other member is alive, in which case the caller reports it done."""
+        """Start leaving, unless already started. Return True if no peer is alive; the caller then emits LeaveDone."""
         if self.stage is not LeaveStage.STAYING:
             return False
         alone = not self._common.swim.alive_others()

@@ -25,16 +25,16 @@ from onevalue.gossip.swim.members import MEMBERS_MAX, MemberRecord, to_address, 
 from onevalue.gossip.wire.serf_messages import decode_tags
 
 REMEMBERED_MAX: Final = 2 * MEMBERS_MAX
-"""Members of any status. `Swim` bounds the alive ones; Serf remembers those that are gone for a day.
+"""The maximum number of members of any status. `Swim` limits the alive ones; Serf keeps departed ones for a day.
 
-DEPARTURE (roster-max): Serf has no bound, here and below.
+DEPARTURE (roster-max): Serf has none of the limits in this module.
 """
 
 LOST_MAX: Final = 256
-"""Lost members. One more replaces the member that was lost first."""
+"""The maximum number of lost (failed and forgotten) members. On overflow, the oldest is dropped."""
 
 RECENT_INTENTS_MAX: Final = 4096
-"""Unknown names whose newest intent is kept. One more replaces the oldest."""
+"""The maximum number of unknown nodes whose newest intent is buffered. On overflow, the oldest is dropped."""
 
 
 GONE: Final = (Status.FAILED, Status.LEFT)
@@ -42,7 +42,7 @@ GONE: Final = (Status.FAILED, Status.LEFT)
 
 @dataclass(frozen=True, slots=True)
 class SerfMember(Member):
-    """A member, with what only the core needs; replaced, never changed in place.
+    """An immutable member record, with extra fields that only the Serf core needs.
 
     Attributes:
         status_ltime: Lamport time of the newest intent that was applied, 0 for none.
@@ -66,7 +66,7 @@ def missing_member(name: str, address: Address, tags: Mapping[str, str] | None =
 
 @dataclass(frozen=True, slots=True)
 class RecentIntent:
-    """The newest intent about a name that is no member yet."""
+    """The newest join or leave intent about a node that is not a member yet."""
 
     is_leave: bool
     ltime: LamportTime
@@ -94,7 +94,7 @@ _OLD_NEWS: Final = IntentOutcome()
 
 
 class Roster:
-    """The remembered members, this node among them; the lost members; and intents about unknown names."""
+    """Serf's member table (including this node), plus lost members and buffered intents about unknown nodes."""
 
     def __init__(
         self, settings: SerfSettings, members_max: int = REMEMBERED_MAX, lost: Sequence[SerfMember] = ()
@@ -114,17 +114,17 @@ class Roster:
         return len(self._members)
 
     def get(self, name: str) -> SerfMember | None:
-        """Return the member of a name, or None."""
+        """Return the member with this name, or None."""
         return self._members.get(name)
 
     def members(self) -> Sequence[SerfMember]:
-        """Return all members, sorted by name; the same object as before while no member has changed."""
+        """Return all members, sorted by name. The same object is returned until a member changes."""
         if self._sorted is None:
             self._sorted = tuple(sorted(self._members.values(), key=attrgetter("name")))
         return self._sorted
 
     def with_status(self, status: Status) -> list[SerfMember]:
-        """Return the members of one status, in the order in which they got it."""
+        """Return the members with this status, in the order in which they entered it."""
         return [self._members[name] for name in self._by_status[status]]
 
     def count(self, status: Status) -> int:
@@ -132,7 +132,7 @@ class Roster:
         return len(self._by_status[status])
 
     def lost(self) -> list[SerfMember]:
-        """Return the lost members, the first lost first."""
+        """Return the lost (failed and forgotten) members, in the order in which they were lost."""
         return list(self._lost.values())
 
     def status_ltimes(self) -> Mapping[str, LamportTime]:
@@ -156,7 +156,7 @@ class Roster:
     # memberlist's events, by the rules of 5.5
 
     def joined(self, record: MemberRecord, now: float) -> SerfMember:
-        """Mark a member alive, with the address and tags of the record; apply an earlier intent to a new member."""
+        """Mark a member alive, with the record's address and tags. For a new member, apply any buffered intent."""
         old = self._members.get(record.name)
         self._lost.pop(record.name, None)
         if old is None:
@@ -169,14 +169,14 @@ class Roster:
         return self._put(member)
 
     def updated(self, record: MemberRecord) -> SerfMember | None:
-        """Take over the address and tags of the record; return None if the member is unknown."""
+        """Update a member's address and tags from the record. Return None if the member is unknown."""
         old = self._members.get(record.name)
         if old is None:
             return None
         return self._put(_renewed(old, record))
 
     def departed(self, name: str, now: float) -> SerfMember | None:
-        """Mark a member left if it was leaving, else failed; return None if the status stays."""
+        """Mark a member as left if it was leaving, or else as failed. Return None if its status is unchanged."""
         old = self._members.get(name)
         if old is None or (status := status_after_departure(old.status)) is old.status:
             return None
@@ -208,7 +208,7 @@ class Roster:
             name: of the member that leaves.
             ltime: of the intent.
             now: seconds.
-            disputed: the intent is about this node, which does not leave; then nothing changes.
+            disputed: the intent is about this node, which is not leaving; then nothing changes.
             prune: forget the member as soon as it is gone.
         """
         old = self._members.get(name)
@@ -278,7 +278,7 @@ class Roster:
         return member
 
     def _lose(self, name: str) -> SerfMember:
-        """Forget a member; keep it as lost if it has failed."""
+        """Remove a member from the table. If it had failed, keep it as a lost member, which is still redialled."""
         member = self.forget(name)
         if member.status is Status.FAILED:
             self._lost.pop(name, None)
@@ -332,7 +332,7 @@ def _renewed(member: SerfMember, record: MemberRecord) -> SerfMember:
 
 
 class LeaveRule(Enum):
-    """What a leave intent does to a member."""
+    """The effect of a leave intent on a member."""
 
     REFUTE = "the intent is about this node, which does not leave"
     STALE = "the intent is not newer than the last one"
@@ -343,7 +343,7 @@ _AFTER_LEAVE_INTENT: Final = MappingProxyType({Status.ALIVE: Status.LEAVING, Sta
 
 
 def leave_rule(member: SerfMember, ltime: LamportTime, *, disputed: bool) -> LeaveRule:
-    """Return the rule of 5.4 for a leave intent; `disputed`: it is about this node, which does not leave.
+    """Return the effect of a leave intent (gossip-wire.md 5.4). `disputed` means that it falsely names this node.
 
     DEPARTURE (equal-times): in Serf a leave intent with the same time as the node's own join intent is stale, and the
     node does not refute it. But members that got the leave intent first ignore the join intent as stale, and list the
@@ -356,14 +356,14 @@ def leave_rule(member: SerfMember, ltime: LamportTime, *, disputed: bool) -> Lea
 
 
 def after_leave_intent(member: SerfMember, ltime: LamportTime, now: float) -> SerfMember:
-    """Return the member after a leave intent that applies (5.4)."""
+    """Return the member as updated by an accepted leave intent (gossip-wire.md 5.4)."""
     changed = now if member.status is Status.FAILED else member.changed
     status = _AFTER_LEAVE_INTENT.get(member.status, member.status)
     return replace(member, status=status, status_ltime=ltime, changed=changed)
 
 
 def after_join_intent(member: SerfMember, ltime: LamportTime) -> SerfMember:
-    """Return the member after a join intent (5.4); the same object if the intent is stale."""
+    """Return the member as updated by a join intent (gossip-wire.md 5.4), or unchanged if the intent is stale."""
     if ltime <= member.status_ltime:
         return member
     status = Status.ALIVE if member.status is Status.LEAVING else member.status
@@ -371,7 +371,7 @@ def after_join_intent(member: SerfMember, ltime: LamportTime) -> SerfMember:
 
 
 def status_after_departure(status: Status) -> Status:
-    """Return the status after memberlist reports a member gone (5.5): left after a leave intent, else failed."""
+    """Return the status of a member that memberlist reports gone: left after a leave intent, else failed (5.5)."""
     if status is Status.LEAVING:
         return Status.LEFT
     return Status.FAILED if status is Status.ALIVE else status

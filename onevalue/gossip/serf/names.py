@@ -24,21 +24,22 @@ CLAIM_PAUSE_S: Final = 2.0
 """Pause between the failure of a member and the join at the other address that claims its name."""
 
 INSIST_PAUSE_S: Final = 2.0
-"""Pause after which this node gossips its address again, in the first INSIST_SOON_S of a dispute."""
+"""The interval for re-gossiping this node's address during the first INSIST_SOON_S of a name conflict."""
 
 INSIST_SOON_S: Final = 60.0
 
 INSIST_LATER_S: Final = 30.0
-"""The pause after INSIST_SOON_S."""
+"""The interval for re-gossiping this node's address once a name conflict has lasted INSIST_SOON_S."""
 
 QUIET_S: Final = 180.0
-"""The dispute is over after this time without a sign of the other node: several push/pulls would have shown it."""
+"""A name conflict ends after this long without a sign of the other node, which several push/pulls would have revealed.
+"""
 
 REPORT_AGAIN_S: Final = 300.0
 """A lasting conflict is reported again after this time, not for every message that shows it."""
 
 CONFLICTS_MAX: Final = 256
-"""Conflicts that are remembered."""
+"""The maximum number of name conflicts that are remembered."""
 
 ASK_PAUSE_S: Final = 2.0
 """The delay before this node checks the name at another address, and between two checks."""
@@ -101,7 +102,7 @@ class Names:
         self._is_asking = False
 
     def conflict(self, conflict: NameConflict, now: float) -> None:
-        """Handle a conflict: insist on this node's name, or probe another member at its old address."""
+        """Handle a name conflict: reassert this node's own name, or probe the other member at its old address."""
         name, other = conflict.existing.name, to_address(conflict.addr, conflict.port)
         claim = self._claims.get((name, other)) or _Claim()
         claim.seen = now
@@ -119,7 +120,7 @@ class Names:
             self._common.emit(conflict)
 
     def notice(self, event: SerfEvent, now: float) -> None:
-        """Look for a member that is gone at the other address that claimed its name."""
+        """When a member fails or leaves, schedule a join at any other address that has claimed its name."""
         if isinstance(event, MemberFailed | MemberLeave):
             self._ask_soon(event.member.name, now)
 
@@ -140,7 +141,7 @@ class Names:
         return {name: sorted(addresses) for name, addresses in found.items()}
 
     def _ask_for_names(self, now: float) -> None:
-        """Start the checks, after a delay in which a member that has moved becomes suspect at its old address."""
+        """Schedule the name checks, late enough for a member that has moved to become suspect at its old address."""
         if not self._is_asking:
             self._is_asking = True
             spread_s = len(self._common.roster) / ASKED_PER_S
@@ -183,14 +184,14 @@ class Names:
             self._common.timers.set(f"claim {name}", now + CLAIM_PAUSE_S, partial(self._ask, name))
 
     def _ask(self, name: str, now: float) -> None:
-        """Join the node at the claimed address, if it has the name."""
+        """Join the node at the address that claimed a member's name, if that node really has the name."""
         claimed = self._moved.pop(name, None)
         if claimed is not None:
             self._healing.dial(claimed, name, lambda _: None, now)
 
 
 def _remember(memory: dict[_Key, _Value], key: _Key, value: _Value) -> None:
-    """Put an entry last; above CONFLICTS_MAX drop the oldest."""
+    """Move an entry to the end, and drop the oldest if there are more than CONFLICTS_MAX."""
     memory.pop(key, None)
     memory[key] = value
     if len(memory) > CONFLICTS_MAX:

@@ -15,7 +15,7 @@ from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter, encode_
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse, encode_serf
 
 QUERIES_MAX: Final = 64
-"""The most concurrent queries of clients."""
+"""The maximum number of concurrent queries started by clients."""
 
 INTERNAL_QUERIES_MAX: Final = 16
 """The most concurrent internal key queries. They do not count towards QUERIES_MAX."""
@@ -25,21 +25,21 @@ PING: Final = "_serf_ping"
 """The only internal query that clients may ask."""
 
 QUERY_TIME_MAX_S: Final = 600.0
-"""Longest time of a query, of this node or of others."""
+"""The maximum duration of a query, whichever node started it."""
 
 ANSWERS_MAX: Final = MEMBERS_MAX
-"""The most members from which one query accepts acks, and likewise responses. Names can be forged."""
+"""The maximum number of acks, and of responses, that one query accepts. Sender names can be forged."""
 
 RELAY_FACTOR_MAX: Final = 255
 
 ACK_WANTED: Final = 1
-"""Flag of a query: members that it concerns send an ack."""
+"""The query flag that asks each matching member to send an ack."""
 
 NO_REBROADCAST: Final = 2
-"""Flag of a query: members do not re-gossip it."""
+"""The query flag that tells members not to re-gossip the query."""
 
 IS_ACK: Final = 1
-"""Flag of a response: it is only an ack."""
+"""The flag that marks a query response as only an ack."""
 
 _IDS: Final = 2**31
 _NS: Final = 1_000_000_000
@@ -94,7 +94,7 @@ class Asking:
         return len(self._queries)
 
     def ask(self, question: OutgoingQuery, expected: int, timeout_s: float, now: float) -> tuple[int, Query, bytes]:
-        """Begin a query; return the id of its events, and its message, for the caller to handle like a received one.
+        """Start a query, and return its event id and message. The caller processes the message as if received.
 
         Args:
             question: the query to ask.

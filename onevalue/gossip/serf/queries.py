@@ -41,7 +41,7 @@ from onevalue.gossip.wire.internal_queries import (
 from onevalue.gossip.wire.serf_messages import Query, QueryResponse
 
 CONFLICT: Final = "_serf_conflict"
-"""Name of the query by which agents have the members vote who owns a name."""
+"""The name of the query with which Serf agents ask the members to vote on a name conflict."""
 
 _QUERY_SIZE: Final = 16  # bytes that a query's id counts in the ring
 _KEY_ACTIONS: Final = {action.value: action for action in KeyAction}
@@ -54,10 +54,10 @@ DIRECT_MAX: Final = 100
 """How many members get a query directly. Gossip carries it to the rest."""
 
 CONCERNED_MAX: Final = 1000
-"""With more members a query does not end early: counting the members that match would take too long."""
+"""In a cluster larger than this, a query never ends early, since counting the matching members would be too slow."""
 
 MATCHES_MAX: Final = 8
-"""The same for members times tag filters, since one match may take 11 ms."""
+"""A query never ends early if members times tag filters exceeds this, since one match may take 11 ms."""
 
 
 class Queries:
@@ -94,7 +94,7 @@ class Queries:
     # Queries of this node
 
     def ask(self, question: OutgoingQuery, now: float) -> int:
-        """Ask a query; return the id of its events, which are QueryAcked, QueryAnswered and at last QueryDone.
+        """Start a query, and return the id that its events carry: QueryAcked, QueryAnswered and finally QueryDone.
 
         Raises:
             LocalProtocolError: the name is that of an internal query, or as for `Asking.ask`; nothing changed.
@@ -107,7 +107,7 @@ class Queries:
         return self._begin(question, expected, now)
 
     def ask_about_keys(self, action: KeyAction, key: bytes, relay_factor: int, now: float) -> int:
-        """Ask all members to change or list their keys; return the id of the events, which are those of `ask`.
+        """Ask all members to change or list their keys; return the id that the query's events carry.
 
         `keys.add_answer` reads the answers.
 
@@ -125,7 +125,7 @@ class Queries:
         return request_id
 
     def _first_asked(self, question: OutgoingQuery) -> list[Address]:
-        """Return the addresses to which a query is sent at once: DIRECT_MAX of those that it concerns by their names.
+        """Return the addresses that get a query directly: up to DIRECT_MAX members that pass its name filters.
 
         DEPARTURE (direct-queries): Serf sends queries by gossip only, which takes a second to reach 100 members.
         """
@@ -189,7 +189,7 @@ class Queries:
         yield FILTER_COST * len(query.filters)
 
     def _match(self, query: Query, now: float) -> None:
-        """Handle a query if it concerns this node."""
+        """Handle a query if its filters match this node."""
         received = self._answering.accept(query, now)
         if received is None:
             return
@@ -201,7 +201,7 @@ class Queries:
             self._common.emit(events.QueryReceived(received))
 
     def _vote(self, received: ReceivedQuery, now: float) -> None:
-        """Respond with the member that this node knows by the disputed name. A node of that name does not vote."""
+        """Vote on a name conflict by responding with the member known by that name, unless it is this node's name."""
         name = received.payload.decode("utf-8", "surrogateescape")
         if name == self._common.name:
             return

@@ -26,7 +26,10 @@ class Answering:
         self._common = common
 
     def accept(self, query: Query, now: float) -> ReceivedQuery | None:
-        """Send the ack that a query wants; return None if the query does not concern this node or names no address."""
+        """Accept a query, and ack it if requested.
+
+        Return None if it does not match this node or has no reply address.
+        """
         own = self._common.roster.get(self._common.name)
         tags = {} if own is None else own.tags
         if not (is_addr(query.addr) and query.port) or not matches(query.filters, self._common.name, tags):
@@ -47,7 +50,7 @@ class Answering:
             self._send_back(received.query, encode_serf(self._response(received.query, payload, 0)), now)
 
     def fits(self, received: ReceivedQuery, payload: bytes) -> bool:
-        """Return whether a response is short enough."""
+        """Return whether a query response is within the size limit."""
         raw = encode_serf(self._response(received.query, payload, 0))
         return len(raw) <= self._common.settings.query_response_size_max
 

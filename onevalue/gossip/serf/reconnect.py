@@ -17,20 +17,20 @@ from onevalue.gossip.swim.events import PushPullDone
 from onevalue.gossip.wire.serf_messages import LeaveIntent, encode_serf
 
 REMINDERS_MAX: Final = 8
-"""Leaving members that get their leave intent again at one `_reap`."""
+"""The maximum number of leaving members that are sent their leave intent again in one `_reap`."""
 
 ACCUSED_MAX: Final = 256
-"""Failed members that are accused again at one `_reap`."""
+"""The maximum number of failed members that are told again, in one `_reap`, that they are suspected."""
 
 ACCUSED_TIME_S: Final = 60.0
-"""How long after its failure a member is accused again."""
+"""For how long after its failure a member is repeatedly told that it is suspected, so that it can refute."""
 
 
 class Healing:
-    """Dials members that are gone, and forgets them in the end.
+    """Redials failed members, and eventually forgets members that have failed or left.
 
     Attributes:
-        stopped: this node leaves and dials no more.
+        stopped: whether this node is leaving, and so has stopped dialling.
     """
 
     def __init__(self, common: SerfShared) -> None:
@@ -40,7 +40,7 @@ class Healing:
         self._leaving: dict[str, LamportTime] = {}  # at the last `_reap`, with the times of their intents
 
     def start(self, now: float) -> None:
-        """Begin both periodic tasks."""
+        """Start the periodic reconnect and reap tasks."""
         self._common.timers.set("reap", now + self._common.settings.reap_interval_s, self._reap)
         delay_s = self._common.rng.uniform(
             0, self._common.settings.reconnect_interval_s
@@ -48,7 +48,7 @@ class Healing:
         self._common.timers.set("reconnect", now + delay_s, self._reconnect)
 
     def notice(self, event: SerfEvent, now: float) -> None:
-        """Accuse a member that failed, so that it can refute; count a member that joins soon after its failure.
+        """Send a failed member a suspect message that it can refute. Count a quick rejoin as a flap.
 
         DEPARTURE (defence): in Serf the member hears the accusation only by gossip.
         """
@@ -83,13 +83,13 @@ class Healing:
                 self._common.swim.send_user(member.gossip_address, intent, now)
 
     def _accuse_again(self, now: float) -> None:
-        """Accuse members again that failed lately: the packets of the first accusation may be lost."""
+        """Resend the suspect message to recently failed members, in case the first one was lost."""
         for member in self._others(self._common.roster.with_status(Status.FAILED)[-ACCUSED_MAX:]):
             if now - member.changed <= ACCUSED_TIME_S:
                 self._common.swim.accuse(member.name, member.gossip_address, now)
 
     def _reconnect(self, now: float) -> None:
-        """Dial a random failed or lost member, with a probability of missing members divided by present ones.
+        """Dial a random failed or lost member, with probability (missing members) / (present members).
 
         For example, with 100 members present and 5 failed, each node dials with a probability of 5%, so that all nodes
         together dial about 5 times in each interval. If there are failed and lost members, they take turns at twice the
@@ -116,7 +116,7 @@ class Healing:
         self.dial(member.gossip_address, member.name if is_lost else "", _ignore, now)
 
     def _others(self, members: list[SerfMember]) -> list[SerfMember]:
-        """Return the members without those at this node's address: this node may have had another name before."""
+        """Filter out members at this node's own address, which may be this node under an earlier name."""
         host, port = self._common.swim.local.address
         return [member for member in members if member.port != port or member.address != host]
 
@@ -183,7 +183,7 @@ class Joins:
         return join_id
 
     def ended(self, done: PushPullDone, now: float) -> None:
-        """End the join of a push/pull; do nothing if the push/pull belongs to no join."""
+        """Finish the join that started this push/pull, if there is one."""
         join_id = self._pending.pop(done.request_id, None)
         if join_id is not None:
             if done.error is None:

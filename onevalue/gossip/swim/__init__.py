@@ -1,1 +1,1 @@
-"""SWIM as HashiCorp's memberlist speaks it, with Lifeguard. Pure."""
+"""The SWIM protocol with the Lifeguard extensions, compatible with HashiCorp's memberlist. It does no I/O."""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 
 def retransmit_limit(mult: int, nodes: int) -> int:
-    """Return how many times each message is sent with `nodes` remembered members."""
+    """Return how many times each message is gossiped in a cluster of `nodes` known members."""
     return mult * math.ceil(math.log10(nodes + 1))
 
 
@@ -33,7 +33,7 @@ def _order(entry: _Entry) -> tuple[int, int, int]:
 
 
 class BroadcastQueue:
-    """Messages in the order in which they are sent, at most `entries_max`."""
+    """A priority queue of at most `entries_max` messages to gossip."""
 
     def __init__(self, retransmit_mult: int, entries_max: int) -> None:
         self._mult = retransmit_mult
@@ -65,7 +65,7 @@ class BroadcastQueue:
             self._discard(self._entries[-1])
 
     def take(self, overhead: int, space: int, nodes: int) -> list[bytes]:
-        """Return messages that fill a packet, in order; each counts as sent once more.
+        """Return messages to fill a packet, in priority order, and increment their transmit counts.
 
         Args:
             overhead: bytes that each message takes beyond its length.
@@ -91,7 +91,7 @@ class BroadcastQueue:
         return finished
 
     def _choose(self, overhead: int, space: int) -> list[_Entry]:
-        """Choose messages in order, and skip those that are too long for the space left."""
+        """Choose messages in priority order, skipping those that are too long for the packet's remaining space."""
         taken: list[_Entry] = []
         index = 0
         while index < len(self._entries) and space > overhead:

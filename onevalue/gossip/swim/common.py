@@ -1,4 +1,4 @@
-"""What the parts of one SWIM member share.
+"""State shared by the components of one SWIM member.
 
 `SwimShared` holds the settings, timers and counters that each part gets. `Delegate` is the interface by which Serf adds
 its own messages to packets. `Sequencer` and `reply_address` serve pings and indirect pings (gossip-wire.md 2.6 and
@@ -67,26 +67,26 @@ class PacketCounts:
 
     @property
     def totals(self) -> tuple[int, int]:
-        """Number of all packets, and of all their bytes."""
+        """The total number of packets, and their total size in bytes."""
         return sum(self.packets.values()), sum(self.bytes.values())
 
     def rows(self) -> Iterable[tuple[str, int, int]]:
-        """Return the kind, the packets and the bytes of each kind."""
+        """Return the name, packet count and byte count of each kind of packet."""
         return [(kind, count, self.bytes[kind]) for kind, count in self.packets.items()]
 
 
 @dataclass(frozen=True, slots=True)
 class SwimShared:
-    """Settings, timers and counters of one member; each part has the same object.
+    """The settings, timers and counters that all components of one SWIM member share.
 
     Attributes:
         settings: of memberlist.
         rng: the random source.
         emit: append an event for the owner.
         envelope: label and encryption of packets and streams.
-        timers: deadlines; each part uses keys of its own.
+        timers: deadlines; each component uses keys of its own.
         counters: counts by COUNTER_NAMES.
-        unreadable: whose messages this node cannot read.
+        unreadable: the addresses whose messages this node cannot read.
         screening: refuses the members of other clusters.
         received, sent: packets by kind.
         round_trips: seconds from a direct ping to its ack.
@@ -106,7 +106,7 @@ class SwimShared:
 
 
 class Delegate(Protocol):
-    """What Serf adds to packets and push/pulls; memberlist's Delegate. The methods do no I/O."""
+    """Serf's hooks for adding data to packets and push/pulls (memberlist's Delegate). The methods do no I/O."""
 
     def broadcasts(self, overhead: int, space: int) -> list[bytes]:
         """Return bodies of user messages to piggyback; each counts as transmitted once more.
@@ -125,7 +125,7 @@ class Delegate(Protocol):
         ...
 
     def has_broadcasts(self) -> bool:
-        """Return whether there are any bodies, urgent or not."""
+        """Return whether any user messages, urgent or not, are waiting to be gossiped."""
         ...
 
     def ack_payload(self) -> bytes | None:
@@ -133,7 +133,7 @@ class Delegate(Protocol):
         ...
 
     def user_state(self) -> UserState:
-        """Return the user state of a push/pull, b"" for none; it must not change afterwards."""
+        """Return Serf's state for a push/pull, or b"" if there is none. The result must not be mutated later."""
         ...
 
 

@@ -55,9 +55,9 @@ from onevalue.gossip.wire.schema import META_SIZE_MAX
 from onevalue.gossip.wire.streams import Outgoing
 
 STREAM_USER_SIZE_MAX: Final = 1 << 16
-"""Bytes of a user message on a stream; longer ones are refused. Serf sends none there.
+"""The maximum size of a user message on a TCP stream, in bytes. Serf never sends one that way.
 
-DEPARTURE (stream-bounds): memberlist has the bound of the stream.
+DEPARTURE (stream-bounds): memberlist limits only the size of the whole stream.
 """
 
 PINGS_PER_PACKET_MAX: Final = 8
@@ -126,7 +126,7 @@ class Swim:
         self._states.table.preload(known, self._common.rng)
 
     def start(self, now: float, meta: bytes | None = None) -> None:
-        """Become alive with incarnation 1, and with `meta` if given; begin to gossip, to probe and to push/pull."""
+        """Become alive with incarnation 1 and the optional `meta`, and start gossip, probes and push/pulls."""
         if self._started:
             raise LocalProtocolError("this member has been started already")
         self._started = True
@@ -137,7 +137,7 @@ class Swim:
         self._push_pulls.start(now)
 
     def advance(self, now: float) -> float:
-        """Note the time, and return the largest so far. The delegate calls this before it gets more to gossip."""
+        """Record the time, and return the latest time seen. The delegate calls this before it queues more gossip."""
         if now > self._now:
             self._now = now
             self._gossip.skip_idle_rounds(now)
@@ -223,7 +223,7 @@ class Swim:
         self.unreadable.note(unmapped((host, ANY_PORT)), error, self.advance(now))
 
     def _count_refused(self, error: RemoteProtocolError) -> None:
-        """Count a stream that was refused, or a packet with a wrong label or key, by the kind of its error."""
+        """Count a refused stream, or a packet with a wrong label or key, under the counter for its error."""
         if isinstance(error, MislabelledError):
             self.counters["mislabelled"] += 1
         elif isinstance(error, UndecipherableError):
@@ -234,7 +234,7 @@ class Swim:
     # Output
 
     def next_deadline(self) -> float | None:
-        """Return when to call `handle_timer` next, at the latest; None while no timer is set."""
+        """Return the latest time at which to call `handle_timer` next; None if no timer is set."""
         return earliest(self._common.timers.next_deadline(), self._gossip.next_deadline())
 
     def datagrams_to_send(self) -> list[tuple[bytes, Address]]:
@@ -285,15 +285,15 @@ class Swim:
         self._outbox.send_alone([encode_message(Suspect(incarnation, name, self.local.name))], address)
 
     def probe_soon(self, name: str) -> None:
-        """Probe this member out of turn, next or after the next."""
+        """Probe this member ahead of the normal order, as one of the next two probes."""
         self._prober.probe_soon(name)
 
     def gossip_now(self, now: float) -> None:
-        """Make urgent rounds of gossip at once, unless others were made just before."""
+        """Run extra gossip rounds for an urgent message now, unless such rounds have just run."""
         self._gossip.urgently(self.advance(now))
 
     def gossip_once(self, now: float) -> None:
-        """Make one round of gossip at once. There is no limit: the caller bounds how often it calls."""
+        """Run one gossip round now. This is not rate-limited, so the caller must limit how often it calls."""
         self._gossip.at_once(self.advance(now))
 
     def leave(self, now: float) -> None:
@@ -302,7 +302,7 @@ class Swim:
         self._states.check_leave_sent()
 
     def send_user(self, address: Address, body: bytes, now: float) -> None:
-        """Send a user message to `address`, once, alone in a packet."""
+        """Send a user message to `address` once, in a packet of its own."""
         self.advance(now)
         self._outbox.send_alone([encode_message(User(body))], address)
 
@@ -310,7 +310,10 @@ class Swim:
 
     @property
     def local(self) -> MemberRecord:
-        """The record of this node; dead with incarnation 0 before `start`, left after `leave`."""
+        """This node's member record.
+
+        It is dead with incarnation 0 before `start`, and has status left after `leave`.
+        """
         return self._states.local
 
     def member(self, name: str) -> MemberRecord | None:
@@ -341,7 +344,7 @@ class Swim:
 
     @property
     def health_score(self) -> int:
-        """Lifeguard's local health: 0 is best, more means that this node seems slow."""
+        """Lifeguard's local health score. 0 is best, and a higher score means that this node seems slow."""
         return self._states.awareness.score
 
     @property
@@ -365,7 +368,7 @@ class Swim:
         return {"in": self._common.received, "out": self._common.sent}
 
     def status(self) -> dict[str, object]:
-        """Return members by state, queue lengths, health and counters, for people to read."""
+        """Return a human-readable summary: members by state, queue lengths, health and counters."""
         statuses = [record.status for record in self.members()]
         members = {status.name.lower(): statuses.count(status) for status in NodeStatus}
         (packets_in, bytes_in), (packets_out, bytes_out) = self._common.received.totals, self._common.sent.totals
@@ -415,7 +418,7 @@ class Swim:
         return message.node == self._states.local_name
 
     def _receive_ping(self, message: Ping, source: Address, now: float) -> None:
-        """Send an ack, unless the ping is for a node of another name."""
+        """Ack a ping, unless it is addressed to a node with a different name."""
         if message.node not in {"", self._states.local_name}:
             return
         self._heard_from(self._states.table.get(message.source_node), now)

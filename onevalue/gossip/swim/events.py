@@ -9,14 +9,14 @@ from onevalue.gossip.wire.memberlist_messages import UserState
 
 @dataclass(frozen=True, slots=True)
 class MemberJoined:
-    """An unknown, dead or departed member is alive (gossip-wire.md 4.5)."""
+    """A new, dead or departed member is now alive (gossip-wire.md 4.5)."""
 
     member: MemberRecord
 
 
 @dataclass(frozen=True, slots=True)
 class MemberUpdated:
-    """The meta of an alive member has changed."""
+    """The metadata (Serf's tags) of an alive member has changed."""
 
     member: MemberRecord
 
@@ -31,7 +31,7 @@ class MemberSuspected:
 
 @dataclass(frozen=True, slots=True)
 class SuspicionEnded:
-    """A suspect has refuted and is alive."""
+    """A suspected member has refuted the suspicion, and is alive."""
 
     member: MemberRecord
 
@@ -68,14 +68,14 @@ class UserMessage:
 
 @dataclass(frozen=True, slots=True)
 class UserStateReceived:
-    """A push/pull brought this user state; the members of the push/pull are merged already."""
+    """A push/pull delivered Serf's state. The members in that push/pull have already been merged."""
 
     state: UserState
 
 
 @dataclass(frozen=True, slots=True)
 class PacketRefused:
-    """A packet has another label, or no key opens it; `reason` is a sentence."""
+    """A packet has another cluster's label, or no key decrypts it. `reason` is a sentence."""
 
     source: Address
     reason: str
@@ -100,7 +100,7 @@ class AckReceived:
 
 @dataclass(frozen=True, slots=True)
 class LeaveSent:
-    """The leave of this node was gossiped the full number of times, or no other member is alive."""
+    """This node's leave has been gossiped the full number of times, or no other member is alive to receive it."""
 
 
 SwimEvent = (

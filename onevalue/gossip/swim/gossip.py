@@ -23,7 +23,7 @@ from onevalue.gossip.swim.states import MemberStates
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 
 STALL_SHARE: Final = 0.5
-"""The process has stalled if the gossip timer is late by this share of `probe_timeout_s`. Acks are then as late."""
+"""A gossip timer that is late by this fraction of `probe_timeout_s` indicates a stall, which delays acks equally."""
 
 
 class StallDetector:
@@ -41,7 +41,7 @@ class StallDetector:
         return self._prober.probe is not None or self._states.suspicions > 0
 
     def expect(self, due: float) -> None:
-        """Note when the gossip timer is due; `due` is not in the past."""
+        """Record when the gossip timer is due. `due` must not be in the past."""
         self._due = due
 
     def check(self, now: float) -> None:
@@ -60,7 +60,7 @@ class StallDetector:
 
 
 URGENT_ROUNDS: Final = 2
-"""Rounds that are made at once for an urgent message of another member. With one round and 5% packet loss, 1 member in
+"""Immediate gossip rounds for another member's urgent message. With one round and 5% packet loss, 1 member in
 300 would not get the message."""
 
 URGENT_ROUND_PAUSE_S: Final = 0.05
@@ -68,7 +68,7 @@ URGENT_ROUND_PAUSE_S: Final = 0.05
 
 
 class Gossip:
-    """Sends queued messages to random members, from `start` on."""
+    """Runs the gossip rounds, which send queued messages to random members."""
 
     def __init__(self, states: MemberStates, outbox: Outbox, stalls: StallDetector, common: SwimShared) -> None:
         self._states = states
@@ -79,16 +79,16 @@ class Gossip:
         self._urgent_at = float("-inf")
 
     def start(self, now: float) -> None:
-        """Begin the periodic rounds, the first after a random part of the interval."""
+        """Start the periodic gossip rounds. The first runs after a random fraction of the interval."""
         self._schedule(now + self._common.rng.random() * self._common.settings.gossip_interval_s)
 
     def at_once(self, now: float) -> None:
-        """Make one round, without a limit on how often."""
+        """Run one gossip round now, without rate limiting."""
         if self._due != math.inf:
             self._round(now)
 
     def urgently(self, now: float) -> None:
-        """Make URGENT_ROUNDS rounds, unless others were made less than URGENT_ROUND_PAUSE_S ago.
+        """Run URGENT_ROUNDS gossip rounds now, unless urgent rounds ran within the last URGENT_ROUND_PAUSE_S.
 
         DEPARTURE (urgent-gossip): memberlist gossips at intervals only. Here a message is sent as often, but sooner.
         """
@@ -102,23 +102,24 @@ class Gossip:
         return self._due if self._is_needed else None
 
     def skip_idle_rounds(self, now: float) -> None:
-        """Skip the idle rounds that this node slept through. Call this before anything else."""
+        """Skip the idle gossip rounds that this node slept through. Call this before handling any input."""
         if self._due <= now and not self._is_needed:
-            # It had to wake for its other timers. If those are overdue, the next round after them shows the stall.
+            # The node had to wake for its other timers. If those are overdue, the next round after them reveals the
+            # stall.
             slept_until = min(now, self._common.timers.next_deadline() or now)
             interval_s = self._common.settings.gossip_interval_s
             if self._due <= slept_until:
                 self._schedule(self._due + interval_s * ((slept_until - self._due) // interval_s + 1))
 
     def handle_timer(self, now: float) -> None:
-        """Make the periodic round if it is due."""
+        """Run the periodic gossip round if it is due."""
         if self._due <= now:
             self._schedule(now + self._common.settings.gossip_interval_s)
             self._round(now)
 
     @property
     def _is_needed(self) -> bool:
-        """Whether there is something to send, or something that a short stall would spoil."""
+        """Whether gossip rounds are needed: to send messages, or to detect a stall during a probe or suspicion."""
         return self._outbox.has_gossip or self._stalls.matter
 
     def _schedule(self, at: float) -> None:

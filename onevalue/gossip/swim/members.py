@@ -16,7 +16,7 @@ from onevalue.common.types import Address, Incarnation, Rng
 from onevalue.gossip.wire.memberlist_messages import NodeStatus
 
 MEMBERS_MAX: Final = 16384
-"""Members in any state; further names are refused.
+"""The maximum number of members in any state. Further members are refused.
 
 DEPARTURE (members-max): memberlist remembers every name that anybody forges.
 """
@@ -59,7 +59,7 @@ def is_addr(addr: bytes) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class MemberRecord:
-    """What is known of one member; replaced, never changed in place.
+    """An immutable record of what this node knows about one member.
 
     Attributes:
         name: unique in the cluster.
@@ -93,7 +93,7 @@ class MemberRecord:
 
     @property
     def is_gone(self) -> bool:
-        """Whether the member is dead or left, and not alive or suspect."""
+        """Whether the member is dead or has left."""
         return self.status in GONE
 
 
@@ -111,12 +111,12 @@ class KnownMembers:
 
     @classmethod
     def of(cls, records: Sequence[MemberRecord]) -> "KnownMembers":
-        """Build the two mappings from records."""
+        """Index these records by name and by address."""
         return cls({each.name: each for each in records}, {each.address: each.name for each in records})
 
 
 class MemberTable:
-    """The remembered members in any state, at most `members_max`, and the order in which they are probed."""
+    """The table of known members in any state, limited to `members_max`, and the order in which they are probed."""
 
     def __init__(self, members_max: int = MEMBERS_MAX) -> None:
         self._members_max = members_max
@@ -133,11 +133,11 @@ class MemberTable:
 
     @property
     def is_full(self) -> bool:
-        """Whether there is no room for another name."""
+        """Whether the table has no room for another member."""
         return len(self._records) >= self._members_max
 
     def get(self, name: str) -> MemberRecord | None:
-        """Return the record of a name, or None."""
+        """Return the record of the member with this name, or None."""
         return self._records.get(name)
 
     def at(self, address: Address) -> MemberRecord | None:
@@ -167,7 +167,7 @@ class MemberTable:
         self.shuffle(rng)
 
     def forget(self, names: list[str]) -> None:
-        """Remove these names."""
+        """Remove the members with these names."""
         for name in names:
             self._forget_address(self._records.pop(name))
         passed = [name for name in self._order[: self._turn] if name in self._records]
@@ -175,7 +175,7 @@ class MemberTable:
         self._turn = len(passed)
 
     def next_in_turn(self) -> MemberRecord | None:
-        """Return the next member of this round of probes; None at the end of the round."""
+        """Return the next member to probe; None once every member has been probed in this round."""
         if self._turn >= len(self._order):
             return None
         self._turn += 1

@@ -19,16 +19,16 @@ from onevalue.gossip.wire.memberlist_messages import Dead, NodeStatus
 from onevalue.gossip.wire.packets import encode_message
 
 AWAY_S: Final = 0.1
-"""Time between the two packets, so that they arrive in this order."""
+"""The delay between the leave packet and the alive packet of an address change, so that they arrive in order."""
 
 REPEATED_AFTER_S: Final = (1.0, 3.0)
-"""The delays after which both are resent, in case of loss. A member that knows the new address ignores them."""
+"""The delays after which the leave and alive packets are resent. Members that know the new address ignore them."""
 
 ANNOUNCEMENT_S: Final = 5.0
-"""The duration of the announcement. A member that shows an old address after that is corrected individually."""
+"""How long an address change is announced. A member that still has the old address is then corrected individually."""
 
 PACKET_COST: Final = 1.0
-"""Cost of a packet in the slices of a `WorkBacklog`."""
+"""The cost of sending one packet, counted against the budget of a `WorkBacklog` slice."""
 
 _TIMER: Final = "moving"
 
@@ -61,13 +61,13 @@ class Moving:
         self._common.timers.set(f"{_TIMER} {at}", now + AWAY_S, lambda _: self._outbox.send_alone([self._alive()], at))
 
     def _leave(self, before: Sequence[bytes], pauses_s: Sequence[float], now: float) -> None:
-        """Announce that this node has left. The messages `before` that revive it where it is listed as dead."""
+        """Announce that this node has left, after the `before` messages, which revive it where it is listed as dead."""
         if not self._states.leaving:
             self._tell([*before, self._dead()], now)
             self._common.timers.set(_TIMER, now + AWAY_S, partial(self._return, pauses_s))
 
     def _return(self, pauses_s: Sequence[float], now: float) -> None:
-        """Announce that this node is alive at its new address, and repeat the sequence after each delay."""
+        """Announce that this node is alive at its new address, and repeat leave and return after each delay."""
         if self._states.leaving:
             return
         self._tell([self._alive()], now)

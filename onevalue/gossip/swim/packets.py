@@ -22,7 +22,7 @@ _PROTOCOL_WITH_CRC: Final = 5
 
 
 class Outbox:
-    """Builds packets of at most `packet_size_max` bytes; only a single message that is longer makes a longer packet.
+    """Builds outgoing packets of at most `packet_size_max` bytes, unless a single message alone exceeds that.
 
     DEPARTURE (packet-size): memberlist counts neither the length entry of the message itself nor the CRC, so its
     packets may exceed its limit by 7 bytes.

@@ -11,7 +11,7 @@
 A nack says that a helper heard this node but not the target. Missing nacks thus count against the health of this node
 (Lifeguard).
 
-`Relays` is the side of the helper (memberlist's handleIndirectPing).
+`Relays` implements the helper's side (memberlist's handleIndirectPing).
 """
 
 from dataclasses import dataclass
@@ -31,10 +31,10 @@ _PROTOCOL_WITH_TCP_PINGS: Final = 3
 _PROTOCOL_WITH_NACKS: Final = 4
 
 DROPPED_MAX: Final = 3
-"""The most consecutive probes dropped because of stalls. The next one counts regardless."""
+"""The maximum number of consecutive probes discarded because this node stalled. The next result always counts."""
 
 RELAYS_MAX: Final = 1024
-"""Indirect pings that wait for their ack; more are dropped.
+"""The maximum number of indirect pings awaiting an ack. Further requests are dropped.
 
 DEPARTURE (relays-max): memberlist has no bound.
 """
@@ -64,14 +64,14 @@ class Probe:
 
     @property
     def failure_delta(self) -> int:
-        """What a failure of this probe adds to the health score: the missing nacks, or 1 if none were expected."""
+        """The health score penalty if this probe fails: the number of missing nacks, or 1 if none were expected."""
         if self.nacks_expected == 0:
             return 1
         return max(0, self.nacks_expected - self.nacks_received)
 
 
 class Prober:
-    """Probes one member at a time. A tick during a probe starts no other."""
+    """Probes one member at a time. If the interval ends during a probe, no second probe starts."""
 
     def __init__(
         self, states: MemberStates, outbox: Outbox, streams: Streams, sequencer: Sequencer, common: SwimShared
@@ -87,7 +87,7 @@ class Prober:
         self._was_soon = False  # the last probe was out of turn; the next keeps the order, so that all are probed
 
     def start(self, now: float) -> None:
-        """Begin the first probe after a random part of the interval."""
+        """Schedule the first probe after a random fraction of the probe interval."""
         delay_s = self._common.rng.random() * self._common.settings.probe_interval_s
         self._common.timers.set(_TICK, now + delay_s, self._tick)
 
@@ -110,7 +110,7 @@ class Prober:
             self.probe.nacks_received += 1
 
     def probe_soon(self, name: str) -> None:
-        """Probe this member out of turn, next or after the next; a later call replaces the name."""
+        """Probe this member as one of the next two probes. A later call replaces this request."""
         self._soon = name
 
     def drop_probe(self) -> None:
@@ -224,7 +224,7 @@ class Prober:
 
 @dataclass(frozen=True, slots=True)
 class _Relay:
-    """The member that asked, its sequence number, and whether it wants a nack."""
+    """An indirect ping in progress: the requesting member, its sequence number, and whether it wants a nack."""
 
     address: Address
     seq_no: SequenceNumber
@@ -232,7 +232,7 @@ class _Relay:
 
 
 class Relays:
-    """Pings that this node sends for others: each has a sequence number of this node until its ack comes."""
+    """The indirect pings that this node sends for other members, tracked by its own sequence numbers until acked."""
 
     def __init__(self, states: MemberStates, outbox: Outbox, sequencer: Sequencer, common: SwimShared) -> None:
         self._states = states
@@ -245,7 +245,7 @@ class Relays:
         return len(self._relays)
 
     def begin(self, message: IndirectPing, target: Address, source: Address, now: float) -> None:
-        """Ping the target for the sender of `message`, unless RELAYS_MAX relays wait."""
+        """Ping the target on behalf of the sender of `message`, unless RELAYS_MAX such pings are pending."""
         if len(self._relays) >= RELAYS_MAX:
             self._common.counters["relays_refused"] += 1
             return
@@ -257,7 +257,10 @@ class Relays:
         self._outbox.send(encode_message(self._states.ping(seq_no, message.node)), target)
 
     def ack(self, seq_no: SequenceNumber) -> bool:
-        """Pass an ack on to the member that asked, without its payload; return False if the ack is for no relay."""
+        """Forward an ack, without its payload, to the requesting member.
+
+        Return False if it matches no indirect ping.
+        """
         relay = self._relays.pop(seq_no, None)
         if relay is None:
             return False

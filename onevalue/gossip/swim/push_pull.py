@@ -33,7 +33,7 @@ new node's queries.
 """
 
 ANSWER_AGE_MAX_S: Final = 0.2
-"""How long that response is shared. Members that join meanwhile are missing, but are gossiped for longer."""
+"""How long a cached push/pull response is reused. It lacks members that join meanwhile, but gossip covers those."""
 
 CHECK_COST: Final = 0.05
 """Cost of checking the versions of one member, relative to merging one."""
@@ -46,16 +46,16 @@ _Merged = Callable[[str | None], None]
 
 
 def interval_s(base_s: float, nodes: int) -> float:
-    """Return the time between periodic push/pulls with `nodes` remembered members."""
+    """Return the interval between periodic push/pulls in a cluster of `nodes` known members."""
     if nodes <= _SCALE_FROM_NODES:
         return base_s
     return base_s * (math.ceil(math.log2(nodes) - math.log2(_SCALE_FROM_NODES)) + 1)
 
 
 def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) -> Generator[float, float, str | None]:
-    """Return why the protocol versions of the two sides do not fit, as a sentence; None if they do. Yield the cost.
+    """Return why the two sides' protocol versions are incompatible, or None. Yield the cost of the work done.
 
-    All alive members together leave a range of protocol versions and one of delegate versions. Every member, in any
+    All alive members together determine a range of protocol versions and one of delegate versions. Every member, in any
     state, must speak a version within these ranges.
     """
     alive = chain(
@@ -79,7 +79,7 @@ def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) ->
 
 
 def as_message(entry: NodeState, local_name: str) -> Alive | Suspect | Dead:
-    """Return the message that an entry is merged as: a dead member only becomes suspect."""
+    """Convert a push/pull entry to the equivalent gossip message. A dead entry becomes only a suspect message."""
     if entry.status is NodeStatus.ALIVE:
         return Alive(entry.incarnation, entry.name, entry.addr, entry.port, entry.meta, entry.vsn)
     if entry.status is NodeStatus.LEFT:
@@ -88,12 +88,12 @@ def as_message(entry: NodeState, local_name: str) -> Alive | Suspect | Dead:
 
 
 def as_entry(record: MemberRecord) -> NodeState:
-    """Return the entry of a member in a push/pull."""
+    """Convert a member's record to a push/pull entry."""
     return NodeState(record.name, record.addr, record.port, record.meta, record.incarnation, record.status, record.vsn)
 
 
 class PushPulls:
-    """Starts push/pulls, serves those of others, and merges both."""
+    """Starts push/pulls, responds to those that other nodes start, and merges the received state."""
 
     def __init__(
         self, states: MemberStates, streams: Streams, moving: Moving, delegate: Delegate, common: SwimShared
@@ -114,7 +114,7 @@ class PushPulls:
         return len(self._backlog)
 
     def start(self, now: float) -> None:
-        """Begin the first periodic push/pull after a random part of the interval."""
+        """Schedule the first periodic push/pull after a random fraction of the interval."""
         self._common.timers.set(_TICK, now + self._common.rng.random() * self._interval_s(), self._tick)
 
     def request(self, address: Address, *, join: bool, now: float) -> int:
@@ -134,14 +134,14 @@ class PushPulls:
         return self._streams.open(address, self._own_state(join), deadline, now, done, is_long=True)
 
     def answer(self, message: PushPull, now: float) -> Outgoing:
-        """Return this node's state, as the reply; then merge that of `message`, or refuse all of it."""
+        """Return this node's state as the reply. The state in `message` is then merged, or refused as a whole."""
         reply = self._answers.get(message.join) or self._new_answer(message.join, now)
         self._joined += message.join
         self._merge(message, lambda _: None, now)
         return reply
 
     def _new_answer(self, join: bool, now: float) -> Outgoing:
-        """Return this node's state as it is now, and keep it for a moment if it has many members."""
+        """Return this node's current state, and cache it briefly if the cluster is large."""
 
         def forget(_: float) -> None:
             del self._answers[join]
@@ -165,12 +165,12 @@ class PushPulls:
             self.request(partner.address, join=False, now=now)
 
     def _own_state(self, join: bool) -> Callable[[], PushPull]:
-        """Return a function that builds the push/pull; records never change, so it may run later, in a thread."""
+        """Return a function that builds this node's push/pull. Records are immutable, so it can run in a thread."""
         records, user_state = self._states.table.records(), self._delegate.user_state()
         return lambda: PushPull(join, tuple(map(as_entry, records)), user_state)
 
     def _correct(self, address: Address, outcome: StreamOutcome, now: float) -> None:
-        """Correct the responding member if it knows this node only at an old address."""
+        """Send this node's new address to the responding member, if that member still has an old one."""
         for entry in outcome.nodes if isinstance(outcome, PushPull) else ():
             if entry.name == self._states.local_name and self._states.was_at(entry.addr, entry.port):
                 self._moving.correct(address, (entry.addr, entry.port), now)
@@ -186,13 +186,13 @@ class PushPulls:
             merged(f"the peer responded with {type(outcome).__name__} instead of its members")
 
     def _merge(self, message: PushPull, merged: _Merged, now: float) -> None:
-        """Merge a push/pull after those that wait; `merged` is called with None at the end, or with an error."""
+        """Queue a push/pull for merging. Afterwards, `merged` is called with None or with an error."""
         joined = self._joined
         if not self._backlog.add(len(message.nodes), lambda begun: self._merging(message, merged, joined, begun), now):
             self._refuse("too many push/pulls are waiting to be merged", merged)
 
     def _merging(self, message: PushPull, merged: _Merged, joined: int, now: float) -> Work:
-        """Merge every entry; none if the versions or the cluster differ. `joined`: its value when the message came."""
+        """Merge all entries, unless the versions or cluster differ. `joined` is the join count when they arrived."""
         fault = yield from version_fault(message.nodes, self._states.table.records())
         fault = fault or self._common.screening.refusal(message.nodes)
         if fault is not None:

@@ -1,4 +1,4 @@
-"""Let the owner refuse members by their tags, as memberlist's AliveDelegate and MergeDelegate do."""
+"""Refuse members based on their tags, as memberlist's AliveDelegate and MergeDelegate do."""
 
 from collections.abc import Sequence
 from functools import lru_cache
@@ -10,16 +10,16 @@ from onevalue.gossip.wire.memberlist_messages import Alive, NodeState, NodeStatu
 from onevalue.gossip.wire.serf_messages import decode_tags
 
 DECODED_MAX: Final = 64
-"""Sets of tags whose decoded form is cached. Most members of a cluster have the same tags."""
+"""The number of decoded tag sets to cache. Most members of a cluster have the same tags."""
 
 SAMPLED_MAX: Final = 2048
-"""Entries sampled to accept or refuse a whole push/pull, in one reactor turn. Each is still checked when merged."""
+"""The entries sampled, in one reactor turn, to accept or refuse a whole push/pull. Merging still checks every entry."""
 
 _tags_in = lru_cache(DECODED_MAX)(decode_tags)
 
 
 class Screening:
-    """Translates gossip messages for a MemberFilter.
+    """Applies a MemberFilter to alive messages and push/pulls.
 
     Attributes:
         filter: None accepts every member.

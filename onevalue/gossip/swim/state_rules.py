@@ -39,7 +39,7 @@ def may_reclaim(known: MemberRecord, reclaim_s: float, now: float) -> bool:
 def transition_for_alive(
     known: MemberRecord | None, update: Alive, *, local: bool, own: bool, leaving: bool, reclaim: bool
 ) -> Transition:
-    """Return the verdict on an alive message.
+    """Return the state transition for an alive message.
 
     Args:
         known: the current record of the name, or None.
@@ -82,13 +82,13 @@ def _versions_make_sense(known: MemberRecord | None, vsn: bytes) -> bool:
 
 
 def transition_for_suspect(known: MemberRecord | None, update: Suspect, *, local: bool, suspected: bool) -> Transition:
-    """Return the verdict on a suspect message.
+    """Return the state transition for a suspect message.
 
     Args:
         known: the current record of the name, or None.
         update: the message.
         local: the message is about this node.
-        suspected: the suspicion timer of the member runs.
+        suspected: the member's suspicion timer is running.
     """
     if known is None or not known.incarnation <= update.incarnation <= INCARNATION_MAX:
         return Transition.IGNORE
@@ -100,14 +100,14 @@ def transition_for_suspect(known: MemberRecord | None, update: Suspect, *, local
 
 
 def transition_for_dead(known: MemberRecord | None, update: Dead, *, local: bool, leaving: bool) -> Transition:
-    """Return the verdict on a dead message; `local`: the message is about this node, which may be `leaving`."""
+    """Return the transition for a dead message. `local` means that it is about this node, which may be `leaving`."""
     if known is None or not known.incarnation <= update.incarnation <= INCARNATION_MAX or known.is_gone:
         return Transition.IGNORE
     return Transition.REFUTE if local and not leaving else Transition.ACCEPT
 
 
 def next_incarnation(own: Incarnation, accused: Incarnation) -> Incarnation:
-    """Return the incarnation with which to refute: larger than both, or 1 if that would exceed INCARNATION_MAX.
+    """Return an incarnation above both ours and the accusation's, or 1 if that would exceed INCARNATION_MAX.
 
     Only a forged update leads to 1. The other members then ignore this node until they have forgotten it as dead, which
     takes `gossip_to_the_dead_s`; after that they accept it again.

@@ -37,13 +37,13 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, NodeStatus, Pi
 from onevalue.gossip.wire.packets import encode_message
 
 QUEUE_MAX: Final = 4096
-"""Messages that wait to be gossiped; above it those sent most often are dropped.
+"""The maximum length of the gossip queue. On overflow, the most-sent messages are dropped.
 
 DEPARTURE (queue-max): memberlist's own queue has no bound.
 """
 
 FORMER_MAX: Final = 8
-"""The most old addresses that this node remembers. An update with an older one counts as a name conflict."""
+"""The number of its own former addresses that this node remembers. An update with an older one is a name conflict."""
 
 _REFUTATION_SLOT: Final = "refutation"
 _OWN_LEAVE: Final = "own leave"
@@ -78,7 +78,7 @@ class MemberStates:
         return len(self._suspicions)
 
     def is_live_peer(self, record: MemberRecord) -> bool:
-        """Return whether the record is of another member that is alive or suspect."""
+        """Return whether the record describes another member that is alive or suspect."""
         return record.name != self.local_name and not record.is_gone
 
     # Updates about any member
@@ -89,7 +89,7 @@ class MemberStates:
         Args:
             update: the message.
             now: seconds.
-            own: this node says so itself, at its start or with new meta.
+            own: this node created the message itself, at its start or with new meta.
             is_old: the other members know it already, so it is not re-gossiped.
         """
         if not update.node or not is_addr(update.addr):
@@ -132,7 +132,7 @@ class MemberStates:
             self._common.emit(MemberSuspected(record, update.accuser))
 
     def dead(self, update: Dead, now: float) -> None:
-        """Handle a dead message: the member is dead, or left if it says so itself; refute, or ignore the message."""
+        """Handle a dead message: mark the member dead (or left, if it sent the message), refute it, or ignore it."""
         known = self.table.get(update.node)
         local = update.node == self.local_name
         verdict = transition_for_dead(known, update, local=local, leaving=self.leaving)
@@ -215,7 +215,7 @@ class MemberStates:
         self._common.timers.set(_timer(name), deadline, partial(self._declare_dead, name))
 
     def _declare_dead(self, name: str, now: float) -> None:
-        """Declare a suspect dead: it has not refuted until the end of its suspicion."""
+        """Declare a suspect dead, because its suspicion timed out without a refutation."""
         known = self.table.get(name)
         if known is not None:
             self.dead(Dead(known.incarnation, name, self.local_name), now)
@@ -259,7 +259,7 @@ class MemberStates:
             self.queue.add(self.alive_message(), slot=_REFUTATION_SLOT)
 
     def alive_message(self, former: tuple[bytes, int] | None = None, incarnation: Incarnation | None = None) -> bytes:
-        """Return the encoded alive message about this node; with `former`, one that says that it is still there."""
+        """Return an encoded alive message about this node, at its current address or at the `former` one."""
         own = self.local
         addr, port = former or (own.addr, own.port)
         return encode_message(Alive(incarnation or own.incarnation, own.name, addr, port, own.meta, own.vsn))
@@ -269,7 +269,7 @@ class MemberStates:
         return (addr, port) in self._former
 
     def move(self, addr: bytes, port: int, meta: bytes) -> Incarnation:
-        """Give this node another address, and return the incarnation with which it leaves the former one."""
+        """Change this node's address, and return the incarnation to use for the leave at the old address."""
         local = self.local
         left = next_incarnation(local.incarnation, local.incarnation)
         record = replace(local, addr=addr, port=port, meta=meta, incarnation=next_incarnation(left, left))
@@ -280,7 +280,7 @@ class MemberStates:
         return left
 
     def ping(self, seq_no: SequenceNumber, name: str) -> Ping:
-        """Return a ping from this node to the node of this name."""
+        """Build a ping from this node to the member with this name."""
         own = self.local
         return Ping(seq_no, name, own.addr, own.port, own.name)
 
@@ -297,7 +297,7 @@ class MemberStates:
     def check_own_address(self, addr: bytes, port: int) -> None:
         """Report a name conflict if another member knows this node's name at another address, as suspect or dead.
 
-        A push/pull carries that address, but the suspect message that its entry is merged as does not.
+        A push/pull entry carries that address, but loses it when it is converted to a suspect message.
         """
         port = port or self.local.port
         is_here = (addr, port) == (self.local.addr, self.local.port)
@@ -314,7 +314,7 @@ class MemberStates:
             self._emit_leave_sent()
 
     def check_leave_sent(self) -> None:
-        """Emit `LeaveSent` if the own leave was gossiped as often as it should be; call this after building packets."""
+        """Emit `LeaveSent` if this node's leave has been gossiped often enough. Call this after building packets."""
         if _OWN_LEAVE in self.queue.take_finished():
             self._emit_leave_sent()
 

@@ -19,7 +19,7 @@ STREAM_REQUESTS_MAX: Final = 128
 
 @dataclass(frozen=True, slots=True)
 class StreamRequest:
-    """Connect to `address`, send `data` and read one message, all before `deadline` (seconds of `now`)."""
+    """A request to connect to `address`, send `data` and read one message, all before `deadline`."""
 
     request_id: int
     address: Address
@@ -103,7 +103,7 @@ class Streams:
         return Outgoing(make, self._common.envelope.seal_reply, self._common.settings.compression, is_long)
 
     def end(self, request_id: int, outcome: StreamOutcome, now: float) -> None:
-        """End a request with its outcome; do nothing if the request has ended already."""
+        """Complete a request with this outcome, unless it has already ended."""
         if request_id not in self._under_way:
             return
         address, done = self._under_way.pop(request_id)

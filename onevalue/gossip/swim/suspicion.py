@@ -16,26 +16,26 @@ import math
 from typing import Final
 
 REFUSED_SHARE: Final = 0.5
-"""Share of the shortest time that a suspicion lasts after the suspect's host has refused a connection."""
+"""The fraction of the minimum suspicion timeout that applies once the suspect's host has refused a connection."""
 
 PUT_OFFS_MAX: Final = 3
 """How often stalls may postpone one suspicion. A node that keeps stalling must still detect failures."""
 
 
 def confirmations_wanted(suspicion_mult: int, nodes: int) -> int:
-    """Return k, the number of confirmations after which a suspicion is shortest; 0 if too few members can confirm."""
+    """Return k, the confirmations that reduce a suspicion to its minimum timeout; 0 if there are too few members."""
     wanted = suspicion_mult - 2
     return wanted if wanted >= 1 and nodes - 2 >= wanted else 0
 
 
 def timeout_min_s(suspicion_mult: int, nodes: int, probe_interval_s: float) -> float:
-    """Return the shortest time of a suspicion; `nodes` counts remembered members in any state."""
+    """Return the minimum suspicion timeout. `nodes` is the number of known members in any state."""
     scale_ms = math.trunc(1000 * max(1.0, math.log10(max(1, nodes))))
     return suspicion_mult * scale_ms * probe_interval_s / 1000
 
 
 def timeout_s(confirmations: int, wanted: int, min_s: float, max_s: float) -> float:
-    """Return how long a suspicion lasts in all after this number of confirmations, in whole milliseconds."""
+    """Return the total suspicion timeout after this many confirmations, in seconds with millisecond precision."""
     if wanted < 1:
         return min_s
     share = math.log(confirmations + 1) / math.log(wanted + 1)
@@ -43,7 +43,7 @@ def timeout_s(confirmations: int, wanted: int, min_s: float, max_s: float) -> fl
 
 
 class Suspicion:
-    """The suspicion about one member, from its first accuser on."""
+    """The suspicion that one member has failed, with its confirmations and its deadline."""
 
     __slots__ = ("_accusers", "_max_s", "_min_s", "_not_before", "_put_offs", "_refused", "_started", "_wanted")
 
@@ -59,7 +59,7 @@ class Suspicion:
 
     @property
     def confirmations(self) -> int:
-        """Number of members that have confirmed the first accuser."""
+        """The number of other members that have confirmed the suspicion."""
         return len(self._accusers) - 1
 
     @property
@@ -72,7 +72,7 @@ class Suspicion:
         return max(self._started + lasts_s, self._not_before)
 
     def confirm(self, accuser: str) -> bool:
-        """Count a confirmation; return False if this member has accused before, or k members have confirmed."""
+        """Count a confirmation. Return False if this member was already counted, or enough members have confirmed."""
         if self.confirmations >= self._wanted or accuser in self._accusers:
             return False
         self._accusers += (accuser,)
@@ -83,7 +83,7 @@ class Suspicion:
         self._refused = True
 
     def put_off(self, until: float) -> bool:
-        """Move an earlier deadline to `until`; return False if there was none, or after PUT_OFFS_MAX times."""
+        """Postpone the deadline to `until`. Return False if it is no earlier, or was postponed PUT_OFFS_MAX times."""
         if self.deadline >= until or self._put_offs >= PUT_OFFS_MAX:
             return False
         self._not_before = until
@@ -108,5 +108,5 @@ class Awareness:
         self._score = min(max(self._score + delta, 0), self._score_max)
 
     def scale(self, interval_s: float) -> float:
-        """Return the interval times score + 1: a slow node gives others more time."""
+        """Multiply an interval by (health score + 1), so that a slow node gives others more time."""
         return interval_s * (self._score + 1)

@@ -1,4 +1,4 @@
-"""Timers of the cores, and long work in slices.
+"""Timers for the SWIM and Serf cores, and a queue that runs long jobs in short slices.
 
 `Timers` keeps one deadline for each key. The owner asks `next_deadline` and calls `run` when that time has come.
 
@@ -12,16 +12,16 @@ from collections.abc import Callable, Generator
 from typing import Final, TypeAlias
 
 ACTIONS_PER_RUN_MAX: Final = 200
-"""Actions in one run. Thousands of suspicions may be due at one moment; the rest runs next time."""
+"""The maximum number of timer actions per run, since thousands of suspicions may be due at once. The rest wait."""
 
 _STALE_MAX: Final = 64
-"""Replaced and cancelled deadlines that may stay in the heap, beyond the number of live ones."""
+"""How many replaced or cancelled timers can stay in the heap, in addition to one per live timer."""
 
 Action = Callable[[float], None]
 
 
 class Timers:
-    """One deadline and action for each key; equal deadlines run in the order in which they were set."""
+    """A set of timers, at most one per key. Timers with equal deadlines run in the order in which they were set."""
 
     def __init__(self) -> None:
         self._live: dict[str, tuple[int, Action]] = {}
@@ -53,7 +53,7 @@ class Timers:
     def run(self, now: float) -> None:
         """Run the actions that are due at `now`, at most ACTIONS_PER_RUN_MAX.
 
-        At most as many run as timers were set at the start: an action that sets its own timer again cannot loop here.
+        The number of timers at the start also limits the run, so an action that resets its own timer cannot loop.
         """
         for _ in range(min(len(self._live), ACTIONS_PER_RUN_MAX)):
             at = self.next_deadline()
@@ -69,7 +69,7 @@ class Timers:
 
 
 SLICE_COST: Final = 40
-"""Cost of one slice. An entry of a push/pull costs 1 and takes 50 to 130 microseconds."""
+"""The work budget of one slice. Merging one push/pull entry costs 1, and takes 50 to 130 microseconds."""
 
 SLICE_PAUSE_S: Final = 0.001
 """Pause between slices, in which other events are handled."""
@@ -81,14 +81,14 @@ DEPARTURE (backlog): memberlist merges each push/pull at once, and blocks everyt
 """
 
 BACKLOG_WORKS_MAX: Final = 8
-"""The most jobs that may wait. No job is larger than a stream, so this bounds the memory."""
+"""The maximum number of queued jobs. No job is larger than a stream, so this bounds the memory."""
 
 Work: TypeAlias = Generator[float, float, None]
 """A job: a generator that does a little work, yields its cost, and is resumed with the current time."""
 
 
 class WorkBacklog:
-    """Runs jobs in order, one slice at a time. `key` is that of its timer in `timers`."""
+    """Runs long jobs in order, in short slices. `key` identifies this backlog's timer in `timers`."""
 
     def __init__(self, timers: Timers, key: str) -> None:
         self._timers = timers
@@ -128,14 +128,14 @@ class WorkBacklog:
         return True
 
     def then(self, action: Callable[[float], None], now: float) -> None:
-        """Call `action(now)` after all jobs that are queued now, or at once if there are none. Never refused."""
+        """Call `action(now)` after all currently queued jobs, or at once if there are none. No queue limit applies."""
         if not self._waiting:
             action(now)
         else:
             self._waiting.append((0, lambda begun: _once(action, begun)))
 
     def _slice(self, now: float) -> None:
-        """Do one slice, and set the timer for the next if work is left."""
+        """Run one slice of work, and schedule the next if any work is left."""
         if now >= self._turn_end:
             self._turn_end = now + SLICE_PAUSE_S
             self._cost = 0.0

@@ -10,13 +10,13 @@ from onevalue.common.types import Address
 from onevalue.gossip.wire.encryption import NO_KEY, NOT_ENCRYPTED
 
 UNREADABLE_MAX: Final = 256
-"""Addresses that are remembered. One more replaces the oldest."""
+"""The maximum number of addresses to remember. On overflow, the oldest is dropped."""
 
 UNREADABLE_S: Final = 600.0
-"""An address is forgotten after this time without a new sign. Nodes dial each join address twice a minute."""
+"""An address is forgotten after this long without an unreadable message. Nodes redial join addresses twice a minute."""
 
 ANY_PORT: Final = 0
-"""The port of a host that opened a stream: the port of its gossip is unknown."""
+"""The placeholder port for a host that opened a stream, since a stream does not reveal the sender's gossip port."""
 
 OTHER_KEY: Final = "has another key"
 OTHER_LABEL: Final = "has another --label"
@@ -25,13 +25,13 @@ _BY_MESSAGE: Final = {NO_KEY: "has a key, and this node has none", NOT_ENCRYPTED
 
 
 class Unreadable:
-    """The addresses, each with its problem as a predicate to follow the host's name."""
+    """The addresses whose messages are unreadable, each with a reason such as "has another key"."""
 
     def __init__(self) -> None:
         self._seen: dict[Address, tuple[str, float]] = {}
 
     def note(self, address: Address, error: object, now: float) -> None:
-        """Note why the last message from `address` could not be read; anything but such an error ends the entry."""
+        """Record a wrong label or key for `address`. Any other outcome clears the entry for that address."""
         self._seen.pop(address, None)
         if isinstance(error, MislabelledError):
             self.note_reason(address, OTHER_LABEL, now)
@@ -53,7 +53,7 @@ class Unreadable:
             self.note(source, error, now)
 
     def forget(self, address: Address) -> None:
-        """Note that the node at `address` is a member again. If it fails later, its old key is not the reason."""
+        """Clear the entry of a node that is a member again, so that a later failure is not blamed on its old key."""
         self._seen.pop(address, None)
         self._seen.pop((address[0], ANY_PORT), None)
 

@@ -33,10 +33,10 @@ OVERHEAD = 29
 """Bytes that encryption adds to a packet: version, nonce and tag."""
 
 STREAM_HEAD_SIZE = 5
-"""Bytes before the encrypted part of a stream: id and length."""
+"""The size of the header (id and length) before the encrypted part of a stream, in bytes."""
 
 DERIVED_SIZE = 32
-"""Bytes of a key that is derived from a key of the ring."""
+"""The size of a key derived from a gossip key, in bytes."""
 
 NO_KEY = "the stream is encrypted, and this node has no key"
 
@@ -47,12 +47,12 @@ _VERSION_PADDED = 0  # sent by nodes of memberlist's protocol 1, with PKCS#7 pad
 _BLOCK_SIZE = 16
 
 ENVELOPE_SIZE_MAX = 2 + LABEL_SIZE_MAX + STREAM_HEAD_SIZE + OVERHEAD + _BLOCK_SIZE
-"""Bytes that label and encryption add to a stream at most; the last part is the padding of version 0."""
+"""The maximum bytes that label and encryption add to a stream, including the padding of encryption version 0."""
 
 
 @dataclass(slots=True)
 class Envelope:
-    """Puts label and encryption around output, and checks and removes them from input.
+    """Encrypts and labels outgoing data, and verifies and unwraps incoming data.
 
     All senders and receivers of a node share one envelope, in any thread. A change of keys replaces `keyring` as a
     whole, so each method reads it only once. An envelope without label and keys changes nothing.
@@ -60,8 +60,8 @@ class Envelope:
     Attributes:
         label: label of the cluster. Packets and streams with another label, or with none, are refused.
         keyring: None for a node without keys, which refuses what is encrypted.
-        verify_incoming: with keys, refuse what none of them decrypts. If False, it is read as plain.
-        verify_outgoing: with keys, encrypt what leaves.
+        verify_incoming: with keys, refuse input that no key decrypts. If False, read it as plaintext.
+        verify_outgoing: with keys, encrypt the output.
 
     Raises:
         ConfigError: the label is too long.
@@ -100,7 +100,7 @@ class Envelope:
     # Packets
 
     def seal_packet(self, plain: bytes) -> bytes:
-        """Return the datagram that carries these bytes."""
+        """Encrypt and label these bytes, and return the datagram."""
         ring = self._sealing_ring()
         return join_label(self.label, plain if ring is None else ring.encrypt(plain, self.label))
 
@@ -109,7 +109,7 @@ class Envelope:
 
         Raises:
             MislabelledError: the packet is from another cluster.
-            UndecipherableError: no key decrypts the packet, and `verify_incoming` forbids to read it as plain.
+            UndecipherableError: no key decrypts the packet, and `verify_incoming` forbids reading it as plaintext.
         """
         if self.label or self.keyring is None:  # else it begins with the version of encryption, 0 or 1, and no label
             data = self._unlabelled(data)
@@ -134,25 +134,25 @@ class Envelope:
     # Streams
 
     def seal_request(self, plain: bytes) -> bytes:
-        """Return all bytes that the side which opened a stream sends."""
+        """Encrypt and label the request on a stream, and return the bytes to send."""
         return join_label(self.label, self.seal_reply(plain))
 
     def seal_reply(self, plain: bytes) -> bytes:
-        """Return all bytes that the other side sends. They carry no label, but encryption authenticates the label."""
+        """Encrypt the reply on a stream. A reply carries no label, but the encryption still authenticates the label."""
         ring = self._sealing_ring()
         return plain if ring is None else ring.seal_stream(plain, self.label)
 
     def open_request(self, data: bytes) -> bytes:
-        """Return what `seal_request` was given. Only for content that does not begin with the byte ENCRYPT itself.
+        """Check the label of a stream's request, and decrypt it. The plaintext must not start with the byte ENCRYPT.
 
         Raises:
             MislabelledError: the request is from another cluster.
-            UndecipherableError: no key decrypts the request, or it is plain and must not be.
+            UndecipherableError: no key decrypts the request, or it lacks the required encryption.
         """
         return self.open_reply(self._unlabelled(data))
 
     def open_reply(self, data: bytes) -> bytes:
-        """Return what `seal_reply` was given, as `open_request` does."""
+        """Decrypt the reply on a stream. The plaintext must not start with ENCRYPT. May raise UndecipherableError."""
         first = data[0] if data else 0
         self.check_stream(first)
         return self.open_stream(data) if first == MessageId.ENCRYPT else data
@@ -166,10 +166,10 @@ class Envelope:
             raise MislabelledError(labelled if label else "the sender has no label")
 
     def check_stream(self, first: int) -> None:
-        """Check the first byte behind the label, which tells whether the stream is encrypted.
+        """Check the first byte after the label, which tells whether the stream is encrypted.
 
         Raises:
-            UndecipherableError: the stream is encrypted and this node has no key, or it is plain and must not be.
+            UndecipherableError: the stream is encrypted and this node has no key, or it lacks the required encryption.
         """
         if first == MessageId.ENCRYPT and self.keyring is None:
             raise UndecipherableError(NO_KEY)
@@ -177,7 +177,7 @@ class Envelope:
             raise UndecipherableError(NOT_ENCRYPTED)
 
     def open_stream(self, data: bytes) -> bytes:
-        """Return the content of one side of an encrypted stream. `data` is all of it, from the id byte on.
+        """Decrypt a stream's request or reply. `data` must be complete, starting at the id byte.
 
         Raises:
             UndecipherableError: no key decrypts the stream.
@@ -192,7 +192,7 @@ class Envelope:
 
 
 class Keyring:
-    """The keys of a cluster, the primary first. A keyring never changes: a change makes another one.
+    """The keys of a cluster, the primary first. A keyring is immutable: each change returns a new one.
 
     Args:
         keys: of 16, 24 or 32 bytes each.
@@ -254,7 +254,7 @@ class Keyring:
             raise KeyChangeError(str(error)) from None
 
     def derived(self, purpose: bytes) -> list[bytes]:
-        """Return a key of DERIVED_SIZE bytes for each key, in order, that serves only this purpose (HKDF)."""
+        """Derive one key of DERIVED_SIZE bytes for this purpose from each key of the keyring, in order (HKDF)."""
         return [HKDF(SHA256(), DERIVED_SIZE, salt=None, info=purpose).derive(key) for key in self.keys]
 
     # Encryption
@@ -270,7 +270,7 @@ class Keyring:
         return bytes([_VERSION]) + nonce + self._ciphers[0].encrypt(nonce, plain, aad)
 
     def decrypt(self, data: bytes, aad: bytes) -> bytes:
-        """Return the plain bytes.
+        """Decrypt the data, and return the plaintext.
 
         Raises:
             UndecipherableError: the data is too short, of an unknown version, or was encrypted with another key or
@@ -290,12 +290,12 @@ class Keyring:
         raise UndecipherableError("no key of the ring decrypts it")
 
     def seal_stream(self, plain: bytes, label: bytes = b"") -> bytes:
-        """Encrypt all bytes of one side of a stream. The tag authenticates the label, also in replies."""
+        """Encrypt a stream's request or reply. The authentication tag also covers the label, even in a reply."""
         head = bytes([MessageId.ENCRYPT]) + (len(plain) + OVERHEAD).to_bytes(4, "big")
         return head + self.encrypt(plain, head + label)
 
     def open_stream(self, data: bytes, label: bytes = b"") -> bytes:
-        """Decrypt all bytes of one side of a stream, from the id byte on. Raises as `decrypt`."""
+        """Decrypt a stream's request or reply, starting at its id byte. Raise UndecipherableError if that fails."""
         head = data[:STREAM_HEAD_SIZE]
         return self.decrypt(data[STREAM_HEAD_SIZE:], head + label)
 
@@ -308,12 +308,12 @@ def _unpadded(plain: bytes) -> bytes:
 
 
 def join_label(label: bytes, data: bytes) -> bytes:
-    """Return the data with its label, of at most LABEL_SIZE_MAX bytes, in front. An empty label adds nothing."""
+    """Prefix the data with a label of at most LABEL_SIZE_MAX bytes. An empty label adds nothing."""
     return bytes([MessageId.LABEL, len(label)]) + label + data if label else data
 
 
 def split_label(data: bytes) -> tuple[bytes, bytes]:
-    """Return the label, b"" if there is none, and the data behind it.
+    """Return the label (b"" if there is none) and the data that follows it.
 
     Raises:
         TruncatedError: the data ends within the label. This is a RemoteProtocolError too.

@@ -14,10 +14,10 @@ from onevalue.gossip.wire.schema import Flag, Int64, Name, Struct, UInt8, UInt16
 from onevalue.gossip.wire.serf_messages import SerfMessageId, serf_message_name
 
 KEY_SIZE_MAX = 32
-"""Bytes of a key. Real keys have 16, 24 or 32; a request to list keys carries none."""
+"""The maximum size of a key, in bytes. Real keys have 16, 24 or 32, and a request to list keys carries none."""
 
 TEXT_SIZE_MAX = 1 << 16
-"""Bytes of a response's message, of a key in base64, or of a filter's expression."""
+"""The maximum size in bytes of a response's message, a base64 key, or a filter's expression."""
 
 _NODE_FILTER = 0
 _TAG_FILTER = 1
@@ -47,7 +47,7 @@ class KeyResponse:
 
 @dataclass(frozen=True, slots=True)
 class ConflictMember:
-    """The member that a node knows by a disputed name; `status` is Serf's number (gossip-wire.md 5.5)."""
+    """A vote on a name conflict: the member that a node knows by that name. `status` is as in gossip-wire.md 5.5."""
 
     name: Name
     addr: Annotated[bytes, schema.ADDRESS]
@@ -71,7 +71,7 @@ class NodeFilter:
 
 @dataclass(frozen=True, slots=True)
 class TagFilter:
-    """Selects the nodes in whose tag the regular expression finds a match. A missing tag counts as empty."""
+    """Selects the nodes whose value for a tag matches a regular expression. A missing tag counts as empty."""
 
     tag: _Text
     expression: Annotated[_Text, "Expr"]
@@ -80,9 +80,9 @@ class TagFilter:
 def _payload(
     message_id: SerfMessageId, kind: Struct[_T] | schema.Kind[_T]
 ) -> tuple[Callable[[_T], bytes], Callable[[bytes], _T]]:
-    """Return two functions: for the payload of a message, and for the message in a payload.
+    """Return an encoder and a decoder for one kind of internal query payload.
 
-    The latter raises RemoteProtocolError if the payload is empty, of another kind, or malformed.
+    The decoder raises RemoteProtocolError if the payload is empty, of another kind, or malformed.
     """
     name = serf_message_name(message_id)
 
@@ -105,21 +105,21 @@ _CONFLICT_ANSWER = schema.optional(schema.nested(Struct(ConflictMember)))
 encode_key_request, decode_key_request = _payload(SerfMessageId.KEY_REQUEST, Struct(KeyRequest))
 encode_key_response, decode_key_response = _payload(SerfMessageId.KEY_RESPONSE, Struct(KeyResponse))
 encode_conflict_answer, decode_conflict_answer = _payload(SerfMessageId.CONFLICT_RESPONSE, _CONFLICT_ANSWER)
-"""None says that no member has the disputed name."""
+"""The response to a name conflict query. None means that no member has the disputed name."""
 
 _NAMES = schema.array(schema.NAME, empty=())
 _TAG = Struct(TagFilter)
 
 
 def encode_filter(wanted: NodeFilter | TagFilter) -> bytes:
-    """Return one entry of a query's filters."""
+    """Encode one filter of a query."""
     if isinstance(wanted, TagFilter):
         return bytes([_TAG_FILTER]) + _TAG.pack(wanted)
     return bytes([_NODE_FILTER]) + pack(_NAMES.plain(wanted.names))
 
 
 def decode_filter(data: bytes) -> NodeFilter | TagFilter:
-    """Return the filter in one entry.
+    """Decode one filter of a query.
 
     Raises:
         RemoteProtocolError: the entry is empty, malformed or of an unknown type. Such a filter selects no node.

@@ -1,7 +1,7 @@
 """LZW compression as Go's compress/lzw writes it: least significant bit first, codes of 9 to 12 bits (gossip-wire.md
 2.4).
 
-`compress` returns the very bytes of Go's encoder. Both functions run for every packet, so they keep all state in local
+`compress` returns the same bytes as Go's encoder. Both functions run for every packet, so they keep all state in local
 variables; bits wait in an integer, which is filled and emptied eight bytes at a time.
 """
 

@@ -15,10 +15,10 @@ from onevalue.gossip.wire.schema import Addr, Flag, Name, Struct, UInt16
 from onevalue.gossip.wire.serf_messages import SerfState
 
 ERROR_SIZE_MAX = 4096
-"""Bytes of the text in an err message."""
+"""The maximum size of the text in an `Err` message, in bytes."""
 
 PAYLOAD_SIZE_MAX = 1 << 16
-"""Bytes of the payload in an ack."""
+"""The maximum size of an ack's payload, in bytes."""
 
 _SeqNo = Annotated[SequenceNumber, schema.U32]
 _Incarnation = Annotated[Incarnation, schema.U32]
@@ -81,8 +81,8 @@ class Ping:
 
     Attributes:
         node: name of the node that should answer; "" for any.
-        source_addr: where to send the ack, as the next one; without it the ack goes to the sender's address.
-        source_port: see source_addr.
+        source_addr: the IP address to which to send the ack. If empty, the ack goes to the packet's source.
+        source_port: the port to which to send the ack.
         source_node: name of the sender.
     """
 
@@ -133,7 +133,7 @@ class Suspect:
 
 @dataclass(frozen=True, slots=True)
 class Alive:
-    """Says that `node` is alive at this address, with this meta. `vsn` has six bytes, or none."""
+    """Says that `node` is alive at this address, with this metadata. `vsn` is six version bytes, or empty."""
 
     incarnation: _Incarnation
     node: Name
@@ -161,7 +161,7 @@ class User:
 
 @dataclass(frozen=True, slots=True)
 class Err:
-    """Says why a stream was rejected, as a message for people."""
+    """A human-readable explanation of why a stream was rejected."""
 
     error: Annotated[str, schema.text(ERROR_SIZE_MAX)]
 
@@ -181,7 +181,7 @@ class NodeState:
 
 @dataclass(frozen=True, slots=True)
 class PushPull:
-    """Carries all members that the sender remembers, the sender among them, and Serf's state."""
+    """A full state exchange: all members that the sender knows, including itself, and Serf's state."""
 
     join: bool
     nodes: tuple[NodeState, ...]

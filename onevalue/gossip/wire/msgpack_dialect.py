@@ -9,7 +9,7 @@ The msgpack package does the work, but it cannot bound what a message costs; thi
   80 MiB (1 GiB in older versions). So `Reader` reads the heads of arrays and maps by themselves, builds a value only if
   its first byte says that nothing is nested in it, and skips what no schema asks for.
 - The package has no bound for the entries of all maps and arrays together, so `Reader` counts them.
-- `Reader` needs the whole object. Bounds for what is waited for are in `streams`.
+- `Reader` needs the whole object. `streams` limits the size of incomplete input.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -20,13 +20,13 @@ import msgpack  # type: ignore[import-untyped]  # comes without types; this modu
 from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 
 ENTRIES_MAX = 256
-"""Entries of all maps and arrays in one object together, unless the caller allows more."""
+"""The default limit on the total number of map and array entries in one object."""
 
 SCAN_BUFFER_SIZE = 4096
-"""Bytes for which a scanner reserves room at first."""
+"""The initial size of a Scanner's buffer, in bytes."""
 
 SPLIT_SIZE = 4096
-"""Bytes that a splitter looks at in one go."""
+"""The number of bytes that a Splitter processes at a time."""
 
 _NIL = 0xC0
 _MAPS = frozenset([*range(0x80, 0x90), 0xDE, 0xDF])
@@ -36,7 +36,7 @@ _OTHER = object()  # stands for a value that no schema asks for
 
 
 class TruncatedError(RemoteProtocolError):
-    """The data ends within a value."""
+    """The data ends in the middle of a value."""
 
     def __init__(self) -> None:
         super().__init__("the bytes end early")
@@ -96,15 +96,15 @@ class Reader:
         return True
 
     def array_size(self) -> int:
-        """Read the head of an array and return how many entries follow; 0 for nil."""
+        """Read the header of an array and return how many entries follow; 0 for nil."""
         return self._size("an array", _ARRAYS, self._unpacker.read_array_header)
 
     def map_size(self) -> int:
-        """Read the head of a map and return how many pairs follow; 0 for nil."""
+        """Read the header of a map and return how many pairs follow; 0 for nil."""
         return self._size("a map", _MAPS, self._unpacker.read_map_header)
 
     def fields_size(self) -> tuple[int, bool]:
-        """Read the head of a struct and return how many fields follow, and whether each has its key before it.
+        """Read the header of a struct and return how many fields follow, and whether each has its key before it.
 
         A struct without keys comes as an array. Nil gives (0, True).
         """
@@ -113,11 +113,11 @@ class Reader:
         return self.map_size(), True
 
     def skip(self) -> None:
-        """Skip the next value of any type, with all that is nested in it, and build nothing."""
+        """Skip the next value of any type, including everything nested in it, without decoding it."""
         _skip(self._unpacker)
 
     def _scalar(self, wanted: str, kind: type) -> Any:
-        """Return the next value, which must have exactly this type (True is no integer), or None for nil."""
+        """Return the next value, which must have exactly this type (a bool is not an int), or None for nil."""
         try:
             lead = self._data[self._tell()]
             value = _OTHER if lead in _CONTAINERS else self._unpack()
@@ -130,7 +130,7 @@ class Reader:
         raise _unlike(wanted, lead)
 
     def _size(self, wanted: str, leads: frozenset[int], read_head: Callable[[], int]) -> int:
-        """Return how many entries the next head claims: 0 for nil, else its first byte must be one of `leads`."""
+        """Return the entry count in the next array or map header, or 0 for nil. Its first byte must be in `leads`."""
         lead = self._lead()
         if lead not in leads:
             if self.nil():
@@ -160,7 +160,7 @@ def _unlike(wanted: str, lead: int) -> RemoteProtocolError:
 
 
 def pack(value: Any) -> bytes:
-    """Return the bytes of a value in the dialect of gossip.
+    """Encode a value in the old msgpack dialect that gossip uses.
 
     The value consists of None, booleans, integers of 64 bits, floats, bytes, sequences and dicts, whose order stays.
     Each takes its shortest form, but floats always eight bytes.
@@ -182,9 +182,9 @@ def text_bytes(value: str) -> bytes:
 
 
 class Scanner:
-    """Finds the ends of objects that follow each other in growing data, beginning at `pos`, and builds nothing.
+    """Finds the boundaries of consecutive msgpack objects in a growing buffer, from `pos` on, without decoding them.
 
-    The data must not grow above `size_max` bytes. The scanner holds a copy of an object whose end has not come.
+    The data must not grow above `size_max` bytes. The scanner holds a copy of an incomplete object.
     """
 
     def __init__(self, pos: int, size_max: int) -> None:
@@ -192,12 +192,12 @@ class Scanner:
         self._unpacker = msgpack.Unpacker(read_size=min(SCAN_BUFFER_SIZE, size_max), max_buffer_size=size_max)
 
     def end(self, data: bytearray) -> int | None:
-        """Return the position behind the next object, or None while its end has not come.
+        """Return the position just after the next object, or None if that object is still incomplete.
 
         `data` may grow between calls. No byte is looked at twice.
 
         Raises:
-            RemoteProtocolError: no object begins like this. The scanner must not be used again.
+            RemoteProtocolError: the data is not valid msgpack. The scanner must not be used again.
         """
         if len(data) > self._fed:
             self._unpacker.feed(data[self._fed :])
@@ -212,7 +212,7 @@ class Scanner:
 class Splitter:
     """Splits a stream of objects into the bytes of each, without decoding them.
 
-    It buffers an incomplete object of at most `size_max` bytes, twice.
+    It holds two copies of an incomplete object, which is limited to `size_max` bytes.
     """
 
     def __init__(self, size_max: int) -> None:
@@ -222,10 +222,10 @@ class Splitter:
         self._unpacker = msgpack.Unpacker(read_size=min(SCAN_BUFFER_SIZE, size_max), max_buffer_size=size_max)
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yield the objects that end in these bytes.
+        """Add these bytes, and yield each object that they complete.
 
         Raises:
-            RemoteProtocolError: no object begins like this, or one is too large. The splitter must not be used again.
+            RemoteProtocolError: the data is invalid, or an object is too large. The splitter must not be used again.
         """
         for start in range(0, len(data), SPLIT_SIZE):
             yield from self._objects(data[start : start + SPLIT_SIZE])
@@ -263,7 +263,7 @@ def pack_modern(value: Any) -> bytes:
 
 
 def pack_array(items: Sequence[bytes]) -> bytes:
-    """Return an array of items that are packed already. It is the same in both dialects."""
+    """Encode an array of already encoded items. The format is the same in the old and modern msgpack dialects."""
     return bytes(msgpack.Packer().pack_array_header(len(items))) + b"".join(items)
 
 

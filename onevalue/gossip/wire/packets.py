@@ -1,4 +1,4 @@
-"""Packets: messages to the bytes of one datagram and back (gossip-wire.md 2).
+"""Encode messages as a UDP datagram, and decode them (gossip-wire.md 2).
 
 A packet is built from the inside out: one message or a compound of several, compressed if that makes it smaller, then a
 checksum. `encryption` puts encryption and label around that. Reading goes the opposite way. Compounds and compressed
@@ -26,28 +26,28 @@ from onevalue.gossip.wire.msgpack_dialect import Reader
 from onevalue.gossip.wire.schema import Struct, UInt8
 
 COMPOUND_PARTS_MAX = 127
-"""Messages in a compound that this node builds. Old agents misread more."""
+"""The maximum number of messages in an outgoing compound message. Old Serf agents misread larger ones."""
 
 COMPOUND_PART_SIZE_MAX = (1 << 16) - 1
-"""Bytes of a message in a compound, whose table has two bytes for each size."""
+"""The maximum size of a message inside a compound message, whose table stores each size in two bytes."""
 
 CRC_HEADER_SIZE = 5
 """Bytes that a checksum adds to a packet."""
 
 PACKET_DECOMPRESSED_MAX = 64 * 1024
-"""Bytes to which all compressed parts of one packet together may expand.
+"""The maximum total size of a packet's compressed parts after decompression, in bytes.
 
 DEPARTURE (packet-bounds): memberlist allows 40 MiB for each, any depth, and any number of parts.
 """
 
 PACKET_DEPTH_MAX = 8
-"""Depth to which compounds and compressed parts may be nested. Real nodes nest two."""
+"""The maximum nesting depth of compound and compressed messages. Real nodes use two levels."""
 
 PACKET_PARTS_MAX = 256
-"""Parts in all compounds of one packet together. New agents send at most 255."""
+"""The maximum total number of parts in all compound messages of a packet. Recent Serf agents send at most 255."""
 
 COMPRESSED_SIZE_MAX = 8 * 1024 * 1024
-"""Bytes of the compressed data in a compress message."""
+"""The maximum size of the data in a compress message, in bytes."""
 
 _HINTS: dict[int, str] = {
     MessageId.PUSH_PULL: "belongs on a stream",
@@ -61,7 +61,7 @@ _PACKET_STRUCTS = {int(key): struct for key, struct in STRUCTS.items() if key !=
 
 @dataclass(frozen=True, slots=True)
 class Packet:
-    """What a datagram held: its messages in order, and a sentence for each part that could not be read."""
+    """A decoded datagram: its messages in order, and an error message for each part that could not be read."""
 
     messages: list[PacketMessage] = field(default_factory=list)
     errors: list[str] = field(default_factory=list)
@@ -79,10 +79,10 @@ _COMPRESSED = Struct(_Compressed)
 
 
 def encode_message(message: PacketMessage | Err) -> bytes:
-    """Return the bytes of a message, from its id byte on. A user message gets its form for packets.
+    """Encode a message, starting with its id byte. A user message is encoded in its packet format.
 
     Raises:
-        LocalProtocolError: the wire cannot carry the value of a field.
+        LocalProtocolError: the value of a field cannot be encoded.
     """
     if isinstance(message, User):
         return bytes([MessageId.USER]) + message.body
@@ -96,7 +96,7 @@ def encode_compressed(plain: bytes) -> bytes:
 
 
 _compress_again = lru_cache(maxsize=8)(encode_compressed)
-"""`encode_compressed` for packets: a node sends the same one to several members in a row."""
+"""A cached `encode_compressed`, since a node sends the same packet to several members in a row."""
 
 
 def encode_packet(parts: Sequence[bytes], *, compress: bool, crc: bool) -> bytes:
@@ -121,7 +121,7 @@ def encode_packet(parts: Sequence[bytes], *, compress: bool, crc: bool) -> bytes
 
 
 def decode_packet(data: bytes) -> Packet:
-    """Return what a datagram holds. Never raises, whatever the bytes are. An empty datagram holds nothing."""
+    """Decode a datagram. This never raises, whatever the input. An empty datagram yields no messages."""
     packet = Packet()
     if not data:
         return packet
@@ -134,7 +134,7 @@ def decode_packet(data: bytes) -> Packet:
 
 
 def decompress_message(reader: Reader, size_max: int) -> bytes:
-    """Return the message inside a compress message whose id byte was read. It has at least one byte.
+    """Decompress a compress message whose id byte has been read. The result is never empty.
 
     Raises:
         RemoteProtocolError: the algorithm is not LZW, or the data is bad, empty or longer than `size_max` bytes.
@@ -171,7 +171,7 @@ def _checked(data: bytes) -> bytes:
 
 
 class _PacketDecoding:
-    """Reads one packet, and counts what is left of its bounds."""
+    """Decodes one packet, and tracks how much of each limit remains."""
 
     def __init__(self, packet: Packet) -> None:
         self._packet = packet

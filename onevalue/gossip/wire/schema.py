@@ -1,6 +1,6 @@
-"""Reads and writes a dataclass as a msgpack map, by what its fields declare (gossip-wire.md 1.1).
+"""Reads and writes a dataclass as a msgpack map, as its field annotations specify (gossip-wire.md 1.1).
 
-The type of a field says how the field travels. For example, `Struct(Nack)` reads and writes `{"SeqNo": 7}` as
+A field's type defines its encoding. For example, `Struct(Nack)` reads and writes `{"SeqNo": 7}` as
 `Nack(seq_no=7)` if Nack has the field
 
     seq_no: Annotated[int, U32]
@@ -19,19 +19,19 @@ from onevalue.common.errors import LocalProtocolError, RemoteProtocolError
 from onevalue.gossip.wire.msgpack_dialect import Reader, TruncatedError, pack, text_bytes
 
 NAME_LENGTH_MAX = 512
-"""Bytes of a node's name, which must fit a packet beside the node's meta.
+"""The maximum size of a node's name in bytes. The name must fit in a packet along with the node's metadata.
 
 DEPARTURE (name-length): memberlist has no bound unless it is set to check names, and then allows 128.
 """
 
 META_SIZE_MAX = 512
-"""Bytes of a node's meta. memberlist's MetaMaxSize."""
+"""The maximum size of a node's metadata, in bytes (memberlist's MetaMaxSize)."""
 
 VSN_SIZE = 6
 """Bytes of a node's protocol versions."""
 
 FIELD_KEY_SIZE_MAX = 1 << 16
-"""Bytes of a key that a reader accepts. Real keys have 14 at most."""
+"""The maximum size of a field's key in a decoded map, in bytes. Real keys have at most 14."""
 
 _T = TypeVar("_T")
 _U = TypeVar("_U")
@@ -39,7 +39,7 @@ _U = TypeVar("_U")
 
 @dataclass(frozen=True, slots=True)
 class Kind(Generic[_T]):
-    """A kind of value, such as "string of at most 512 bytes".
+    """The codec for one kind of value, such as "string of at most 512 bytes".
 
     Attributes:
         read: reads a value. Raises RemoteProtocolError for one that is not of this kind.
@@ -83,7 +83,7 @@ class Struct(Generic[_T]):
         self.zero = message(**self._zeros)
 
     def read(self, reader: Reader) -> _T:
-        """Return the object that comes next.
+        """Decode the next value as an instance of the dataclass.
 
         Raises:
             RemoteProtocolError: the next value is no such object, a field is wrong, or a required one is missing. The
@@ -108,15 +108,15 @@ class Struct(Generic[_T]):
         return self.message(**values)
 
     def pack(self, value: _T) -> bytes:
-        """Return the bytes of the map.
+        """Encode the dataclass as a msgpack map.
 
         Raises:
-            LocalProtocolError: the wire cannot carry the value of a field. The message names the field.
+            LocalProtocolError: the value of a field cannot be encoded. The message names the field.
         """
         return pack(self.plain(value))
 
     def plain(self, value: _T) -> dict[bytes, Any]:
-        """Return the map, with its keys in byte order; raise as `pack`."""
+        """Convert the dataclass to a dict with keys in byte order. Raise LocalProtocolError for an invalid field."""
         fields: dict[bytes, Any] = {}
         for key, attribute, kind in self._sorted:
             content = getattr(value, attribute)
@@ -136,7 +136,7 @@ def _fields(message: type) -> Iterator[_Field]:
 
 
 def text(size_max: int) -> Kind[str]:
-    """Return the kind of strings of at most `size_max` bytes. Invalid UTF-8 round-trips as surrogate escapes."""
+    """Return the codec for strings of at most `size_max` bytes. Invalid UTF-8 round-trips as surrogate escapes."""
 
     def read(reader: Reader) -> str:
         return reader.raw(size_max).decode("utf-8", "surrogateescape")
@@ -148,7 +148,7 @@ def text(size_max: int) -> Kind[str]:
 
 
 def octets(size_max: int, *, empty: bytes | None = None) -> Kind[bytes]:
-    """Return the kind of byte strings of at most `size_max` bytes.
+    """Return the codec for byte strings of at most `size_max` bytes.
 
     Go writes an empty one as nil for some fields and as b"" for others; `empty` says which.
     """
@@ -163,7 +163,7 @@ def octets(size_max: int, *, empty: bytes | None = None) -> Kind[bytes]:
 
 
 def integer(low: int, high: int) -> Kind[int]:
-    """Return the kind of integers from `low` to `high`, which must fit 64 bits."""
+    """Return the codec for integers from `low` to `high`, which must fit in 64 bits."""
 
     def read(reader: Reader) -> int:
         return reader.integer(low, high)
@@ -177,7 +177,7 @@ def integer(low: int, high: int) -> Kind[int]:
 
 
 def array(kind: Kind[_T], *, empty: tuple[()] | None = None) -> Kind[tuple[_T, ...]]:
-    """Return the kind of arrays of one kind of value.
+    """Return the codec for arrays whose items all use the same codec.
 
     Go writes an empty one as nil for some fields and as an empty array for others; `empty` says which.
     """
@@ -192,7 +192,7 @@ def array(kind: Kind[_T], *, empty: tuple[()] | None = None) -> Kind[tuple[_T, .
 
 
 def mapping(keys: Kind[_T], values: Kind[_U]) -> Kind[dict[_T, _U]]:
-    """Return the kind of maps, which keep the order of their pairs."""
+    """Return the codec for maps. The order of the pairs is preserved."""
 
     def read(reader: Reader) -> dict[_T, _U]:
         return {keys.read(reader): values.read(reader) for _ in range(reader.map_size())}
@@ -204,7 +204,7 @@ def mapping(keys: Kind[_T], values: Kind[_U]) -> Kind[dict[_T, _U]]:
 
 
 def optional(kind: Kind[_T]) -> Kind[_T | None]:
-    """Return the kind that also has None, which travels as nil."""
+    """Extend a codec to accept None, which is encoded as nil."""
 
     def read(reader: Reader) -> _T | None:
         return None if reader.nil() else kind.read(reader)
@@ -216,17 +216,17 @@ def optional(kind: Kind[_T]) -> Kind[_T | None]:
 
 
 def required(kind: Kind[_T]) -> Kind[_T]:
-    """Return the kind of a field that a message must have, and that must not be zero."""
+    """Return a codec for a mandatory field, which must be present and not zero."""
     return replace(kind, required=True)
 
 
 def omitted(kind: Kind[_T]) -> Kind[_T]:
-    """Return the kind of a field that is left out of the map when it is zero."""
+    """Return a codec for a field that is left out of the map when it is zero."""
     return replace(kind, omit=True)
 
 
 def converted(kind: Kind[_T], decode: Callable[[_T], _U], encode: Callable[[_U], _T]) -> Kind[_U]:
-    """Return a kind whose values have another type in Python. `decode` may raise RemoteProtocolError."""
+    """Wrap a codec to convert its values to another Python type. `decode` may raise RemoteProtocolError."""
 
     def read(reader: Reader) -> _U:
         return decode(kind.read(reader))
@@ -238,7 +238,7 @@ def converted(kind: Kind[_T], decode: Callable[[_T], _U], encode: Callable[[_U],
 
 
 def nested(struct: Struct[_T]) -> Kind[_T]:
-    """Return the kind of structs inside other structs."""
+    """Return the codec for a struct that is nested in another struct."""
     return Kind(struct.read, struct.plain, struct.zero)
 
 

@@ -1,4 +1,4 @@
-"""The messages of Serf: a frozen dataclass for each, which declares its wire format, and its bytes (gossip-wire.md 5).
+"""Serf's messages, as frozen dataclasses that declare their wire format, and their encoding (gossip-wire.md 5).
 
 Serf's messages are the bodies of memberlist's user messages, and the user state of a push/pull. This module also has
 two small formats that memberlist's messages carry: tags, which are a member's meta, and network coordinates, which are
@@ -20,19 +20,19 @@ from onevalue.gossip.wire.msgpack_dialect import Reader, pack
 from onevalue.gossip.wire.schema import META_SIZE_MAX, Addr, Flag, Int64, Name, Struct, UInt8, UInt16, UInt32
 
 BODY_SIZE_MAX = 1 << 16
-"""Bytes of a name or payload in a message."""
+"""The maximum size of a name or payload in a message, in bytes."""
 
 STATE_ENTRIES_MAX = 1 << 17
-"""Entries of all maps and arrays in one user state: names, times, slots and events.
+"""The maximum total number of map and array entries in Serf's push/pull state: names, times, slots and events.
 
 DEPARTURE (state-entries): Serf has no bound but that of the stream.
 """
 
 KNOWN_MAX = 128
-"""Number of decoded messages that are remembered, because gossip brings each message many times."""
+"""The number of decoded messages to cache, since gossip delivers each message many times."""
 
 KNOWN_SIZE_MAX = 1400
-"""Bytes of the longest message that is remembered."""
+"""The size of the largest message that is cached, in bytes."""
 
 KEY_QUERIES = ("_serf_install-key", "_serf_use-key", "_serf_remove-key", "_serf_list-keys")
 """Serf's own queries that carry a key request (gossip-wire.md 5.10)."""
@@ -119,7 +119,7 @@ _SLOTS = schema.array(schema.optional(schema.nested(Struct(EventSlot))))
 
 @dataclass(frozen=True, slots=True)
 class SerfState:
-    """Serf's part of a push/pull. `events` has None for each hole in the sender's ring of events."""
+    """Serf's part of a push/pull. `events` has None for each empty slot in the sender's event buffer."""
 
     ltime: _LTime
     status_ltimes: Annotated[Mapping[str, LamportTime], schema.mapping(schema.NAME, schema.U64), "StatusLTimes"]
@@ -184,10 +184,10 @@ SerfMessage = LeaveIntent | JoinIntent | UserEventMessage | SerfState | Query | 
 
 
 def encode_serf(message: SerfMessage) -> bytes:
-    """Return the bytes of a message, from its id byte on.
+    """Encode a Serf message, starting with its id byte.
 
     Raises:
-        LocalProtocolError: the wire cannot carry the value of a field.
+        LocalProtocolError: the value of a field cannot be encoded.
     """
     if isinstance(message, Relay):
         dest = _UdpAddress(message.dest_addr, message.dest_port, message.zone)
@@ -198,13 +198,13 @@ def encode_serf(message: SerfMessage) -> bytes:
 
 
 def decode_serf(body: bytes) -> SerfMessage:
-    """Return the message in a user message or user state. Bytes after the message are ignored.
+    """Decode the Serf message in a user message or a push/pull's user state. Trailing bytes are ignored.
 
     A query is refused too if it would crash an old agent, should this node send it on: one with an empty filter, or one
     about keys without a payload (gossip-wire.md 8).
 
     Raises:
-        RemoteProtocolError: the bytes are no message, or a field is wrong; the message names the field.
+        RemoteProtocolError: the bytes are not a valid message, or a field is wrong; the message names the field.
     """
     return _decode_known(body) if len(body) <= KNOWN_SIZE_MAX else _decode(body)
 
@@ -276,13 +276,13 @@ _READERS: dict[int, Callable[[Reader], SerfMessage]] = {
 # Tags -----------------------------------------------------------------------------------------------------------------
 
 TAGS_BYTE = 0xFF
-"""First byte of a meta that holds tags."""
+"""The first byte of a member's metadata if it holds tags."""
 
 _ROLE = "role"  # the one tag of protocol 2, whose meta is the bare value
 
 
 def encode_tags(tags: Mapping[str, str]) -> bytes:
-    """Return the meta that carries these tags, in their order.
+    """Encode these tags, in order, as a member's metadata.
 
     Raises:
         ConfigError: the tags, which the user chose, need more than META_SIZE_MAX bytes.
@@ -327,7 +327,7 @@ _COORDINATE = Struct(Coordinate)
 
 
 def encode_coordinate(coordinate: Coordinate) -> bytes:
-    """Return the ack's payload for a coordinate."""
+    """Encode a network coordinate as the payload of an ack."""
     return bytes([_COORDINATE_VERSION]) + _COORDINATE.pack(coordinate)
 
 
@@ -335,7 +335,7 @@ def decode_coordinate(payload: bytes) -> Coordinate:
     """Return the coordinate in an ack's payload.
 
     Raises:
-        RemoteProtocolError: the version or the number of dimensions is another, or a number is not finite.
+        RemoteProtocolError: the version or the number of dimensions is wrong, or a number is not finite.
     """
     if payload[:1] != bytes([_COORDINATE_VERSION]):
         raise RemoteProtocolError(f"a coordinate must be of version {_COORDINATE_VERSION}")
@@ -349,4 +349,4 @@ def decode_coordinate(payload: bytes) -> Coordinate:
 
 
 COORDINATE_SIZE = len(encode_coordinate(Coordinate((0.0,) * DIMENSIONS, 0.0, 0.0, 0.0)))
-"""Bytes of each coordinate in an ack's payload: floats always have their full length."""
+"""The fixed size of an encoded coordinate in an ack's payload. Floats always take their full length."""

@@ -1,7 +1,7 @@
-"""Streams: the one message on each side of a TCP connection, to bytes and back (gossip-wire.md 3).
+"""Encode and decode gossip's TCP streams, which carry one message in each direction (gossip-wire.md 3).
 
-Only an encrypted stream has its length in front. In a plain one msgpack objects follow each other and end by
-themselves; so `StreamDecoder` takes the bytes as they come and says when the message is whole.
+Only an encrypted stream has a length prefix. A plaintext stream is a sequence of self-delimiting msgpack objects, so
+`StreamDecoder` consumes the bytes as they arrive, and reports when the message is complete.
 """
 
 from array import array
@@ -30,19 +30,19 @@ from onevalue.gossip.wire.schema import Flag, Struct
 from onevalue.gossip.wire.serf_messages import SerfState, decode_serf, encode_serf
 
 STREAM_SIZE_MAX = 8 * 1024 * 1024
-"""Bytes of one stream without label and encryption, both as it comes and decompressed.
+"""The maximum size of a stream without label and encryption, in bytes, both before and after decompression.
 
 DEPARTURE (stream-bounds): memberlist allows 20 MiB, and 40 MiB decompressed.
 """
 
 PUSH_PULL_NODES_MAX = 1 << 16
-"""Node states in one push/pull.
+"""The maximum number of node states in one push/pull.
 
 DEPARTURE (stream-bounds): new memberlist allows 2**20.
 """
 
 COMPRESSED_MAX = 1 << 20
-"""Bytes up to which this node compresses a message: a push/pull of 10,000 members. That takes 0.2 s, in a thread."""
+"""The largest message that this node compresses: a push/pull of 10,000 members, which takes 0.2 s in a thread."""
 
 _PLAIN_IDS = (MessageId.PING, MessageId.ACK, MessageId.ERR)
 
@@ -54,7 +54,7 @@ _BARE = Envelope()
 
 @dataclass(frozen=True, slots=True)
 class _PushPullHeader:
-    """The first object of a push/pull: how many node states follow, and how many bytes of user state behind them."""
+    """The header of a push/pull: the number of node states that follow, and the size of the user state after them."""
 
     nodes: Annotated[int, schema.integer(0, PUSH_PULL_NODES_MAX)]
     user_state_size: Annotated[int, schema.integer(0, STREAM_SIZE_MAX), "UserStateLen"]
@@ -75,9 +75,9 @@ _NODE_STATE = Struct(NodeState)
 
 @dataclass(frozen=True)
 class Outgoing:
-    """A message that is still to be encoded. Any thread may do it: nothing in it changes any more.
+    """A stream message that has not been encoded yet. It is immutable, so any thread can encode it.
 
-    It may go to several nodes, and is then encoded once, but sealed for each.
+    It may go to several nodes, and is then encoded once, but encrypted separately for each.
 
     Attributes:
         make: returns the message.
@@ -92,7 +92,7 @@ class Outgoing:
     is_long: bool = False
 
     def encode(self) -> bytes:
-        """Return all bytes to send. Raises as `encode_stream`."""
+        """Return the bytes to send. Raise LocalProtocolError if the message cannot be encoded or is too long."""
         return self.seal(self._plain)
 
     @cached_property
@@ -101,13 +101,13 @@ class Outgoing:
 
 
 def encode_stream(message: StreamMessage, *, compress: bool) -> bytes:
-    """Return all bytes of one side of a stream, without label and encryption.
+    """Encode a stream's request or reply, without label and encryption.
 
     With `compress`, messages of up to COMPRESSED_MAX bytes are compressed, as memberlist does, even if that makes them
     longer.
 
     Raises:
-        LocalProtocolError: the wire cannot carry the value of a field, or the stream is longer than a peer may read.
+        LocalProtocolError: a field's value cannot be encoded, or the stream is longer than a peer accepts.
     """
     if isinstance(message, User):
         plain = bytes([MessageId.USER]) + _USER_HEADER.pack(_UserHeader(len(message.body))) + message.body
@@ -128,7 +128,7 @@ def _encode_push_pull(message: PushPull) -> bytes:
 
 
 class StreamDecoder:
-    """Decodes one side of a stream from bytes as they come.
+    """Decodes a stream's request or reply incrementally, as its bytes arrive.
 
     It holds at most `size_max` bytes and their envelope, and twice those of an object whose end has not come. Any
     thread may call it, one at a time; the call that completes a long message takes long. It must not be used after an
@@ -137,7 +137,7 @@ class StreamDecoder:
     Args:
         envelope: label and keys that the stream must have.
         is_request: True for the side that opened the connection: only that side sends the label.
-        size_max: bytes of the message, as it comes and decompressed.
+        size_max: the maximum size of the message, both before and after decompression.
     """
 
     def __init__(self, envelope: Envelope = _BARE, *, is_request: bool = True, size_max: int = STREAM_SIZE_MAX) -> None:
@@ -154,7 +154,7 @@ class StreamDecoder:
         """Return the message if these bytes complete it, else None. Bytes after the message are ignored.
 
         Raises:
-            RemoteProtocolError: the bytes are no message for a stream, or the message is too large.
+            RemoteProtocolError: the bytes are not a valid stream message, or the message is too large.
         """
         if self._message is not None:
             return self._message
@@ -172,7 +172,7 @@ class StreamDecoder:
         return None
 
     def _read_stream(self, size_max: int) -> _Steps[StreamMessage]:
-        """Read the whole stream. Each of these generators yields when it needs more bytes; the first byte is there."""
+        """Read the whole stream, given its first byte. Like the other readers, this yields when it needs more bytes."""
         if self._is_request:
             yield from self._read_label()
         first = self._data[self._pos]
@@ -182,7 +182,7 @@ class StreamDecoder:
         return _decode_whole((yield from self._open()), size_max)
 
     def _read_label(self) -> _Steps[None]:
-        """Check the label, if one stands in front, and wait for the first byte behind it."""
+        """Check the label, if there is one, and wait for the first byte after it."""
         while True:
             try:
                 label, rest = split_label(bytes(self._data[:ENVELOPE_SIZE_MAX]))
@@ -198,7 +198,7 @@ class StreamDecoder:
             yield
 
     def _open(self) -> _Steps[bytes]:
-        """Return the content of an encrypted stream once all of it is there."""
+        """Wait for the whole encrypted stream, and return its decrypted content."""
         while len(self._data) < self._pos + STREAM_HEAD_SIZE:
             yield
         claimed = int.from_bytes(self._data[self._pos + 1 : self._pos + STREAM_HEAD_SIZE], "big")
@@ -232,7 +232,7 @@ class StreamDecoder:
             yield from self._skip(f"{name} node {len(ends) - 1}")
             ends.append(self._pos)
         user_state = yield from self._take(header.user_state_size)
-        # Read when all is there: else half streams would hold ten times their bytes.
+        # Decode only when complete. Otherwise partial streams would take ten times their size in memory.
         nodes = tuple(
             self._read(f"{name} node {index}", _NODE_STATE.read, start, end)
             for index, (start, end) in enumerate(pairwise(ends))
@@ -240,13 +240,13 @@ class StreamDecoder:
         return PushPull(header.join, nodes, _decode_user_state(user_state))
 
     def _object(self, name: str, read: Callable[[Reader], _T]) -> _Steps[_T]:
-        """Return what `read` makes of the next object, once all of it is there."""
+        """Wait until the next object is complete, and decode it with `read`."""
         start = self._pos
         yield from self._skip(name)
         return self._read(name, read, start, self._pos)
 
     def _skip(self, name: str) -> _Steps[None]:
-        """Wait until all of the next object is there, and step over it."""
+        """Wait until the next object is complete, and skip it."""
         try:
             while (end := self._scanner.end(self._data)) is None:
                 yield
@@ -261,7 +261,7 @@ class StreamDecoder:
             raise RemoteProtocolError(f"{name}: {error}") from None
 
     def _take(self, size: int) -> _Steps[bytes]:
-        """Return the next `size` bytes once they are there. A size above the bound is refused at once."""
+        """Wait for the next `size` bytes, and return them. A size above the limit is rejected immediately."""
         end = self._pos + size
         if end > self._size_max:
             raise self._too_large()
@@ -274,7 +274,7 @@ class StreamDecoder:
 
 
 def _decode_user_state(data: bytes) -> UserState:
-    """Return Serf's state, or the bytes if they are none."""
+    """Decode Serf's push/pull state. Return the raw bytes if they are not a valid Serf state."""
     try:
         state = decode_serf(data)
     except RemoteProtocolError:
