@@ -57,7 +57,7 @@ class PendingAcks:
 
     @property
     def full(self) -> bool:
-        """Whether no more writes may wait."""
+        """Whether the limit on writes awaiting confirmation has been reached."""
         return len(self._waiting) >= CONFIRMATIONS_MAX
 
     @property
@@ -104,7 +104,7 @@ class PendingAcks:
         self._finish()
 
     def choose_targets(self, idle: Sequence[Contact], announced: Generation, now: float) -> list[Contact]:
-        """Choose which `idle` members to query now. The request will announce the generation `announced`."""
+        """Choose which `idle` members to ask for confirmation now. `announced` is the generation in the request."""
         self._not_before = {name: at for name, at in self._not_before.items() if at > now and self._waiting}
         wanted = max((waiting.missing() for waiting in self._waiting), default=0)
         room = min(PARALLEL_MAX, wanted + SPARE) - len(self._asked)
@@ -118,7 +118,7 @@ class PendingAcks:
         return chosen
 
     def holds(self, name: str, message: SyncMessage, current: State) -> None:
-        """Record that a member has the state in its message on disk. `current` is this node's state."""
+        """Record that a member has stored the state from its sync message on disk. `current` is this node's state."""
         known = current if message.digest == current.digest else message.state
         for waiting in self._waiting:
             if waiting.counts(name) and waiting.is_in(message, known):
@@ -151,7 +151,7 @@ class PendingAcks:
 
 @dataclass(eq=False)
 class _Waiting:
-    """One pending write. See the arguments of `PendingAcks` and `PendingAcks.begin`."""
+    """One write that awaits confirmation. `PendingAcks` and `PendingAcks.begin` describe the arguments."""
 
     state: State
     writer: str
@@ -174,7 +174,7 @@ class _Waiting:
         return self.winner is not None or self.missing() <= 0
 
     def counts(self, name: str) -> bool:
-        """Return whether a confirmation by this member would count."""
+        """Return whether this member's confirmation would count towards the required number."""
         return name not in self.held and (self.names is None or name in self.names)
 
     def is_in(self, message: SyncMessage, known: State | None) -> bool:

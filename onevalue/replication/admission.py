@@ -8,10 +8,10 @@ from onevalue.common.types import Generation
 from onevalue.store.state import GENERATION_MAX
 
 GENERATION_LEAP_MAX = 2**32
-"""How far a pushed state's generation may be ahead of ours."""
+"""The maximum amount by which a pushed state's generation can exceed ours."""
 
 PULLED_GENERATION_MAX = GENERATION_MAX - GENERATION_LEAP_MAX
-"""The highest generation of a state that we requested. It leaves room for 2**32 writes."""
+"""The highest generation accepted in a state that this node requested. It leaves room for 2**32 more writes."""
 
 
 def refuse_pushed(generation: Generation, ours: Generation) -> str | None:

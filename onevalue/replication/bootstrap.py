@@ -21,17 +21,17 @@ PARALLEL_MAX = 3
 """The most members that are queried concurrently."""
 
 PAUSE_S = 0.5
-"""The pause before a member is queried again. Meanwhile it may learn the value from peers that only it knows."""
+"""The pause before a member is queried again. Meanwhile that member may get the value from peers that only it knows."""
 
 ROUNDS = 2
-"""How often a member must report that it is learning, or fail to respond, before that counts.
+"""How many times a member must fail or report that it is also starting, before this node stops waiting for it.
 
 A single lost response must not hide the member that has the value.
 """
 
 
 class Learning:
-    """Decides which members to query, and when to stop.
+    """Runs the initial sync ("learning"): decides which members to ask for the value, and when to stop.
 
     Args:
         ended: called when learning has ended.
@@ -52,20 +52,20 @@ class Learning:
 
     @property
     def active(self) -> bool:
-        """Whether the node is learning, and so rejects writes."""
+        """Whether the node is still in its initial sync ("learning"), and so rejects writes."""
         return self._until is not None
 
     @property
     def deadline(self) -> float | None:
-        """When learning times out; None if it has ended."""
+        """When the initial sync times out; None if it has ended."""
         return self._until
 
     def start(self, now: float) -> None:
-        """Start learning."""
+        """Start the initial sync, during which the node rejects writes."""
         self._until = now + self._timeout_s
 
     def addresses_tried(self, *, nobody_else: bool) -> None:
-        """Record that every join address was dialled at least once. `nobody_else`: all of them lead to this node."""
+        """Record that every join address has been dialled. `nobody_else` means that they all lead to this node."""
         self._addresses_tried = True
         if nobody_else and self.active:
             self._end("all join addresses are this node's own")
@@ -84,7 +84,7 @@ class Learning:
         )
 
     def answered(self, contact: Contact, *, learning: bool, now: float) -> None:
-        """Record that a member responded with its state, and whether it is itself `learning`."""
+        """Record that a member responded with its state. `learning` means that it is in its own initial sync."""
         self._silent.pop(contact.name, None)
         if not self.active:
             return
@@ -95,13 +95,13 @@ class Learning:
             self._not_before[contact.name] = now + PAUSE_S
 
     def failed(self, contact: Contact, now: float) -> None:
-        """Record a failed query. After ROUNDS consecutive failures, learning may end without that member."""
+        """Record a failed query. After ROUNDS consecutive failures, the initial sync can end without that member."""
         if self.active:
             self._silent[contact.name] = self._silent.get(contact.name, 0) + 1
             self._not_before[contact.name] = now + PAUSE_S
 
     def check(self, contacts: Sequence[Contact], now: float, *, others: bool) -> None:
-        """End learning if the whole cluster is starting, or on timeout.
+        """End the initial sync if the whole cluster is starting, or on timeout.
 
         `contacts` are all OneValue members. `others` says whether any member may be the original program.
         """

@@ -107,7 +107,7 @@ class Broadcaster(Service):
         return DeferredList(self._in_flight.cancel(), consumeErrors=True).addCallback(lambda _: None)
 
     def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
-        """Ask a write's origin for the state that preceded it; None if that member is gone or does not know."""
+        """Ask the node that made a write for the preceding state. The result is None if it is gone or does not know."""
         contact = self._replicator.contact_of(origin)
         if contact is None:
             return succeed(None)
@@ -126,7 +126,7 @@ class Broadcaster(Service):
         self._replicator.addresses_tried(self._reactor.seconds(), nobody_else=nobody_else)
 
     def _wake(self) -> None:
-        """Schedule one `_pump` for the next reactor turn, however many changes this turn brings."""
+        """Schedule `_pump` for the next reactor turn. Several calls in one turn schedule it only once."""
         if self._pumping is None and self.running:
             self._pumping = self._reactor.callLater(0, self._pump)
 
@@ -138,7 +138,7 @@ class Broadcaster(Service):
             self._failed(Failure(), "an anti-entropy round")
 
     def _pump(self) -> None:
-        """Perform everything that `Replicator` has decided, and wait for its next deadline."""
+        """Carry out the actions that `Replicator` has decided on, and set the timer for its next deadline."""
         cancel(self._pumping)
         self._pumping = None
         now, faultless = self._reactor.seconds(), True

@@ -23,7 +23,7 @@ from onevalue.common.logs import reason
 from onevalue.common.text_files import certificates_in
 
 CA_FILE_SIZE_MAX = 1 << 20
-"""In bytes."""
+"""The maximum size of the `--ca-file`, in bytes."""
 
 _WHY = {
     SSL.X509VerificationCodes.ERR_CERT_HAS_EXPIRED: "it or its CA's certificate has expired",

@@ -28,19 +28,19 @@ from onevalue.document.values import tag_of
 from onevalue.store.state import shortened
 
 LENIENT = "/any"
-"""Suffix of a lenient node's token. A name cannot contain a slash."""
+"""The token suffix of a node that does not enforce its cluster name yet. A name cannot contain a slash."""
 
 NAME_SIZE_MAX = 48
-"""Bytes of a name in a token. A longer name is truncated and ends in a hash, because all tags share 512 bytes."""
+"""The maximum bytes of a cluster name in a tag. Longer names are cut and end in a hash, as all tags share 512 bytes."""
 
 HASH_LENGTH = 8
-"""Hex digits that stand for the name in a value event."""
+"""The number of hex digits in the hash that represents the cluster name in a value event."""
 
 SETTLE_S = 600.0
-"""Seconds before a lenient node enforces its name. A member with another name may be restarting meanwhile."""
+"""Seconds before an upgraded node enforces its cluster name, in case a member with another name is restarting."""
 
 REFUSED_MAX = 16
-"""Refused nodes that are remembered for `status`. One more replaces the oldest."""
+"""The maximum number of refused nodes remembered for `status`. On overflow, the oldest is dropped."""
 
 REFUSED_S = 120.0
 """Seconds for which a refusal is reported. A refused node dials its join addresses at least twice a minute."""
@@ -81,17 +81,17 @@ class ClusterName:
 
     @property
     def is_lenient(self) -> bool:
-        """Whether this node accepts lenient nodes with other names."""
+        """Whether this node does not enforce its cluster name yet, and so accepts other such nodes with any name."""
         return self.tag.endswith(LENIENT)
 
     @property
     def token(self) -> str:
-        """The token in this node's sync messages; "" if it has neither its own nor an adopted name."""
+        """The cluster name token for this node's sync messages; "" if it has neither its own nor an adopted name."""
         return self.tag or self._adopted
 
     @property
     def event_token(self) -> str:
-        """The token in this node's events, with a hash in place of the name."""
+        """The cluster name token for this node's value events, with a hash in place of the name."""
         return self.token and _hash(_name_in(self.token)) + LENIENT * self.is_lenient
 
     def accepts_event(self, sender: str, token: str) -> bool:
@@ -143,7 +143,7 @@ class ClusterName:
             self.on_mixed(sentences[0])
 
     def tick(self, now: float) -> None:
-        """Expire refusals, drop an adopted name that no member has any more, and end leniency. Call it periodically."""
+        """Expire old refusals and unused adopted names, and start enforcing the name when due. Call periodically."""
         self._refused = {
             name: (problem, at or now) for name, (problem, at) in self._refused.items() if now - (at or now) < REFUSED_S
         }
@@ -163,7 +163,7 @@ class ClusterName:
         return (problem for problem, _ in [*self._refused.values()][-NAMED_MAX:])
 
     def unenforced(self) -> list[str]:
-        """Return a sentence if the members have several names, else nothing."""
+        """Return a warning if cluster names are not enforced because the members have several; else an empty list."""
         names = sorted({_name_in(token) for token in (self.tag, *self._tokens) if token})
         if len(names) < 2 or (self.token and not self.is_lenient):  # several
             return []
@@ -185,7 +185,7 @@ class ClusterName:
             self.on_mode()
 
     def _refuse(self, name: str, who: str, token: str) -> str:
-        """Record a refusal, and return its reason as a predicate."""
+        """Record that a node was refused, and return the reason, worded to follow the node's name."""
         why = f"{OTHER_CLUSTER}, {escape_controls(_short(_name_in(token)))}" if token else OTHER_CLUSTER
         cluster = escape_controls(_name_in(self.token))
         text = f"{self._node} of cluster {cluster} refused {escape_controls(who)}, which {why}"

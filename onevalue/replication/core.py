@@ -98,20 +98,20 @@ class Replicator:
 
     @property
     def learning(self) -> bool:
-        """Whether this node rejects writes because its cluster may have a newer state."""
+        """Whether this node is in its initial sync, and rejects writes because its cluster may have a newer state."""
         return self._learning.active
 
     @property
     def ready_because(self) -> str:
-        """Why learning ended, for the log."""
+        """Why the initial sync ended, for the log."""
         return self._learning.ended_because
 
     def observe_ready(self, observer: Callable[[], None]) -> None:
-        """Call `observer` when learning has ended. The observer must not write."""
+        """Call `observer` when the initial sync has ended. The observer must not write a value."""
         self._ready.connect(observer)
 
     def retry_after_s(self, now: float) -> float:
-        """Return the seconds until learning times out; 0 if it has ended."""
+        """Return the seconds until the initial sync times out; 0 if it has ended."""
         deadline = self._learning.deadline
         return 0.0 if deadline is None else max(0.0, deadline - now)
 
@@ -139,7 +139,7 @@ class Replicator:
         return self._completed(SyncMessage(self.name, self.learning, **state_fields(self._store.current, whole=whole)))
 
     def request_for(self, exchange: Exchange) -> SyncMessage:
-        """Return the request of an exchange. It includes a large value only if the member needs it."""
+        """Return the sync message that starts an exchange. It includes a large value only if the member needs it."""
         name, current = exchange.contact.name, self._store.current
         # A member cannot confirm a write before it has the value.
         wanted = exchange.confirm or self._peer_states.lacks(name, current)
@@ -148,7 +148,7 @@ class Replicator:
 
     @property
     def ack_digest(self) -> bytes:
-        """The state digest that this node adds to its probe acks; empty while it is learning."""
+        """The state digest that this node adds to its probe acks; empty during the initial sync."""
         return b"" if self.learning else ack_digest_of(self._store.current)
 
     def answer_to(self, sync_message: SyncMessage, held: State, *, durable: bool = False) -> SyncMessage:
@@ -172,7 +172,7 @@ class Replicator:
         )
 
     def contact_of(self, name: str) -> Contact | None:
-        """Return how to reach a OneValue member; None if there is none of this name."""
+        """Return how to reach the OneValue member with this name; None if there is no such member."""
         return self._contacts.tagged_named(name)
 
     def is_present(self, name: str) -> bool:
@@ -182,7 +182,7 @@ class Replicator:
     # Inputs ---------------------------------------------------------------------------------------------------------
 
     def start(self, now: float, *, has_peers: bool) -> None:
-        """Start. A node that `has_peers` learns the value first; otherwise it accepts writes immediately."""
+        """Start replicating. With `has_peers`, run the initial sync first; otherwise accept writes immediately."""
         if has_peers:
             self._learning.start(now)
         else:
@@ -190,13 +190,13 @@ class Replicator:
         self.wake()
 
     def addresses_tried(self, now: float, *, nobody_else: bool) -> None:
-        """Record that every join address was dialled at least once. `nobody_else`: all of them lead to this node."""
+        """Record that every join address has been dialled. `nobody_else` means that they all lead to this node."""
         self._learning.addresses_tried(nobody_else=nobody_else)
         self._settle(now)
         self.wake()
 
     def members_changed(self, members: Sequence[Member], now: float) -> None:
-        """Update the members, which are sorted by name. A node that was alone syncs with its first peer at once."""
+        """Update the member list, which must be sorted by name. A lone node syncs with its first peer at once."""
         was_alone = not self._contacts.tagged()
         self._push.members = members
         self._contacts.update(members)
@@ -233,11 +233,11 @@ class Replicator:
         return outcome
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
-        """Handle one event that arrived by gossip, or all those of a push/pull."""
+        """Handle a batch of user events: a single gossiped event, or all events of a push/pull."""
         self._push.receive_events(events, now)
 
     def answered(self, exchange: Exchange, sync_message: SyncMessage | None, now: float) -> None:
-        """Handle a member's response. None is the original program's response: 200 without a state."""
+        """Handle a member's response. None stands for the original program's response, a 200 without a state."""
         contact = exchange.contact
         is_foreign = sync_message is not None and self._cluster.refuse_message(sync_message.name, sync_message.cluster)
         if is_foreign or (sync_message is None and not contact.original):
@@ -296,7 +296,7 @@ class Replicator:
 
     @property
     def confirms(self) -> bool:
-        """Whether another write may wait for confirmation."""
+        """Whether there is room for another write to wait for confirmation."""
         return not self._confirming.full
 
     def compare(self, name: str, mark: bytes) -> None:
@@ -398,14 +398,14 @@ class Replicator:
             self._pending_exchanges.want(contact, exchange.source)  # it cannot fetch from us, so push
 
     def _exchange_ended(self, contact: Contact, tag: str | None, now: float) -> None:
-        """Continue after an exchange. `tag` is the member's state; None if unknown."""
+        """Process the end of an exchange with a member. `tag` identifies the member's state; None if unknown."""
         self._push.fetching.ended(contact.name, tag, now)
         self._confirming.ended(contact.name, now)
         self._settle(now)
         self.wake()
 
     def _settle(self, now: float) -> None:
-        """End learning if enough is known; otherwise query the next members."""
+        """End the initial sync if enough members have responded; otherwise query the next ones."""
         if self.learning:
             self._learning.check(self._contacts.tagged(), now, others=self._contacts.any_plain())
         if self.learning:

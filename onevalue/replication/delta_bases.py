@@ -1,7 +1,7 @@
-"""Delta-encode the causal context.
+"""Delta-encode the causal context, which is too large for a gossip event.
 
-It does not fit in a gossip event, so an event names a base state and the intent of the write. A receiver that holds the
-base, or did recently, derives the context. The others fetch it from the sender.
+An event instead names a base (an earlier state) and describes the write. A receiver that holds the base, or did
+recently, derives the new context from it. Other receivers fetch the context from the sender.
 """
 
 from collections import deque
@@ -18,17 +18,17 @@ from onevalue.store.state import State, context_of
 from onevalue.store.store import writer_of
 
 KNOWN_MAX = 8
-"""States that a node remembers as bases: some MB at most."""
+"""The number of recent states kept as bases for delta-encoded events. They take a few MB at most."""
 
 
 @dataclass(frozen=True, slots=True)
 class DeltaBase:
-    """What an event says about the context of its state.
+    """The fields of a value event from which receivers derive the causal context of its state.
 
     Attributes:
-        on: the digest of the base; "" if the context does not follow from one, so that receivers must fetch it.
-        start: see Store.
-        intent: of the write. Its `at` is None if the stamp has the time of the state.
+        on: the digest of the earlier state to derive it from; "" if there is none, so that receivers must fetch it.
+        start: the short id of the writing node's run; see Store.
+        intent: describes the write. Its `at` is None if the stamp has the time of the state.
     """
 
     on: str
@@ -37,12 +37,12 @@ class DeltaBase:
 
     @property
     def bare(self) -> "DeltaBase":
-        """The shortest form, which makes receivers fetch the context."""
+        """The shortest form of these fields. It names no base state, so receivers must fetch the causal context."""
         return DeltaBase("", self.start, Intent(deepens=self.intent.deepens))
 
 
 class KnownBases:
-    """The recent states that one node can use as delta bases. `host` and `start` are as in `Store`."""
+    """The recent states against which events can be delta-encoded. `host` and `start` identify this node and run."""
 
     def __init__(self, host: str, start: str, current: State) -> None:
         self._start = start
@@ -52,30 +52,30 @@ class KnownBases:
         self.note(current)
 
     def note(self, *states: State) -> None:
-        """Remember these states."""
+        """Remember these states as possible bases of delta-encoded events."""
         for state in states:
             if state.context is not None and state is not (self._known[-1] if self._known else None):
                 self._known.append(state)
 
     def share(self, current: State) -> None:
-        """Record that other nodes have everything that led to this state."""
+        """Record that other nodes have all writes in this state, so that the next event can be based on it."""
         self._shared = current
 
     @property
     def shared(self) -> State:
-        """The base of this node's next event."""
+        """The newest state shared with other nodes, against which this node's next event is delta-encoded."""
         return self._shared
 
     def base_of(self, basis: DeltaBase) -> State | None:
-        """Return the base that an event names; None if this node does not know it."""
+        """Return the earlier state against which an event was delta-encoded; None if this node does not have it."""
         return next((each for each in self._known if each.digest == basis.on), None) if basis.on else None
 
     def has_led_to(self, current: State, write: State) -> bool:
-        """Return whether a state includes a local write."""
+        """Return whether the state `current` includes this local write."""
         return leads_to(write, self._writer, current)
 
     def basis_of(self, state: State) -> DeltaBase | None:
-        """Return the delta base for the event of a local write; None in a strict cluster."""
+        """Return the DeltaBase to send in a local write's event; None in a strict (consensus) cluster."""
         if state.context is None:
             return None
         basis = DeltaBase(self._shared.digest, self._start, intent_of(self._shared, state, self._writer))
@@ -88,7 +88,7 @@ class KnownBases:
         return basis if is_own and _derived(self._shared, state, basis).context == state.context else basis.bare
 
     def derived(self, state: State, basis: DeltaBase) -> State | None:
-        """Return an event's state with its derived causal context; None if the base is unknown."""
+        """Return an event's state with its causal context, derived from the base state; None if that is unknown."""
         base = self.base_of(basis)
         if base is None:
             return None

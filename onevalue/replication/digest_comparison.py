@@ -1,4 +1,4 @@
-"""Piggyback state digests on SWIM probe acks, which saves HTTP exchanges of about 3 ms of CPU each, both sides summed.
+"""Piggyback state digests on SWIM probe acks, to avoid HTTP exchanges (about 3 ms of CPU each, for both nodes).
 
 Gossip probes one member per second, and the ack carries the digest of its state. If that differs from ours, an exchange
 starts immediately. If it matches, the next anti-entropy round contacts one member fewer.
@@ -7,8 +7,7 @@ starts immediately. If it matches, the next anti-entropy round contacts one memb
 from onevalue.store.state import State
 
 CALLED_EVERY = 10
-"""Every tenth round ignores the acks, to discover that a member is unreachable over HTTP before a value depends on it.
-"""
+"""One anti-entropy round in this many ignores the acks, to find HTTP-unreachable members before a write needs them."""
 
 
 def ack_digest_of(state: State) -> bytes:
@@ -17,16 +16,16 @@ def ack_digest_of(state: State) -> bytes:
 
 
 class DigestComparison:
-    """Counts the members that were compared by their acks since the last round."""
+    """Counts the members whose state was compared through probe acks since the last anti-entropy round."""
 
     def __init__(self) -> None:
         self._compared = self._rounds = 0
 
     def compared(self) -> None:
-        """Count one comparison."""
+        """Record that a member's state was compared through a probe ack."""
         self._compared += 1
 
     def left(self, wanted: int) -> int:
-        """Start a round that should cover `wanted` members, and return how many it must still contact."""
+        """Start an anti-entropy round for `wanted` members, and return how many of them still need an HTTP exchange."""
         compared, self._compared, self._rounds = self._compared, 0, self._rounds + 1
         return max(0, wanted - compared) if self._rounds % CALLED_EVERY else wanted

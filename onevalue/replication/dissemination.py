@@ -19,10 +19,10 @@ from onevalue.store.state import ERA_SIZE, State, with_context
 from onevalue.store.store import Change, Source, Store
 
 PULLS_AFTER_REFUSAL = 2
-"""Members queried after a push was refused. If the cluster really is that far ahead, their responses show it."""
+"""The members to query after rejecting a push as too far ahead. Their responses show the cluster's real generation."""
 
 PULL_PAUSE_S = 1.0
-"""Minimum time between two such rounds, so that a flood of bad pushes does not cause a flood of queries."""
+"""The minimum time between query rounds caused by rejected pushes, so that bad pushes cannot cause a query flood."""
 
 
 class Dissemination:
@@ -32,7 +32,7 @@ class Dissemination:
         members: all members, sorted by name.
         fetching: states that were announced but not yet received.
         outgoing: events to send or relay.
-        patches: patches that wait for their base.
+        patches: patches that are waiting for the state to which they apply.
     """
 
     def __init__(  # noqa: PLR0913  # the parts that it shares with `Replicator`
@@ -65,7 +65,7 @@ class Dissemination:
         return any(member.name == name and member.is_present for member in self.members)
 
     def receive_events(self, events: Sequence[UserEvent], now: float) -> None:
-        """Process the newest of these value events: one that arrived by gossip, or all those of a push/pull."""
+        """Process the newest value event in a batch, which is a single gossiped event or all events of a push/pull."""
         admitted = [(news, event) for event in events if (news := self._admitted(event, now)) is not None]
         states = [(news, event) for news, event in admitted if isinstance(news, FullState)]
         tags = [(news, event) for news, event in admitted if isinstance(news, Announced)]
@@ -85,7 +85,7 @@ class Dissemination:
                 self._relay(event)
 
     def changed(self, change: Change) -> None:
-        """Announce a local write, or the merge after a partition."""
+        """Handle a change of the store: announce a local write, or the result of a merge after a partition."""
         self.fetching.state_changed(change.new)
         self._bases.note(with_context(change.got), change.new)
         if change.source in {Source.SET, Source.VOTE}:
@@ -98,7 +98,7 @@ class Dissemination:
             self._bases.share(change.new)
 
     def _take_state(self, news: FullState, now: float, *, is_fresh: bool) -> bool:
-        """Merge the state of an event. Return whether to relay it: it is the newest, or it changed ours.
+        """Merge an event's state. Return True if the event should be relayed: it is the newest, or changed our state.
 
         A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
         Accept one only if its context may never arrive, and never from an event replayed after a partition.
@@ -119,7 +119,7 @@ class Dissemination:
         return self._store.merge(state, Source.EVENT) or state == self._store.current
 
     def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
-        """Apply a patch or schedule a fetch. Relay it either way: other nodes may hold a base that this one lacks."""
+        """Apply a patch, or schedule a fetch. Always relay it: other nodes may have the state that it applies to."""
         outcome = self.patches.receive(patched)
         is_newest = outcome is PatchResult.NEWEST
         if outcome in {PatchResult.KEPT, PatchResult.WRONG}:
@@ -131,7 +131,7 @@ class Dissemination:
         self._wake()
 
     def take_whole(self, state: State) -> None:
-        """Merge a state without a causal context: the larger value wins, as in older releases."""
+        """Merge a state that has no causal context. The greater state wins as a whole, as in older releases."""
         if self._store.merge(state, Source.EVENT):
             self._on_whole(state)
 
@@ -183,7 +183,7 @@ class Dissemination:
         *,
         at_once: bool = False,
     ) -> bool:
-        """Fetch the state with this tag from its holders. Return False unless it is the newest known."""
+        """Fetch the state with this tag from members that have it. Return whether it is the newest known state."""
         current, count = self._store.current, len(self.members)
         news = self.fetching.announced(tag, holders, source, current, count, now, value, at_once=at_once)
         if news:

@@ -33,13 +33,13 @@ class CallMember(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class MemberCalls:
-    """Calls members by name."""
+    """Sends a feature's RPCs to members, which it looks up by name."""
 
     replicator: Replicator
     call_member: CallMember
 
     def call(self, name: str, body: bytes, *, once: bool = False) -> Deferred[bytes]:
-        """Call a member as `call_member` does. Fail with ConnectError if there is none of this name."""
+        """Send a request to the named member with `call_member`. Fail with ConnectError if there is no such member."""
         contact = self.replicator.contact_of(name)
         if contact is None:
             return fail(ConnectError(string=f"{name} is not a member"))

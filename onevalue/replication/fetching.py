@@ -25,10 +25,10 @@ WAIT_MAX_S = 1.0
 """The longest jitter before the first query."""
 
 REORDER_S = 0.1
-"""Extra wait before fetching the state of a patch whose base is missing. The base is usually still in transit."""
+"""The extra delay before a fetch if a patch arrives before the state it applies to, which is usually in transit."""
 
 PATIENCE_S = 5.0
-"""How long after the first query a value is merged without its context.
+"""How long to wait for a value's causal context, from the first query, before merging the value without it.
 
 Otherwise one lost event would freeze a node whose calls a firewall blocks.
 """
@@ -48,11 +48,11 @@ ATTEMPTS_MAX = 12
 GIVE_UP_S = 30.0
 """After ATTEMPTS_MAX failures, announcements of the same state are ignored for this long.
 
-Its holder will notice in anti-entropy that this node lacks it, and push it.
+A member that has the state will notice during anti-entropy that this node lacks it, and push it.
 """
 
 HOLDERS_MAX = 8
-"""The most known holders of a state. They are queried first."""
+"""The maximum number of members remembered as having a wanted state. They are queried first."""
 
 
 @dataclass(slots=True)
@@ -78,7 +78,7 @@ class _Wanted:
     until: float = inf
 
     def add(self, holders: Sequence[str]) -> None:
-        """Add the first of these members to the holders, if there is room."""
+        """Remember that the first of these members has the state, unless HOLDERS_MAX are already known."""
         if len(self.holders) < HOLDERS_MAX:
             self.holders += [name for name in holders[:1] if name not in self.holders]
 
@@ -184,7 +184,7 @@ class Fetcher:
                 self._wanted, self._rival = self._rival, None
 
     def overdue(self, now: float) -> State | None:
-        """Give up on a context that has not arrived in time, and return its value; None if none is overdue."""
+        """If a state's causal context has not arrived in time, stop waiting and return the state; otherwise None."""
         if self._wanted is None or now < self._wanted.until:
             return None
         if now > self._wanted.until + LATE_S:
@@ -194,7 +194,7 @@ class Fetcher:
         return value
 
     def choose_targets(self, idle: Sequence[Contact], now: float) -> tuple[Contact, Source] | None:
-        """Choose which `idle` member to query now, and return it with the source of the announcement."""
+        """Choose which `idle` member to query now, and return it along with how the state was announced."""
         wanted = self._wanted
         if wanted is None or self._asked is not None or now < wanted.next_at:
             return None
@@ -211,7 +211,7 @@ class Fetcher:
         return contact, wanted.source
 
     def ended(self, name: str, tag: str | None, now: float) -> None:
-        """Record the end of an exchange. `tag` is the member's state; None if it did not respond."""
+        """Record the end of an exchange. `tag` identifies the member's state; None if it did not respond."""
         if name != self._asked:
             return
         self._asked = None

@@ -10,7 +10,7 @@ from onevalue.store.store import Store
 
 
 class FirstJoin:
-    """Blocks writes from the first sign of such a mismatch until the node has joined."""
+    """Blocks a new node's writes once a join host shows another key, label or cluster name, until the node joins."""
 
     def __init__(self, store: Store, membership: IMembership) -> None:
         self._store = store

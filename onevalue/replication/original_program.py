@@ -9,7 +9,7 @@ from onevalue.store.state import State
 
 
 class TieWatch:
-    """Tracks the current tie with the original program, if any."""
+    """Tracks a tie: the original program has a different value at the same generation as this node."""
 
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
@@ -18,11 +18,11 @@ class TieWatch:
 
     @property
     def deadline(self) -> float | None:
-        """When to break the tie; None if there is none."""
+        """When to break the tie by rewriting the value at the next generation; None if there is no tie."""
         return self._until if self._tag is not None else None
 
     def original_pushed(self, state: State, current: State, now: float) -> None:
-        """Record that the original program has `state`. It is a tie if `current` has the same generation and wins."""
+        """Record a state pushed by the original program. It is a tie if `current` wins at the same generation."""
         if state.generation == current.generation and state < current and self._tag != current.tag:
             self._tag, self._until = current.tag, now + self._patience_s
 

@@ -23,10 +23,10 @@ from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 
 PATCHES_KEPT_MAX = 8
-"""Patches that a node keeps while their base is missing, because the events of a burst can arrive out of order."""
+"""The maximum number of patches kept until the state that they apply to arrives, since events can be reordered."""
 
 SPLICED_KEYS_MAX = 32
-"""Keys or elements of a container that `patched_json` encodes. For more, encoding the document once is cheaper."""
+"""The most keys or elements of a container that `patched_json` re-encodes. Above it, encoding everything is cheaper."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,9 +34,9 @@ class Patched:
     """A value event that carries a patch.
 
     Attributes:
-        tag: of the state that results.
+        tag: identifies the state that the patch produces.
         header: that state without its value: generation, origin, time, author and message.
-        patch: turns the value of the base into the new value.
+        patch: turns the value of the base (an earlier state) into the new value.
         basis: names the base, and determines the causal context. None in a strict cluster, which has no context.
         after: the tag of the base in a strict cluster.
     """
@@ -49,7 +49,7 @@ class Patched:
 
     @property
     def generation(self) -> Generation:
-        """The generation of the state that results."""
+        """The generation of the state that the patch produces."""
         return self.header.generation
 
     @property
@@ -68,23 +68,23 @@ class Patched:
 
 
 class PatchResult(Enum):
-    """What became of a patch."""
+    """The outcome of receiving a patch."""
 
     NEWEST = auto()
-    """It changed the store or equals its state, and no later patch is known."""
+    """The patch changed the store or produced its current state, and no later patch is known."""
 
     SUPERSEDED = auto()
-    """It was applied, but a later state is known."""
+    """The patch was applied, but a later state is known."""
 
     KEPT = auto()
-    """Its base is missing."""
+    """The patch was kept for later, because the state that it applies to is missing."""
 
     WRONG = auto()
-    """It did not produce the announced tag."""
+    """The patch did not produce the announced tag."""
 
 
 class IncomingPatches:
-    """Applies patches to the store, and keeps the last PATCHES_KEPT_MAX whose base is missing."""
+    """Applies received patches to the store, and keeps up to PATCHES_KEPT_MAX that arrived before their base state."""
 
     def __init__(self, store: Store, bases: KnownBases) -> None:
         self._store = store
@@ -92,7 +92,7 @@ class IncomingPatches:
         self._kept: deque[Patched] = deque(maxlen=PATCHES_KEPT_MAX)
 
     def receive(self, patched: Patched) -> PatchResult:
-        """Merge the state that a patch produces, or keep the patch. Call `retry` afterwards."""
+        """Merge the state that a patch produces, or keep the patch if its base state is missing. Then call `retry`."""
         base = self._base_of(patched)
         if base is None:
             self._kept.append(patched)
@@ -107,7 +107,7 @@ class IncomingPatches:
         return PatchResult.NEWEST if is_news and is_last else PatchResult.SUPERSEDED
 
     def retry(self) -> None:
-        """Apply the kept patches whose base has arrived. Must not be called from an observer of the store."""
+        """Apply the kept patches whose base state has now arrived. Do not call this from an observer of the store."""
         while ready := next((each for each in self._kept if self._base_of(each) is not None), None):
             self._kept.remove(ready)
             self.receive(ready)  # if it is wrong, the fetch that was scheduled on its arrival goes ahead
@@ -157,7 +157,7 @@ def apply_patch(old: Value, patch: Value) -> Value:
 
 
 def patched_json(text: bytes, old: Value, new: Value, patch: Value) -> bytes | None:
-    """Return the canonical JSON of `new` by editing `text`, which contains that of `old`; None if that is not possible.
+    """Return the canonical JSON of `new` by editing the JSON of `old` in `text`; None if that is not possible.
 
     Encoding a large document costs more than all other handling of a patch. If the patch has a single path, the old
     `"key":value` of each step occurs in `text`. Where it occurs only once, that must be the place to edit.

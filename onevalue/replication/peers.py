@@ -18,16 +18,16 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.store.state import State, generation_of
 
 PLAIN_TRIALS_PER_ROUND = 1
-"""The plain members that one round tries.
+"""How many members without an `http` tag (Serf agents or the original program) each anti-entropy round tries.
 
-They are in addition to the round's picks, so that Serf agents, which never respond, do not displace real peers.
+These are extra calls, so that Serf agents, which never respond, do not displace real peers.
 """
 
 
 class Contact(NamedTuple):
     """Where a member accepts calls.
 
-    `original` marks a plain member, which gets the original program's form of `/notify`. `sealed` marks the gossip
+    `original` marks an untagged member, which gets the original program's form of `/notify`. `sealed` marks the gossip
     port, where each body is wrapped in the gossip envelope. This is a tuple because thousands are created in one
     reactor turn.
     """
@@ -47,7 +47,7 @@ class Contact(NamedTuple):
 
 
 def contact_of(member: Member, *, encrypted: bool = False) -> Contact | None:
-    """Return how to call another member; None if that is impossible. See SpreadSettings for `encrypted`."""
+    """Return how to call another member; None if that is impossible. `encrypted` says whether gossip is encrypted."""
     programs = programs_contact(member)
     if CALLS_TAG not in member.tags or (programs is not None and programs.scheme == "https" and not encrypted):
         return programs
@@ -55,7 +55,7 @@ def contact_of(member: Member, *, encrypted: bool = False) -> Contact | None:
 
 
 def programs_contact(member: Member) -> Contact | None:
-    """Return a member's client API; None if its tag is malformed or says that other hosts cannot reach it."""
+    """Return the contact for a member's client API; None if its `http` tag is malformed or marks it unreachable."""
     tag = member.tags.get(HTTP_TAG)
     if tag is None:
         return Contact(member.name, member.address, HTTP_PORT_DEFAULT, "http", original=True)
@@ -67,13 +67,13 @@ def programs_contact(member: Member) -> Contact | None:
 
 
 def http_url(member: Member) -> str | None:
-    """Return the URL that a member's tag names; None if there is no tag or no URL in it."""
+    """Return the URL of a member's client API, from its `http` tag; None if the tag is missing or unusable."""
     contact = programs_contact(member)
     return None if contact is None or contact.original else contact.url
 
 
 class Contacts:
-    """The members that can be called, and which of them are being called."""
+    """Tracks the members that this node can call over HTTP, and which of them have an exchange in progress."""
 
     def __init__(self, name: str, settings: SpreadSettings, rng: Rng) -> None:
         self._name = name
@@ -122,11 +122,11 @@ class Contacts:
         return [m.name for m in self._seen.values() if m.name != self._name and HTTP_TAG in m.tags and m.is_present]
 
     def knows(self, name: str) -> bool:
-        """Return whether a member of this name can be called."""
+        """Return whether this node can call the member with this name."""
         return name in self._contacts
 
     def reaches_us(self, contact: Contact) -> bool:
-        """Return whether this member can call this node, according to our tags. An old member reads only `http`."""
+        """Return whether this member can call this node, judging by our tags. Old releases read only the `http` tag."""
         own = self._seen.get(self._name)
         return own is None or (contact_of if contact.sealed else programs_contact)(own) is not None
 
@@ -140,11 +140,11 @@ class Contacts:
 
     @property
     def originals(self) -> int:
-        """The number of members known to be the original program."""
+        """The number of members known to run the original program."""
         return len(self._confirmed)
 
     def pick(self, count: int, now: float, *, originals: bool = True) -> list[Contact]:
-        """Return up to `count` random peers, plus a plain member if one is due for a trial.
+        """Return up to `count` random peers, plus a member without an `http` tag if one is due to be tried.
 
         With `originals` False, return only OneValue members.
         """
@@ -162,12 +162,12 @@ class Contacts:
         return picks + trials
 
     def confirm_original(self, contact: Contact) -> None:
-        """Mark this member as the original program, because it responded like one."""
+        """Record that this member runs the original program, because it responded like that program."""
         if self._contacts.get(contact.name) == contact:
             self._confirmed[contact.name] = contact
 
     def doubt_original(self, contact: Contact) -> None:
-        """Mark this member as plain again, because it did not respond like the original program."""
+        """Stop assuming that this member runs the original program, because it did not respond like that program."""
         self._confirmed.pop(contact.name, None)
 
     def begin(self, contact: Contact) -> None:
@@ -200,7 +200,7 @@ class PeerStates:
         self._tags: dict[str, tuple[str, str]] = {}
 
     def answered(self, name: str, tag: str, our_tag: str) -> None:
-        """Record that a member has the state `tag`, and knows that this node had `our_tag`."""
+        """Record that a member has the state tagged `tag`, and knows that this node had the state tagged `our_tag`."""
         self._tags[name] = (tag, our_tag)
 
     def keep(self, names: Iterable[str]) -> None:
@@ -220,7 +220,7 @@ class PeerStates:
         return our_tag == current.tag != tag and generation_of(tag) <= current.generation
 
     def holds(self, name: str, current: State) -> bool | None:
-        """Return True for `has`, False for `lacks`, and None if neither is known."""
+        """Return True if the member has this node's current state, False if it is known to lack it, else None."""
         if self.has(name, current):
             return True
         return False if self.lacks(name, current) else None

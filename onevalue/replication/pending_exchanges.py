@@ -9,7 +9,7 @@ from onevalue.store.store import Source
 
 
 class PendingExchanges:
-    """One node's exchanges.
+    """Tracks this node's scheduled and running exchanges of sync messages.
 
     Attributes:
         begun: the number of exchanges since the start.
@@ -27,7 +27,7 @@ class PendingExchanges:
         return len(self._queries)
 
     def idle(self) -> list[Contact]:
-        """Return the OneValue members that have no exchange."""
+        """Return the OneValue members with which no exchange is scheduled or running."""
         return [contact for contact in self._contacts.tagged() if not self._contacts.busy(contact)]
 
     def want(self, contact: Contact, source: Source, *, confirm: bool = False) -> None:

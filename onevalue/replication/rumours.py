@@ -40,16 +40,16 @@ OWN_EVENT_SIZE_MAX = 448
 """The largest payload that this node creates. With name, time and envelope, the event has at most 512 bytes."""
 
 DIRECT_COPIES_BURST = 256
-"""The burst of direct copies: enough for the heads and one slice of 16,000 members.
+"""How many direct copies of an event can be sent at once: enough for an origin in a cluster of 16,000 members.
 
 Further copies are paced at `direct_copies_per_s`.
 """
 
 TOKEN_PAUSE_MIN_S = 0.005
-"""The shortest wait for a token. Waking the process costs more than sending a copy, so copies are batched."""
+"""The shortest wait for a rate-limit token. Waking up costs more than sending a copy, so copies are batched."""
 
 CLOCK_GRAIN_S = 1e-6
-"""Added to each wait for a token.
+"""A margin added to each wait for a rate-limit token.
 
 Reactor times are floats near 1.7e9, with a resolution of 0.2 us. Without this margin a wait could end just before its
 token, and the next one would be too short to advance the clock.
@@ -102,7 +102,7 @@ class OutgoingRumour:
 
     @property
     def waits(self) -> bool:
-        """Whether a local write is still waiting for its event."""
+        """Whether a local write has not been announced by an event yet."""
         return self._own is not None
 
     @property
@@ -115,11 +115,11 @@ class OutgoingRumour:
         self._own = state
 
     def relay(self, raw: bytes, members: Sequence[Member]) -> None:
-        """Relay another node's event by gossip, and directly to the slice that this node heads, if any."""
+        """Relay another node's event by gossip, and directly to the members for which this node is the forwarder."""
         self._newest = Rumour(None, raw, tuple(targets_of_head(members, self._name, self._settings.direct_members_max)))
 
     def relay_patch(self, raw: bytes, members: Sequence[Member], *, is_newest: bool) -> None:
-        """Relay a patch event. The slice gets every patch, because each is the base of the next; gossip the newest."""
+        """Relay a patch event. Forward every patch directly, as each builds on the last, but gossip only the newest."""
         if targets := targets_of_head(members, self._name, self._settings.direct_members_max):
             self._patches.append(Rumour(None, raw, tuple(targets), is_gossiped=False))
         if is_newest:
@@ -132,7 +132,7 @@ class OutgoingRumour:
         return self._copy_patches(now) + self._copy(now)
 
     def _originate(self, current: State, members: Sequence[Member], now: float) -> None:
-        """Create the event for the newest local write, if a token is available."""
+        """Create the event for the newest local write, if the rate limit allows it."""
         self._event_wait = None
         if self._own is None:
             return
@@ -158,7 +158,7 @@ class OutgoingRumour:
         return encode_event(state, self._name, basis, patch, base.tag, cluster=self._cluster.event_token)
 
     def _copy_patches(self, now: float) -> list[Rumour]:
-        """Return the waiting patches, in order of arrival, for as many members as there are tokens."""
+        """Return direct copies of the queued patches, in order of arrival, as far as the rate limit allows."""
         rumours = []
         while self._patches:
             rumour = self._patches.popleft()
@@ -171,7 +171,7 @@ class OutgoingRumour:
         return rumours
 
     def _copy(self, now: float) -> list[Rumour]:
-        """Return the newest event for as many members as there are tokens. The other members wait."""
+        """Return direct copies of the newest event, as far as the rate limit allows. The other members wait."""
         rumour, self._newest = self._newest, None
         if rumour is None:
             return []
@@ -194,7 +194,7 @@ class Announced:
 
 @dataclass(frozen=True, slots=True)
 class FullState:
-    """A state that arrived whole in an event. `basis` yields its causal context; older releases send none."""
+    """A state that arrived complete in an event. `basis` determines its causal context; older releases omit it."""
 
     state: State
     holder: str
@@ -298,7 +298,7 @@ def _holder(obj: object) -> str:
 
 
 def targets_of_origin(members: Sequence[Member], name: str, direct_members_max: int) -> list[Member]:
-    """Return the targets of an event that `name` originates: all members, or the heads and its own slice."""
+    """Return the direct recipients of an event from `name`: all members, or each slice's head and its own slice."""
     others = [m for m in members if m.name != name and m.is_present]
     if len(others) <= direct_members_max:
         return others
@@ -307,7 +307,7 @@ def targets_of_origin(members: Sequence[Member], name: str, direct_members_max: 
 
 
 def targets_of_head(members: Sequence[Member], name: str, direct_members_max: int) -> list[Member]:
-    """Return the members to which `name` forwards an event: the rest of its slice, if it is the head."""
+    """Return whom `name` forwards an event to: the rest of its slice of the member list, if it is the slice's head."""
     present = _present(members, name)
     if len(present) <= direct_members_max + 1:
         return []
@@ -324,7 +324,7 @@ def slices(members: Sequence[Member]) -> list[Sequence[Member]]:
 
 
 def _present(members: Sequence[Member], name: str) -> list[Member]:
-    """Return the members to slice: the present ones and this node, so that all nodes get the same slices."""
+    """Return the members that get direct copies: the present ones and this node, so all nodes slice the same list."""
     return [m for m in members if m.name == name or m.is_present]
 
 

@@ -14,10 +14,10 @@ from onevalue.common.errors import LocalProtocolError, UndecipherableError
 from onevalue.gossip.wire.encryption import Envelope, Keyring
 
 NONCE_HEADER = "OneValue-Nonce"
-"""A request header: 32 lowercase hex digits, unique per request."""
+"""The request header that carries the nonce: 32 lowercase hex digits, unique per request."""
 
 SIGNATURE_HEADER = "OneValue-Signature"
-"""A request or response header: 64 lowercase hex digits."""
+"""The header that carries the signature of a request or response: 64 lowercase hex digits."""
 
 NONCE_SIZE = 16
 """Random bytes in a nonce, enough that none ever repeats."""
@@ -37,7 +37,7 @@ class Direction(Enum):
 
 
 class Signer:
-    """Signs and verifies for one node. Without a keyring it does neither.
+    """Signs and verifies one node's requests and responses. Without a keyring it does neither.
 
     Args:
         envelope: has the node's label and keyring, and whether the node signs (`encrypts`) and requires signatures
@@ -90,7 +90,7 @@ class Signer:
         self._check(Direction.REQUEST, "the request", nonce, signature, body)
 
     def check_answer(self, nonce: str | None, signature: str | None, body: bytes) -> None:
-        """Verify the response to the request with this nonce. Raise as `check_request`."""
+        """Verify the response to the request with this nonce. Raise UndecipherableError if its signature is invalid."""
         self._check(Direction.ANSWER, "the response", nonce, signature, body)
 
     def _check(self, direction: Direction, what: str, nonce: str | None, signature: str | None, body: bytes) -> None:

@@ -35,10 +35,10 @@ SYNC_MESSAGE_SIZE_MAX = VALUE_SIZE_MAX + CONTEXT_SIZE_MAX + 2 * OVERRIDES_SIZE_M
 """The largest request or response that a node reads, in bytes."""
 
 STATE_SENT_SIZE_MAX = 1024
-"""A value or causal context with more bytes of JSON than this is normally represented by the state's tag."""
+"""If a value or causal context exceeds this many bytes of JSON, a sync message normally has only the state's tag."""
 
 NO_TAG = f"0-{0:016}"
-"""The placeholder for the state in a response to a node of another cluster."""
+"""The placeholder tag that hides this node's state in a response to a node of another cluster."""
 
 _DEPTH_MAX = VALUE_DEPTH_MAX + 6  # the nesting depth of an override in a sync message
 
@@ -57,7 +57,7 @@ class SyncMessage:
         before: in a request, the tag of one of the receiver's writes; in the response, the state that preceded it.
         is_deep: `named_digest` is that of a deep context.
         merges_by_key: the node understands deep contexts.
-        remainders: of the node's pending TTLs.
+        remainders: the remaining seconds of the node's pending TTLs.
         clock: the node's wall clock; None from an older release.
         cluster: see `ClusterName.token`.
     """
@@ -176,7 +176,7 @@ def _before(found: Value) -> str | State:
 
 
 def load_json(body: bytes, what: str, size_max: int = SYNC_MESSAGE_SIZE_MAX) -> Value:
-    """Return the JSON value that a peer sent. `what` names it in errors.
+    """Return the JSON value that a peer sent. `what` describes the body in error messages.
 
     Raises:
         RemoteProtocolError: the body has more than `size_max` bytes, or is not strict JSON (`parse_json`).

@@ -113,7 +113,7 @@ class Undo:
         self._ask = ask
 
     async def propose(self, tag: str | None = None) -> Reversal:
-        """Return the undo of the write with this tag; without a tag, of the last one that changed the value or a TTL.
+        """Return how to undo the write with this tag, or by default the last write that changed the value or a TTL.
 
         Undoing any stage of the running rollout rolls back all of it. An undo never restores a stage.
 
@@ -156,7 +156,7 @@ class Undo:
         return Reversal(current, write, before, layers.visible, layers if is_layered else None)
 
     async def _newest_change(self, current: State, history: Sequence[State]) -> Reversal:
-        """Return the undo of the newest change in a merged state."""
+        """Return the write that would undo the newest change in a merged state."""
         context = context_of(current)
         if (newest := context.newest) is None:
             raise CannotUndoError("the newest change is not known", history)
@@ -213,12 +213,12 @@ class Undo:
 
 
 def own_line(history: Sequence[HistoryEntry]) -> list[State]:
-    """Return the states of this node's cluster, omitting those from a copied data directory."""
+    """Return the history's states, except those that came from a copied data directory."""
     return [entry.state for entry in history if entry.source is not Source.COPY]
 
 
 def layered_line(history: Sequence[HistoryEntry]) -> list[State]:
-    """Return the same states, each with the overrides that it had."""
+    """Return the history's states, except those from a copied data directory, each with its temporary overrides."""
     entries = (entry for entry in history if entry.source is not Source.COPY)
     return [entry.state if entry.layers is None else entry.state.changed(context=entry.layers) for entry in entries]
 
@@ -238,7 +238,7 @@ def state_before(history: Sequence[State], write: str) -> State | None:
 
 
 def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
-    """Return whether the write with this tag, or the last change, is a stage of the running rollout."""
+    """Return whether the write with this tag (by default the last change) is a step of the running rollout."""
     current = history[0]
     if (stage := current.stage) is None or not stage.id:
         return stage is not None and tag in {None, current.tag}
@@ -257,7 +257,7 @@ def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
 def _incoming_merge(
     tag: str | None, history: Sequence[State], entries: Sequence[HistoryEntry]
 ) -> tuple[State, State] | None:
-    """Return the state with this tag and its local predecessor, if all its changes came from other nodes."""
+    """Return the state with this tag and its predecessor in the local history, if other nodes made all its changes."""
     for state, before in pairwise(history):
         if state.tag == tag:
             entry = next((each for each in entries if each.state == state), None)
@@ -275,7 +275,7 @@ def _is_no_change(before: State, write: State, current: State) -> bool:
 
 
 def _with_shared_objects(before: Value, written: Value, current: Value) -> Value:
-    """Return `before` with an empty object for each one that the write created and others have changed since.
+    """Return `before`, plus an empty object wherever the write created an object that later writes have changed.
 
     Undo then removes the write's keys from that object, and not the object with everybody's keys.
     """
@@ -292,12 +292,12 @@ def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value
 
 
 def _text(state: State) -> bytes:
-    """Return the JSON of the value without a stage."""
+    """Return the JSON of the state's value, ignoring any rollout in progress."""
     return state.without_stage.text
 
 
 def _largest(history: Sequence[State]) -> dict[int, State]:
-    """Return the greatest state for each write count."""
+    """Return the highest-ranking state in the history for each write count."""
     found: dict[int, State] = {}
     for state in history:
         known = found.get(state.count)

@@ -16,7 +16,7 @@ from onevalue.store.store import Store
 
 
 class UnrelatedHistories:
-    """Observes the store, and reports a problem from such a merge until the next write.
+    """Detects a merge of two states with unrelated histories, and reports it as a problem until the next write.
 
     Args:
         store: of this node.
@@ -56,12 +56,12 @@ class UnrelatedHistories:
             self._problem = None
 
     def _are_founders(self, writers: Sequence[str]) -> bool:
-        """Return whether all writers were members before this node saw any write: then their writes were concurrent."""
+        """Return whether all writers were members before this node saw any write, and so wrote concurrently."""
         return all(writer.rpartition("~")[0] in self._founders for writer in writers)
 
 
 def _are_unrelated(one: CausalContext, other: CausalContext) -> bool:
-    """Return whether two contexts have no common writer, and neither pruning nor an upgrade can explain that."""
+    """Return whether two causal contexts have no writer in common, and neither pruning nor an upgrade explains that."""
     if not (one.versions and other.versions and one.versions.keys().isdisjoint(other.versions)):
         return False
     if one.versions_floor and other.versions_floor:
