@@ -14,18 +14,18 @@ SILENT_S = 10.0
 """If a value was current for this long without a report, the program has exited and its last report is discarded."""
 
 SERVED_TAGS_MAX = 16_384
-"""Versions of a rollout's new value that a node remembers. A report about an older one does not count."""
+"""How many versions of a rollout's new value a node remembers. A report about an older version is ignored."""
 
 
 class Applied:
-    """Keeps this host's last report, and its verdict on the rollout.
+    """Keeps the last report from a program on this host, and whether the current rollout has worked here.
 
     Writes to other keys change the tag of a rollout's new value, possibly faster than a program can apply it. A report
     therefore counts for the rollout if it names any value that this host has served as part of it.
 
     Attributes:
         report: the last report; None before the first, and when the program has exited.
-        rollout_id: the rollout whose stage includes this host, or the last one if it failed here; else "".
+        rollout_id: the rollout that currently includes this host, or the last one if it failed here; else "".
         verdict: the first failure with the rollout's new value, or else the last success; None without a report.
     """
 
@@ -46,15 +46,15 @@ class Applied:
 
     @property
     def failure(self) -> Report | None:
-        """The report that the rollout in progress has failed on this host; None if it has not."""
+        """The report of a local program that failed to apply the current rollout; None if there is none."""
         return self.verdict if self._stage_key and self.verdict is not None and not self.verdict.ok else None
 
     def observe(self, observer: Callable[[], object]) -> None:
-        """Call `observer` after each report."""
+        """Call `observer` whenever a program reports whether it has applied the value."""
         self._reported.connect(observer)
 
     def take(self, report: Report) -> None:
-        """Replace the last report."""
+        """Store a program's new report, replacing the previous one."""
         self.report, self._unreported_since_s = report, None
         self._update_verdict()
         self._reported.send()

@@ -14,11 +14,12 @@ RESTART_TIME_MAX_S = 60.0
 """A host that left less than this long ago may just be restarting. After that it counts as missing."""
 
 _UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 3600), ("min", 60, 60), ("s", 1, 10))
-"""Each unit's name, its length in seconds, and the shortest duration that uses it."""
+"""The units for formatting durations: each one's name, its length in seconds, and the shortest duration that uses it.
+"""
 
 
 _ABSENT = {HAS_LEFT, NOT_JOINED, NOT_FOUND}
-"""The reasons for a host that is simply absent. Any other reason is a mismatch of key, label or cluster name."""
+"""The reasons that mean a host is simply absent. Any other reason is a mismatch of key, label or cluster name."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,7 +73,7 @@ class Health(NamedTuple):
 
 
 def evaluate(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
-    """Return the health of a node and its fleet. A silent host is a problem only if the hosts were `asked`."""
+    """Return the health of a node and its fleet. Hosts that did not respond are a problem only if `asked` is set."""
     mismatches = [f"{host} {why}." for host, why in hosts.absent.items() if why not in _ABSENT]
     faults = [*_local_problems(here, mismatches=bool(mismatches)), *_host_problems(here.name, hosts)]
     problems = sorted(
@@ -86,7 +87,10 @@ def evaluate(here: LocalHealth, hosts: Hosts, *, asked: bool = True) -> Health:
 
 
 def _local_problems(here: LocalHealth, *, mismatches: bool) -> Iterator[Problem]:
-    """Yield this node's problems. `mismatches`: other hosts have another key, which explains why it is isolated."""
+    """Yield this node's problems.
+
+    `mismatches` means that other hosts have another key, which explains any isolation.
+    """
     if here.learning:
         yield Problem("this host rejects writes: it is fetching the value from the other hosts", here=True, waits=True)
         return
@@ -203,7 +207,7 @@ def _or_forget(host: str) -> str:
 
 
 def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
-    """Return the problem for an absent host that `--join` names. `for_s` is the time since it left, if it did."""
+    """Return the problem for a `--join` host that is not a member. `for_s` is the time since it left, if it did."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
         return Problem(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
@@ -218,7 +222,7 @@ def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
 
 
 def _headline(here: LocalHealth, hosts: Hosts, faults: Sequence[Problem], mismatches: Sequence[str]) -> tuple[str, str]:
-    """Return the headline and the further sentences."""
+    """Return the headline of the health report, and the sentences that follow it."""
     if here.learning:
         wait = "Until one responds, it rejects writes, and its value may be stale."
         return "This host is fetching the value from the other hosts.", wait
@@ -271,7 +275,7 @@ def _more(hosts: Hosts) -> list[str]:
 
 
 def _down(down: Mapping[str, float | None]) -> str:
-    """Name the hosts that went down last."""
+    """Return a message that names the hosts that went down most recently."""
     back = "It will catch up when it returns." if len(down) == 1 else "They will catch up when they return."
     last = _latest_first(down)
     if len(last) == 1:
@@ -290,7 +294,7 @@ def _latest_first(down: Mapping[str, float | None]) -> list[str]:
 
 
 def _silent(hosts: Hosts) -> list[str]:
-    """Return the silent hosts, except suspects and hosts that are ahead: those get their own sentence."""
+    """Return the hosts that did not respond, except those that are suspect or ahead, which are reported separately."""
     return [name for name in hosts.silent if name not in hosts.suspect and name not in hosts.ahead]
 
 
@@ -307,7 +311,10 @@ def _has_left(name: str, for_s: float | None) -> str:
 
 
 def _duration(seconds: float | None) -> str:
-    """Return e.g. "5 min", or "" for a short time. It is coarse, because each change is pushed to every open page."""
+    """Format a duration, such as "5 min"; "" if it is short.
+
+    It is coarse, since each change is pushed to open pages.
+    """
     for unit, length, least in _UNITS:
         if seconds is not None and seconds >= least:
             whole = int(seconds / length)

@@ -1,4 +1,4 @@
-"""The health check for conflicts. They replicate with the state, so every host reports the same ones."""
+"""The health check for write conflicts. Conflicts replicate with the state, so every host reports the same ones."""
 
 from collections.abc import Iterator
 
@@ -8,11 +8,11 @@ from onevalue.document.paths import path_text
 from onevalue.store.state import State, context_of
 
 PATH_SHOWN_MAX = 80
-"""Characters of a key's path in a health message."""
+"""The maximum number of characters of a key's path in a health message."""
 
 
 def conflict_problems(state: State) -> Iterator[Problem]:
-    """Yield the unresolved conflicts and possible losses of a state. They are the fleet's problems, not this host's."""
+    """Yield a fleet-wide problem for each of a state's unresolved conflicts and possibly lost changes."""
     context = context_of(state)
     if paths := sorted({each.path for each in context.conflicts}):
         names = ", ".join(escape_controls(path_text(path)[:PATH_SHOWN_MAX]) for path in paths[:NAMED_MAX])

@@ -26,13 +26,13 @@ ALL_ASKED_MAX = 100
 """Up to this many hosts, all are queried for their state. A larger fleet is sampled."""
 
 RESPONSES_KEPT_MAX = 1000
-"""The most hosts whose last response is kept."""
+"""The maximum number of hosts whose last status response is kept."""
 
 RESPONSE_AGE_MAX_S = 60.0
 """How long a problem that a host reported stays valid. While a client watches, hosts are polled more often."""
 
 FOLLOWING_S = 1.0
-"""How long a host may be ahead after its last write arrived. A host that writes constantly always is."""
+"""For this long after a host's write arrives, the host is not reported as ahead, since a constant writer always is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class LastResponse:
     since: float | None
 
     def holds(self, state: State) -> bool:
-        """Return whether the host had this state, or one of a higher generation."""
+        """Return whether the host reported this state, or one with a higher generation."""
         return self.status.tag == state.tag or self.generation > state.generation
 
 
@@ -103,7 +103,7 @@ class Fleet:
     # The state of each host -------------------------------------------------------------------------------------------
 
     def record(self, name: str, status: HostStatus, at: float, trip_s: float = 0.0) -> None:
-        """Record a response that arrived at `at`, after `trip_s` in transit. Ignore it if its tag is malformed."""
+        """Record a host's status response, received at `at` after `trip_s` in transit. Ignore one with a bad tag."""
         try:
             generation = generation_of(status.tag)
         except RemoteProtocolError:
@@ -165,7 +165,7 @@ class Fleet:
         return is_ours(member) or member.name == self._membership.local_name
 
     def members(self) -> list[Member]:
-        """Return all members, including lost ones."""
+        """Return all members, including lost ones (failed and forgotten, but still redialled)."""
         down = self._absences.missing(self._seconds())
         return [*self._membership.members(), *(member for member in self._membership.lost() if member.name in down)]
 

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from onevalue.common.members import HTTP_TAG, Member, Status
 
 MISSED_MAX_S = 24 * 3600.0
-"""A member that has been down this long no longer counts, since the host was probably decommissioned."""
+"""A member that has been down this long is no longer expected, since the host was probably decommissioned."""
 
 CONDITIONS = {
     "absent": "--join names it, but it is not a member",
@@ -55,7 +55,7 @@ class Absences:
         self._absent = absent
 
     def missing(self, now: float, status: Status = Status.FAILED) -> dict[str, float | None]:
-        """Return the seconds that each member has had this status, by name; None if it predates this node's start."""
+        """Return how many seconds each member has had this status, or None if it had it before this node started."""
         return {
             name: now - absence.noticed_s if absence.was_alive else None
             for name, absence in self._absent.items()
@@ -72,7 +72,7 @@ class Absences:
 class Hosts:
     """A summary of the expected hosts, as this node sees them.
 
-    `ahead`, `suspect`, `failing`, `stuck` and `warnings` overlap with the first three groups.
+    `ahead`, `suspect`, `failing`, `stuck` and `warnings` overlap with `have`, `behind` and `silent`.
 
     Attributes:
         have: the number of hosts in sync.
@@ -82,12 +82,12 @@ class Hosts:
         suspect: hosts that are not responding, and may soon be declared down.
         down: the seconds that each failed host has been down; None if unknown.
         left: the seconds since each host left. It counts as missing only if it is also in `absent`.
-        absent: hosts that `--join` names and that are not members, each with a predicate such as "has another key".
+        absent: hosts that `--join` names and that are not members, each with a reason such as "has another key".
         namesakes: for each duplicate name, the addresses that use it.
         failing: why a program failed to apply the current value, by host.
         stuck: why another host cannot write to disk, by host.
         warnings: any further problem that another host reports, by host.
-        in_stage: the number of hosts in the rollout's stage; 0 without a rollout.
+        in_stage: the number of hosts that the current rollout has reached; 0 without a rollout.
         cluster_size: `--cluster-size`; if None, only known hosts count.
         unasked: the number of hosts in a large fleet that are up but not in the sample.
     """
@@ -126,7 +126,7 @@ class Hosts:
 
     @property
     def never_seen(self) -> int:
-        """The number of expected hosts that are not up, down or named by `--join`."""
+        """The number of expected hosts that are neither up, nor down, nor named by `--join`."""
         return max(0, self.count - self.up - len(self._away))
 
     @property

@@ -1,4 +1,4 @@
-"""The response to the `onevalue` query: a node's state, its health, and that of its programs.
+"""The response to the `onevalue` query: a node's state, its health, and the health of programs on its host.
 
 The query PROBLEM_QUERY_NAME gets the same response, but only from nodes that have a problem or whose tag differs from
 the query's. That scales to thousands of nodes.
@@ -13,10 +13,10 @@ from onevalue.store.reports import Report, report_from_json
 from onevalue.store.state import State, shortened
 
 PROBLEM_QUERY_NAME = "onevalue-trouble"
-"""The query to which only nodes with a problem respond."""
+"""The name of the query to which only nodes that have a problem or are out of sync respond."""
 
 ANSWER_SIZE_MAX = 768
-"""In bytes. With its envelope, a response must fit in one packet even when it is relayed."""
+"""The maximum size of a status response, in bytes. With its envelope, it must fit in one packet even when relayed."""
 
 PROBLEM_SIZE_MAX = 120
 """The longest problem description in a response, in bytes."""
@@ -32,7 +32,7 @@ class HostStatus:
         problem: why it cannot write to disk; "" if it can, or does not say.
         warning: any other problem, worded to name the host; "" if there is none.
         held_s: how long it has had the state; None if it does not say.
-        knows_stages: False for early releases.
+        knows_stages: whether the node supports staged rollouts; False for early releases.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
         works: whether a program there works with that rollout; None if none has reported.
     """

@@ -23,10 +23,10 @@ ANSWER_TIME_MAX_S = 1.0
 """How long to wait for the responses to one query."""
 
 PAUSE_MIN_S = 0.02
-"""The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. It doubles."""
+"""The initial pause before lagging hosts are polled again: enough for a healthy fleet to converge. It then doubles."""
 
 NAMES_SIZE_MAX = 700
-"""The bytes of host names in a filtered query, which must fit Serf's size limit."""
+"""The maximum total size of the host names in a filtered query, which must fit Serf's size limit."""
 
 
 class FleetPoller:
@@ -85,7 +85,7 @@ class FleetPoller:
         ]
 
     def _sample(self, names: Sequence[str]) -> list[str]:
-        """Return as many random names as fit in a query."""
+        """Return as many random host names as fit in a query's filter."""
         sample: list[str] = []
         size = 0
         for name in self._rng.sample(names, ALL_ASKED_MAX):

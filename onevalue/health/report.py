@@ -20,7 +20,7 @@ MISSED_AFTER_S = 2.0
 """Failing to fetch a known newer state for this long is a problem."""
 
 RESTART_SHOWN_S = 300.0
-"""How long the report mentions a restart, if the node had a value before it."""
+"""For how long after a restart the health report mentions it. This applies only if the node already had a value."""
 
 
 class HealthReport:
@@ -63,7 +63,7 @@ class HealthReport:
         self._expects_others = expects_others
 
     def health(self, *, asked: bool = False) -> Health:
-        """Return the health of the node and its fleet. `asked`: the hosts have just been polled."""
+        """Return the health of the node and its fleet. `asked` means that the hosts have just been polled."""
         return evaluate(self.here(), self._fleet.hosts(), asked=asked)
 
     def here(self) -> LocalHealth:
@@ -97,7 +97,7 @@ class HealthReport:
         return None
 
     def warning(self) -> str:
-        """Return this host's problems other than its disk, for other nodes; "" if there are none."""
+        """Describe this host's problems, except disk failures, for reporting to other nodes; "" if there are none."""
         own = [each.text for each in self._problems() if each.here or isinstance(each, ObservedProblem)]
         return "; ".join(filter(None, [self.missed(), self._membership.unreached(), *own]))
 

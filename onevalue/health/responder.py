@@ -58,7 +58,7 @@ class StatusResponder:
         )
 
     def answer_problem_query(self, payload: bytes) -> bytes:
-        """Return the status if this node has a problem or its tag differs from `payload`; otherwise b""."""
+        """Return this node's status if it has a problem or its state's tag differs from `payload`; otherwise b""."""
         current, report = self._store.current, self._applied.report
         has_problem = self._journal.problem or self._health.warning() or fails_on(current, self._store.host, report)
         return self.answer(payload) if has_problem or self._differs(payload.decode("ascii", "replace")) else b""
