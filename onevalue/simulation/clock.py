@@ -66,7 +66,7 @@ class Clock:
         return call
 
     def run_until(self, end: float, after: Callable[["NodeClock"], None] | None = None) -> None:
-        """Run all calls up to the time `end`, in order. `after` is called with the owner of each that has one."""
+        """Run all calls up to the time `end`, in order. After each call that a node owns, pass that node to `after`."""
         heap = self._heap
         while heap and heap[0][0] <= end:
             at, _, _, call = heapq.heappop(heap)

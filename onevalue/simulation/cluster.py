@@ -49,7 +49,7 @@ Known = tuple[KnownMembers, Mapping[str, SerfMember]]
 """A preloaded member list, in SWIM's and in Serf's representation."""
 
 ADDRESSES_PER_HOST = 1 << 16
-"""Each move adds this to a host's address."""
+"""The offset that is added to a host's IP address each time the address changes."""
 
 
 STRICT_TIME_MAX_S = 10.0
@@ -119,22 +119,22 @@ class Host:
 
     @property
     def name(self) -> str:
-        """The name of its nodes, which never changes."""
+        """The node name that this host uses in every run."""
         return f"n{self.index:05}"
 
     @property
     def address(self) -> str:
-        """Its current address."""
+        """The host's current address."""
         number = self.index + 1 + self.moves * ADDRESSES_PER_HOST
         return f"10.{number >> 16 & 255}.{number >> 8 & 255}.{number & 255}"
 
 
 class Cluster:
-    """Hosts on one network.
+    """A simulated cluster: a set of hosts on one network.
 
     Args:
         seed: determines all randomness.
-        size: the number of hosts. None runs a node yet.
+        size: the number of hosts. No node is running at first.
         link: the quality of the link between any two hosts.
         on_start: called with each node that is about to start, and its host.
     """
@@ -160,7 +160,7 @@ class Cluster:
         return [host.node for host in self.hosts if host.node is not None]
 
     def start(self, host: Host, join: Sequence[str] = (), known: Known | None = None) -> SimNode:
-        """Start a node on an idle host, from the contents of its disk.
+        """Start a node on a host that is not running one, using the contents of the host's disk.
 
         `join` has addresses as on the command line, and `known` preloads the member list.
         """
@@ -175,7 +175,7 @@ class Cluster:
         return node
 
     def _build(self, host: Host, join: Sequence[str]) -> SimNode:
-        """Wire a node as `tap` does, on a simulated transport and disk."""
+        """Assemble a node as the twistd plugin (`tap`) does, but on a simulated transport and disk."""
         clock = NodeClock(self.clock)
         clock.wall_offset_s = host.wall_offset_s
         rng = Random(f"{self.seed} {host.name} {host.runs}")

@@ -28,7 +28,7 @@ BYTES_PER_PAIR = 750
 """The memory that one node needs per known member, across all its tables (docs/simulation.md)."""
 
 BYTES_BASELINE = 100_000_000
-"""The memory for everything else."""
+"""The memory that a simulation needs apart from the nodes' member tables."""
 
 PROGRESS_S = 0.5
 """Real seconds between progress reports."""
@@ -109,7 +109,7 @@ def timed(plan: Plan, err: TextIO) -> SimulationResult:
 
 
 def _comparison(plan: Plan, size: int, err: TextIO, *, as_json: bool) -> str:
-    """Run the scenario of `--document`, and return its output."""
+    """Run the `--document` scenario (a tiny value versus one key of a large document), and return its output."""
     with _running(err) as progress:
         found = compare(plan, size, progress)
     if as_json:

@@ -49,12 +49,12 @@ class Disk:
         return Journal(_Thread(self, clock), clock, path=Path("/simulated"), contents=self.contents)
 
     def wipe(self) -> None:
-        """Delete everything."""
+        """Erase the disk."""
         self.contents = EMPTY
         self._in_doubt = None
 
     def lose_power(self) -> None:
-        """Randomly keep or lose the transaction whose fsync failed."""
+        """Simulate a power failure: randomly keep or lose the transaction whose fsync failed."""
         if self._in_doubt is not None and self._rng.random() < 0.5:
             self.contents = self._in_doubt
         self._in_doubt = None
@@ -67,14 +67,17 @@ class Disk:
             resume()
 
     def wait(self, clock: NodeClock, done: Callable[[], None]) -> None:
-        """Call `done` after the latency of a transaction."""
+        """Call `done` after the simulated latency of one transaction."""
         if self.hangs:
             self._held.append(lambda: self.wait(clock, done))
         else:
             clock.callLater(self._rng.uniform(0, self.write_s), done)
 
     def write(self, transaction: Transaction) -> None:
-        """Apply a transaction as the SQLite file would, without a history. Raise its errors while the disk fails."""
+        """Apply a transaction as SQLite would, but keep no history.
+
+        Raise the injected error while the disk is failing.
+        """
         if self.broken is not None:
             raise sqlite3.OperationalError(self.broken)
         state = self.contents.state

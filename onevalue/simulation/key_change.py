@@ -12,7 +12,7 @@ from onevalue.simulation.network import LATENCIES, Link
 from onevalue.simulation.planning import Plan
 
 WRITES = 5
-"""Writes of each kind. The time to the last node is the tail of the network's delays, so one sample says little."""
+"""The number of writes of each kind. The time to reach the last node varies widely, so one sample is not enough."""
 
 PAUSE_S = 1.0
 """Virtual seconds between the arrival of one write at the last node and the next write."""
@@ -34,7 +34,7 @@ class Comparison:
 
 
 def flag_document(size: int) -> dict[str, Value]:
-    """Return a document of feature flags and a key `counter`, with at most `size` bytes of JSON if that is possible."""
+    """Return a document with feature flags and a `counter` key, of at most `size` bytes of JSON if possible."""
 
     def flag(number: int) -> Value:
         customers: list[Value] = [f"customer-{number:04}-{each}" for each in range(4)]

@@ -39,7 +39,7 @@ TRIPS_PER_REQUEST = 3
 
 @dataclass(frozen=True, slots=True)
 class Latency:
-    """A distribution of one-way delays: a floor plus a lognormal part, with this overall median and this sigma."""
+    """A distribution of one-way delays: a fixed minimum plus a lognormal part, defined by overall median and sigma."""
 
     floor_s: float
     median_s: float
@@ -80,14 +80,14 @@ class Link:
 
 
 HttpAnswer = tuple[int, dict[str, str], bytes]
-"""Status, headers and body."""
+"""A simulated HTTP response: status, headers and body."""
 
 
 class HttpServer(Protocol):
     """A node's handler for `POST /notify`."""
 
     def __call__(self, headers: dict[str, str], body: bytes) -> Deferred[HttpAnswer]:
-        """Fire with the response."""
+        """Handle a request, and fire with the response."""
 
 
 @dataclass(eq=False)
@@ -119,7 +119,7 @@ class Endpoint:
 
     @property
     def host(self) -> str:
-        """Its host's IP address."""
+        """The IP address of this endpoint's host."""
         return self.address[0]
 
     @property
@@ -129,7 +129,7 @@ class Endpoint:
 
     @property
     def bytes_sent(self) -> int:
-        """The total sent by packets, streams and HTTP."""
+        """The total bytes sent in packets, streams and HTTP calls."""
         return self.packet_bytes + self.stream_bytes + self.http_bytes
 
     def open(self, receiver: Receiver) -> None:
@@ -195,7 +195,7 @@ class Network:
     # Packets
 
     def send(self, sender: Endpoint, data: bytes, address: Address) -> None:
-        """Send a packet: it arrives once, twice or never."""
+        """Send a packet, which may be lost or duplicated."""
         link, rng, source, target = self.link, self._rng, sender.host, address[0]
         if (source, target) in self.cuts or source in self.without_udp or target in self.without_udp:
             return
@@ -306,7 +306,7 @@ class Network:
                 self._clock.call(0.0, clock, handling.cancel)
 
     def is_cut(self, a: str, b: str) -> bool:
-        """Return whether a round trip from a to b is impossible."""
+        """Return whether a partition or other fault prevents a round trip between hosts `a` and `b`."""
         return b in self.gone or (a, b) in self.cuts or (b, a) in self.cuts
 
     def _carry(

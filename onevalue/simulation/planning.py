@@ -33,7 +33,7 @@ HEALTHY_S = 30.0
 """A node counts as healthy again this long after a stall."""
 
 PLAIN_EVENT = "plain"
-"""The name of a user event without the direct copies and relays that value events get."""
+"""The name of an ordinary user event, which spreads by gossip alone, without a value event's direct copies."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,7 +126,7 @@ class SimulationResult:
 
 
 def reached(times: Sequence[float], nodes: int, share: float) -> float | None:
-    """Return the time by which this fraction of `nodes` was reached; None if it never was."""
+    """Return the time by which the fraction `share` of all nodes had been reached; None if that never happened."""
     wanted = ceil(share * nodes)
     return sorted(times)[wanted - 1] if 0 < wanted <= len(times) else None
 
@@ -181,7 +181,7 @@ class _Run:
                 cluster.start(host, known=known)
 
     def _choose(self) -> tuple[Host, Host | None]:
-        """Return a host that writes and another that crashes."""
+        """Choose one host to make the write, and another to crash."""
         hosts = self._cluster.hosts
         if len(hosts) == 1:
             return hosts[0], None
@@ -257,7 +257,7 @@ class _Run:
         return all(end <= self._cluster.clock.now for end in ends)
 
     def _count(self) -> None:
-        """Add one second of traffic from the nodes that are still running."""
+        """Record one second of traffic from the nodes that are still running."""
         endpoints = {node.name: node.endpoint for node in self._cluster.nodes}
         counted = {name: (each.packets, each.bytes_sent) for name, each in endpoints.items()}
         before, self._counted = self._counted, counted

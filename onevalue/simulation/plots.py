@@ -29,7 +29,7 @@ def draw(outcome: SimulationResult, path: Path) -> None:
 
 
 def _draw_cdf(axes: "mpl.axes.Axes", times: Sequence[float], others: int, unit: float) -> None:
-    """Draw the cumulative fraction of the other nodes over time."""
+    """Plot the cumulative fraction of the other nodes that have been reached, against time."""
     ordered = [unit * time for time in sorted(times)]
     if ordered and others:
         axes.step([0.0, *ordered], [index / others for index in range(len(ordered) + 1)], where="post")
