@@ -84,7 +84,7 @@ async def test_a_write_is_open_when_its_sync_fails(disk: FailingSync, sandbox: S
     refused = {answer.status for answer in answers} - {412}  # the conditional write, if another one came first
     assert refused in ({504}, {503, 504})
     for answer in answers:
-        assert ("is open" in answer.json()["detail"]) == (answer.status == 504), answer.text
+        assert ("outcome of this write is unknown" in answer.json()["detail"]) == (answer.status == 504), answer.text
         assert "written" not in answer.json()
     assert (await node.set(950)).status == 504
     assert (await run(node, sandbox, "set", "960"))[0] == 5

@@ -89,10 +89,10 @@ async def test_the_command_runs_as_on_windows(sandbox: Sandbox) -> None:
     assert await simulated.ended(60) == 0, simulated.output
     for line in ("run", "completion bash"):
         verb, *words = line.split()
-        command = on_windows(sandbox, node, as_on("Windows") + COMMAND, [verb, *words])
+        command = on_windows(sandbox, node, REACTOR + as_on("Windows") + COMMAND, [verb, *words])
         assert await command.ended(30) == 1, command.output
-        [told] = command.output.splitlines()
-        assert told.startswith(f"onevalue: `onevalue {verb}` needs Linux or macOS")
+        assert len(command.output.splitlines()) == 1, command.output
+        assert command.output.startswith(f"onevalue: `onevalue {verb}` needs Linux or macOS")
 
 
 @ensure_deferred

@@ -227,7 +227,7 @@ async def test_the_tag_of_a_node_stays_its_own(sandbox: Sandbox) -> None:
     await sandbox.node("n", host=host, options=["--rpc", host]).start()
     for words in (["-delete", "http"], ["-set", "http=-"], ["-set", "a=b", "-delete", "http"]):
         text, status = await serf(host, "tags", *words)
-        assert (status, "'http' is set by the node itself" in text) == (1, True), text
+        assert (status, "'http' is managed by the node" in text) == (1, True), text
     text, status = await serf(host, "members", "-format=json")
     assert status == 0
     assert json.loads(text)["members"][0]["tags"] == OWN

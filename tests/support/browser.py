@@ -47,7 +47,7 @@ class Browser:
         self.driver.get(urljoin(url, "/healthz"))
         self.driver.execute_script("sessionStorage.clear(); localStorage.clear()")
         self.look(width, dark=dark)
-        self.violations()
+        self.console_errors()
         self.driver.get(url)
 
     def open_tab(self, url: str, *, hidden_max_ms: int) -> str:
