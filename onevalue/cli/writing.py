@@ -205,7 +205,7 @@ def send_confirmed(
 
 
 def _effect(write: Write, base: Reading) -> object:
-    """Return a write's changes to `base`, and the rollout that it would affect."""
+    """Return how a write would change `base`, and which rollout it would affect."""
     rollout = base.state.stage and (base.state.stage.id or base.tag)
     return rollout, dict(differences(base.value, write.makes, in_lists=False))
 

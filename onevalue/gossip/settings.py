@@ -248,7 +248,7 @@ class SpreadSettings:
     """
 
     plain_member_retry_s: float = 60.0
-    """Seconds between two HTTP attempts to a member without the `http` tag, which may be the original program.
+    """Seconds between two HTTP attempts to a member without the `http` tag, which may be the original Go program.
 
     The attempts end once it responds like that program. A smaller value finds such a node sooner; a larger one sends
     less to Serf agents.
@@ -257,12 +257,12 @@ class SpreadSettings:
     encrypted: bool = False
     """Whether traffic to the gossip port is encrypted.
 
-    If so, a member without the `http` tag must be a Serf agent, since the original program has no keys. If not, members
-    that serve HTTPS are called by HTTPS.
+    If so, a member without the `http` tag must be a Serf agent, since the original Go program has no keys. If not,
+    members that serve HTTPS are called by HTTPS.
     """
 
     tie_patience_s: float = 5.0
-    """Seconds to tolerate a different value at our generation from the original program, before raising ours.
+    """Seconds to tolerate a different value at our generation from the original Go program, before raising ours.
 
     A larger value writes fewer new generations; smaller ends the disagreement sooner.
     """

@@ -24,7 +24,7 @@ CONDITIONS = {
 
 
 def is_ours(member: Member) -> bool:
-    """Return whether the member runs OneValue. Serf agents and the original program do not report their state."""
+    """Return whether the member runs OneValue. Serf agents and the original Go program do not report their state."""
     return HTTP_TAG in member.tags
 
 

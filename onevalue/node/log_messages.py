@@ -227,7 +227,7 @@ def _value_text(value: Value, path: Path) -> str:
 
 
 class DebugLogger(RepeatingService):
-    """Logs the members and the state every `interval_s` seconds, as the original program does."""
+    """Logs the members and the state every `interval_s` seconds, as the original Go program does."""
 
     name = "debug line"
 

@@ -7,8 +7,8 @@ Learning ends when one of these holds:
 
 - A member that is not itself learning has responded with its state.
 - The whole cluster is starting: every join address was dialled, all OneValue members were queried twice, half a second
-  apart, and all that responded are learning too. A member without the `http` tag may be the original program, which has
-  a state but cannot be queried, so its presence forces the node to wait for the timeout.
+  apart, and all that responded are learning too. A member without the `http` tag may be the original Go program, which
+  has a state but cannot be queried, so its presence forces the node to wait for the timeout.
 - `join_timeout_s` has passed. The node then starts its own cluster.
 """
 
@@ -103,7 +103,7 @@ class Learning:
     def check(self, contacts: Sequence[Contact], now: float, *, others: bool) -> None:
         """End the initial sync if the whole cluster is starting, or on timeout.
 
-        `contacts` are all OneValue members. `others` says whether any member may be the original program.
+        `contacts` are all OneValue members. `others` says whether any member may be the original Go program.
         """
         if self._until is None:
             return

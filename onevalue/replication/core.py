@@ -88,7 +88,7 @@ class Replicator:
             contacts=self._contacts,
             pending_exchanges=self._pending_exchanges,
             counters=self.counters,
-            wake=lambda: self.wake(),  # noqa: PLW0108  # the owner replaces these three later
+            wake=lambda: self.wake(),  # noqa: PLW0108  # the caller replaces these three later
             on_whole=lambda state: self.on_whole(state),  # noqa: PLW0108
             on_refused=lambda sender, reason: self.on_refused(sender, reason),  # noqa: PLW0108
         )
@@ -98,7 +98,7 @@ class Replicator:
 
     @property
     def learning(self) -> bool:
-        """Whether this node is in its initial sync, and rejects writes because its cluster may have a newer state."""
+        """Whether this node is in its initial sync. It rejects writes then, as its cluster may have a newer state."""
         return self._learning.active
 
     @property
@@ -223,7 +223,7 @@ class Replicator:
         return outcome
 
     def receive_original(self, state: State, now: float) -> PushOutcome:
-        """Merge a state that was pushed in the original program's format, whose sender is not authenticated."""
+        """Merge a state that was pushed in the original Go program's format, whose sender is not authenticated."""
         if self._store.current.is_strict:
             return PushOutcome(changed=False, refused="voters decide the writes of this cluster")
         outcome = self._push.receive_push(state, now)
@@ -237,7 +237,7 @@ class Replicator:
         self._push.receive_events(events, now)
 
     def answered(self, exchange: Exchange, sync_message: SyncMessage | None, now: float) -> None:
-        """Handle a member's response. None stands for the original program's response, a 200 without a state."""
+        """Handle a member's response. None stands for the original Go program's response, a 200 without a state."""
         contact = exchange.contact
         is_foreign = sync_message is not None and self._cluster.refuse_message(sync_message.name, sync_message.cluster)
         if is_foreign or (sync_message is None and not contact.original):
@@ -316,7 +316,7 @@ class Replicator:
         """Start an anti-entropy round with random members."""
         self._cluster.tick(now)
         integer, wanted = self._store.current.is_integer, self._settings.members_to_notify
-        # The original program's acks carry no digest, so other members' acks must not reduce its share of calls.
+        # The original Go program's acks carry no digest, so other members' acks must not reduce its share of calls.
         count = wanted if self._contacts.originals else self._comparing.left(wanted)
         for contact in self._contacts.pick(count, now, originals=integer):
             self._pending_exchanges.want(contact, Source.ANTI_ENTROPY)
@@ -365,7 +365,7 @@ class Replicator:
         return rumours
 
     def writes_to_make(self, now: float) -> list[State]:
-        """Return the states to rewrite unchanged, each to break a tie with the original program.
+        """Return the states to rewrite unchanged, each to break a tie with the original Go program.
 
         The write must be conditional on that state (If-Match), or it could replace a newer value with an old one.
         """

@@ -143,7 +143,7 @@ def call(
 def exchange_states(
     client: HTTPClient, signer: Signer, exchange: Exchange, sync_message: SyncMessage
 ) -> Deferred[SyncMessage | None]:
-    """Send a sync message to a member, and fire with its response, or with None if it is the original program.
+    """Send a sync message to a member, and fire with its response, or with None if it is the original Go program.
 
     Fail with UndecipherableError if the signature, key or certificate is rejected, and with other errors if there is no
     valid response. Cancelling closes the connection.
@@ -240,7 +240,7 @@ def _state_before(history: list[HistoryEntry] | Failure, write: str) -> State | 
 def parse_sync_response(
     body: bytes, signed: Mapping[str, str], signature: str | None, contact: Contact, signer: Signer
 ) -> SyncMessage | None:
-    """Verify and parse a member's response; return None if it comes from the original program.
+    """Verify and parse a member's response; return None if it comes from the original Go program.
 
     `signed` has the request's signature headers, and `signature` is that of the response.
 

@@ -1,15 +1,15 @@
-"""Break ties with nodes of the original program, which OneValue replaces and can run alongside.
+"""Break ties with nodes of the original Go program, which OneValue replaces and can run alongside.
 
-The original program compares only generations, so it never adopts our value if it has another at the same generation.
-When it has pushed such a value, and ours has stayed current for `tie_patience_s`, this node rewrites its value at the
-next generation. Nodes that do so concurrently produce the same state.
+The original Go program compares only generations, so it never adopts our value if it has another at the same
+generation. When it has pushed such a value, and ours has stayed current for `tie_patience_s`, this node rewrites its
+value at the next generation. Nodes that do so concurrently produce the same state.
 """
 
 from onevalue.store.state import State
 
 
 class TieWatch:
-    """Tracks a tie: the original program has a different value at the same generation as this node."""
+    """Tracks a tie: the original Go program has a different value at the same generation as this node."""
 
     def __init__(self, patience_s: float) -> None:
         self._patience_s = patience_s
@@ -22,7 +22,7 @@ class TieWatch:
         return self._until if self._tag is not None else None
 
     def original_pushed(self, state: State, current: State, now: float) -> None:
-        """Record a state pushed by the original program. It is a tie if `current` wins at the same generation."""
+        """Record a state pushed by the original Go program. It is a tie if `current` wins at the same generation."""
         if state.generation == current.generation and state < current and self._tag != current.tag:
             self._tag, self._until = current.tag, now + self._patience_s
 

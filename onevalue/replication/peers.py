@@ -4,8 +4,8 @@ Nodes call each other over HTTP. A member with the tag `ov-calls` accepts calls 
 one open port. Older nodes, and nodes that use a Serf agent, accept them on the client API. Their tag `http` gives its
 scheme and port, e.g. `http:8080`, or `-` if other hosts cannot reach it. The host is the member's address.
 
-A *plain* member has no `http` tag. It is either a Serf agent or the original program on port 8080. The member list does
-not say which, so it is tried once a minute until it responds like the original program. With
+A *plain* member has no `http` tag. It is either a Serf agent or the original Go program on port 8080. The member list
+does not say which, so it is tried once a minute until it responds like the original Go program. With
 `SpreadSettings.encrypted`, every plain member is a Serf agent and is never called.
 """
 
@@ -18,7 +18,7 @@ from onevalue.gossip.settings import SpreadSettings
 from onevalue.store.state import State, generation_of
 
 PLAIN_TRIALS_PER_ROUND = 1
-"""How many members without an `http` tag (Serf agents or the original program) each anti-entropy round tries.
+"""How many members without an `http` tag (Serf agents or the original Go program) each anti-entropy round tries.
 
 These are extra calls, so that Serf agents, which never respond, do not displace real peers.
 """
@@ -27,8 +27,8 @@ These are extra calls, so that Serf agents, which never respond, do not displace
 class Contact(NamedTuple):
     """Where a member accepts calls.
 
-    `original` marks an untagged member, which gets the original program's form of `/notify`. `sealed` marks the gossip
-    port, where each body is wrapped in the gossip envelope. This is a tuple because thousands are created in one
+    `original` marks an untagged member, which gets the original Go program's form of `/notify`. `sealed` marks the
+    gossip port, where each body is wrapped in the gossip envelope. This is a tuple because thousands are created in one
     reactor turn.
     """
 
@@ -84,7 +84,7 @@ class Contacts:
         self._plain: list[Contact] = []  # contacts without a tag
         self._seen: dict[str, Member] = {}  # members at the last update
         self._known: dict[str, Contact | None] = {}  # their contacts; reused, as most members stay the same
-        self._confirmed: dict[str, Contact] = {}  # plain members that responded like the original program
+        self._confirmed: dict[str, Contact] = {}  # plain members that responded like the original Go program
         self._next_trial: dict[str, float] = {}  # when to retry each plain member
         self._in_flight: dict[str, Contact] = {}
 
@@ -114,7 +114,7 @@ class Contacts:
         return None if contact is None or contact.original else contact
 
     def any_plain(self) -> bool:
-        """Return whether any member may be the original program, which never responds with its state."""
+        """Return whether any member may be the original Go program, which never responds with its state."""
         return bool(self._plain)
 
     def own_names(self) -> list[str]:
@@ -140,7 +140,7 @@ class Contacts:
 
     @property
     def originals(self) -> int:
-        """The number of members known to run the original program."""
+        """The number of members known to run the original Go program."""
         return len(self._confirmed)
 
     def pick(self, count: int, now: float, *, originals: bool = True) -> list[Contact]:
@@ -162,12 +162,12 @@ class Contacts:
         return picks + trials
 
     def confirm_original(self, contact: Contact) -> None:
-        """Record that this member runs the original program, because it responded like that program."""
+        """Record that this member runs the original Go program, because it responded like that program."""
         if self._contacts.get(contact.name) == contact:
             self._confirmed[contact.name] = contact
 
     def doubt_original(self, contact: Contact) -> None:
-        """Stop assuming that this member runs the original program, because it did not respond like that program."""
+        """Stop assuming that this member runs the original Go program, because it did not respond like that program."""
         self._confirmed.pop(contact.name, None)
 
     def begin(self, contact: Contact) -> None:

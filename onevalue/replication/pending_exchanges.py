@@ -49,7 +49,7 @@ class PendingExchanges:
     def take_wanted(self, current: State) -> list[Exchange]:
         """Return the exchanges to start now, given this node's state."""
         wanted, self._wanted = self._wanted, []
-        if not current.is_integer:  # the original program accepts only integers
+        if not current.is_integer:  # the original Go program accepts only integers
             for exchange in wanted:
                 if exchange.contact.original:
                     self.end(exchange)

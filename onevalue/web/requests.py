@@ -256,7 +256,7 @@ _PATH_INTEGER = re.compile(r"([+-]?)([0-9]+)")
 
 
 def parse_integer(text: str, name: str, low: int, high: int) -> int:
-    """Return the integer in a path, by the rules of the original program (Go's strconv.Atoi).
+    """Return the integer in a path, by the rules of the original Go program (Go's strconv.Atoi).
 
     An optional sign and ASCII digits: no space, no underscore, no digits of other scripts.
 

@@ -166,7 +166,7 @@ def need_of(method: bytes, path: bytes) -> Need:
         return Need.NOTHING
     if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
         return Need.NOTHING
-    # /get reads with any method, as in the original program
+    # /get reads with any method, as in the original Go program
     if path in (b"/get", _APPLIED, _HEARTBEAT) or path.startswith(_FLAGS):
         return Need.READ
     if method in (b"GET", b"HEAD") and path == b"/metrics":

@@ -103,7 +103,7 @@ def _value(context: Context, changed: State) -> Iterator[Metric]:
         GaugeMetricFamily("onevalue_info", "Name and version of this node.", labels=list(info)), [([*info.values()], 1)]
     )
     yield _gauge("onevalue_value_generation", "The generation of the value that this node holds.", state.generation)
-    if state.time:  # 0 for the initial value, and for the original program, which sends no time
+    if state.time:  # 0 for the initial value, and for the original Go program, which sends no time
         yield _gauge(
             "onevalue_value_written_timestamp_seconds",
             "When the value was written, by the clock of the node that wrote it.",

@@ -121,7 +121,7 @@ class SerfShared:
         broadcasts: Serf messages to gossip.
         timers: deadlines; each component uses keys of its own.
         rng: the random source.
-        emit: appends an event for the owner.
+        emit: appends an event for the caller.
         counters: counts by COUNTER_NAMES.
     """
 

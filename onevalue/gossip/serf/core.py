@@ -60,7 +60,7 @@ VSN: Final = bytes((1, 5, 2, 2, 5, 5))
 class Serf:
     """One node of a Serf cluster.
 
-    The owner passes in packets and stream messages, and calls `handle_timer` at `next_deadline`. After each call it
+    The caller passes in packets and stream messages, and calls `handle_timer` at `next_deadline`. After each call it
     drains `datagrams_to_send`, `streams_to_open` and `next_event`. If `now` steps back, the largest value so far is
     used.
 
@@ -98,8 +98,8 @@ class Serf:
             settings: of Serf.
             rng: the random source.
             clocks: the Lamport clocks before a restart; events older than that are not delivered again.
-            held_events: names of user events that this core does not re-gossip. The owner gets them with `relay_wanted`
-                and decides.
+            held_events: names of user events that this core does not re-gossip. The caller gets them with
+                `relay_wanted` and decides.
             envelope: label and keys of the cluster.
             lost: lost members to dial from the start, the most recently lost first.
         """
@@ -344,7 +344,7 @@ class Serf:
         return request_id
 
     def end_query(self, request_id: int) -> None:
-        """End a query of this node early; a QueryDone event follows unless it has ended already."""
+        """End a query sent by this node early; a QueryDone event follows unless it has ended already."""
         self._queries.end(request_id)
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:

@@ -95,7 +95,7 @@ class QueryReceived:
 
 @dataclass(frozen=True, slots=True)
 class QueryAcked:
-    """A member has acked a query of this node."""
+    """A member has acked a query sent by this node."""
 
     request_id: int
     sender: str
@@ -103,7 +103,7 @@ class QueryAcked:
 
 @dataclass(frozen=True, slots=True)
 class QueryAnswered:
-    """A member has responded to a query of this node."""
+    """A member has responded to a query sent by this node."""
 
     request_id: int
     sender: str

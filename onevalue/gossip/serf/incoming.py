@@ -73,7 +73,7 @@ class EventLog:
         return self._ring.offer(message.ltime, (message.name, message.payload), _size(message))
 
     def merge(self, slots: Sequence[EventSlot | None]) -> Iterator[UserEvent | None]:
-        """Record the events of a push/pull, oldest first. Yield each new event, and None for each of the others."""
+        """Record the events of a push/pull, oldest first. Yield each new event, and None for each one already seen."""
         for slot in sorted((slot for slot in slots if slot is not None), key=lambda slot: slot.ltime):
             for name, payload in slot.events:
                 message = UserEventMessage(slot.ltime, name, payload)
@@ -298,7 +298,7 @@ def _has_possible_times(state: SerfState) -> bool:
 
 
 def apply_swim_event(news: SwimEvent, roster: Roster, now: float) -> list[SerfEvent]:
-    """Change the roster after an event of SWIM; return Serf's events for the owner (gossip-wire.md 5.5)."""
+    """Change the roster after an event of SWIM; return Serf's events for the caller (gossip-wire.md 5.5)."""
     emitted: list[SerfEvent] = []
     match news:
         case swim_events.MemberJoined(member):

@@ -1,6 +1,6 @@
 """Decide when to dial each join address, and each member remembered from this node's last run.
 
-A target is one join address as the user wrote it, such as `cluster.example:7946`. The owner of the `Dialler` looks up
+A target is one join address as the user wrote it, such as `cluster.example:7946`. The user of the `Dialler` looks up
 its addresses and dials them. A target is satisfied while one of its addresses is that of an alive member. An
 unsatisfied target is retried with exponential backoff, up to `join_retry_max_s`, or up to ALONE_PAUSE_S
 while no other member is alive.
@@ -86,8 +86,8 @@ class Tried:
 class Dialler:
     """Decides which targets (join addresses and old peers) to dial. `own` holds this node's addresses.
 
-    For each target that `due` returns, the owner looks up its addresses, passes them to `resolved`, dials those that it
-    returns, and calls `over` at the end, whatever the result. A target has at most one attempt at a time.
+    For each target that `due` returns, the caller looks up its addresses, passes them to `resolved`, dials those that
+    it returns, and calls `over` at the end, whatever the result. A target has at most one attempt at a time.
     """
 
     def __init__(
@@ -140,7 +140,7 @@ class Dialler:
         return all(target.is_self for target in self._targets.values())
 
     def is_due(self, now: float) -> bool:
-        """Return whether to call `due` now. This is fast, because the owner asks after each packet."""
+        """Return whether to call `due` now. This is fast, because the caller asks after each packet."""
         return self._deadline is not None and now >= self._deadline
 
     def due(self, now: float) -> list[str]:

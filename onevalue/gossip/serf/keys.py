@@ -1,6 +1,6 @@
 """Key rotation in a running cluster (gossip-wire.md 5.10; Serf's keymanager.go).
 
-`KeyRequests` serves the queries that install, use, remove or list keys. The owner saves a changed keyring before the
+`KeyRequests` serves the queries that install, use, remove or list keys. The caller saves a changed keyring before the
 node uses it and responds. `add_answer` collects the members' responses to this node's own key queries. No message
 contains a key, except the response to `_serf_list-keys`.
 """
@@ -70,12 +70,12 @@ class KeyRequests:
         self._envelope = envelope
         self._answering = answering
         self._emit = emit
-        self._waiting: deque[_Change] = deque()  # the owner is saving the first, as `_ring`
+        self._waiting: deque[_Change] = deque()  # the caller is saving the first, as `_ring`
         self._ring: Keyring | None = None
         self._count = 0
 
     def receive(self, received: ReceivedQuery, action: KeyAction, now: float) -> None:
-        """Respond to a key query, at once or after the owner has saved the changed keyring."""
+        """Respond to a key query, at once or after the caller has saved the changed keyring."""
         ring = self._envelope.keyring
         try:
             key = decode_key_request(received.payload).key
@@ -98,7 +98,7 @@ class KeyRequests:
                 self._begin(now)
 
     def kept(self, change_id: int, error: str | None, now: float) -> None:
-        """Apply a change that the owner has saved, and respond. With an `error`, reject it instead."""
+        """Apply a change that the caller has saved, and respond. With an `error`, reject it instead."""
         if change_id != self._count or self._ring is None:
             return
         ring, self._ring = self._ring, None

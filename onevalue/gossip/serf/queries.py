@@ -138,7 +138,7 @@ class Queries:
         return others if len(others) <= DIRECT_MAX else self._common.rng.sample(others, DIRECT_MAX)
 
     def end(self, request_id: int) -> None:
-        """End a query of this node early; do nothing if it has ended already."""
+        """End a query sent by this node early; do nothing if it has ended already."""
         self._asking.end(request_id)
 
     def timeout_s(self) -> float:

@@ -1,8 +1,8 @@
-"""Reconnect to failed members, and run the joins that the owner requests (gossip-wire.md 5.12).
+"""Reconnect to failed members, and run the joins that the caller requests (gossip-wire.md 5.12).
 
 `Healing` has two periodic tasks. `_reconnect` dials a random failed or lost member, and a push/pull with it heals a
-partition. `_reap` forgets long-departed members, and repeats accusations that a member may have missed. `Joins` tracks
-requested joins, and emits a JoinDone for each.
+partition. `_reap` forgets long-departed members, and resends failure notices that a member did not receive. `Joins`
+tracks requested joins, and emits a JoinDone for each.
 """
 
 from collections.abc import Callable
@@ -50,7 +50,7 @@ class Healing:
     def notice(self, event: SerfEvent, now: float) -> None:
         """Send a failed member a suspect message that it can refute. Count a quick rejoin as a flap.
 
-        DEPARTURE (defence): in Serf the member hears the accusation only by gossip.
+        DEPARTURE (defence): in Serf the member learns that it was declared failed only by gossip.
         """
         if isinstance(event, MemberFailed):
             self._common.swim.accuse(event.member.name, event.member.gossip_address, now)
@@ -150,7 +150,7 @@ class Joins:
     Args:
         healing: dials the addresses.
         announce: gossips the join intent of this node; called after each successful join, before the JoinDone.
-        emit: appends an event for the owner.
+        emit: appends an event for the caller.
     """
 
     def __init__(

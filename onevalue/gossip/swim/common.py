@@ -27,7 +27,7 @@ COUNTER_NAMES: Final = (
     "members_refused",  # new members above MEMBERS_MAX, and members of another cluster
     "conflicts",  # messages that claim a member's name for another address
     "suspicions",  # members that became suspect, by a probe or by gossip
-    "refutations",  # accusations that this node refuted
+    "refutations",  # suspect or dead messages about this node that it refuted
     "probes",
     "probes_failed",  # probes without any response, which made the member suspect
     "probes_dropped",  # probes abandoned because this node stalled
@@ -82,7 +82,7 @@ class SwimShared:
     Attributes:
         settings: of memberlist.
         rng: the random source.
-        emit: append an event for the owner.
+        emit: append an event for the caller.
         envelope: label and encryption of packets and streams.
         timers: deadlines; each component uses keys of its own.
         counters: counts by COUNTER_NAMES.

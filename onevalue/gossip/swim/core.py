@@ -1,6 +1,6 @@
 """One member of a SWIM cluster, without I/O: memberlist's protocol, with Lifeguard (gossip-wire.md 4).
 
-The owner passes in packets, stream messages and the time. After each call it takes out `datagrams_to_send`,
+The caller passes in packets, stream messages and the time. After each call it takes out `datagrams_to_send`,
 `streams_to_open` and `next_event`, and asks `next_deadline` when to call `handle_timer`.
 
 `Swim` passes each message to the part that handles it. For example, this is how a member fails:

@@ -23,7 +23,7 @@ class MemberUpdated:
 
 @dataclass(frozen=True, slots=True)
 class MemberSuspected:
-    """A member became suspect; `by` is the accuser."""
+    """A member became suspect; `by` is the node that suspects it."""
 
     member: MemberRecord
     by: str

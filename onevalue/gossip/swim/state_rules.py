@@ -107,7 +107,7 @@ def transition_for_dead(known: MemberRecord | None, update: Dead, *, local: bool
 
 
 def next_incarnation(own: Incarnation, accused: Incarnation) -> Incarnation:
-    """Return an incarnation above both ours and the accusation's, or 1 if that would exceed INCARNATION_MAX.
+    """Return an incarnation above both ours and that of the refuted message, or 1 if that would exceed INCARNATION_MAX.
 
     Only a forged update leads to 1. The other members then ignore this node until they have forgotten it as dead, which
     takes `gossip_to_the_dead_s`; after that they accept it again.

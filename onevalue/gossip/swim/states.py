@@ -285,7 +285,7 @@ class MemberStates:
         return Ping(seq_no, name, own.addr, own.port, own.name)
 
     def _refute(self, accused: Incarnation, by: str) -> None:
-        """Gossip that this node is alive, with a larger incarnation than the accusation has."""
+        """Gossip that this node is alive, with a larger incarnation than the message that it refutes."""
         local = self.local
         record = replace(local, incarnation=next_incarnation(local.incarnation, accused))
         self.table.put(record, self._common.rng)

@@ -1,6 +1,6 @@
 """Timers for the SWIM and Serf cores, and a queue that runs long jobs in short slices.
 
-`Timers` keeps one deadline for each key. The owner asks `next_deadline` and calls `run` when that time has come.
+`Timers` keeps one deadline for each key. The caller asks `next_deadline` and calls `run` when that time has come.
 
 `WorkBacklog` does work that would hold up the node, such as merging a push/pull of thousands of members, in slices of a
 few milliseconds. Packets and other timers are handled between the slices.

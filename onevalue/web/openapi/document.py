@@ -149,7 +149,7 @@ def _operations() -> list[Operation]:
         operation(
             "GET /notify/{curVal}/{curGeneration}",
             "pushValue",
-            "Push a state, as the original program does",
+            "Push a state, as the original Go program does",
             answer("this node's state, and whether the push changed it", ref("Pushed")),
             (403, 404),
             parameters=("notifier",),

@@ -1,4 +1,4 @@
-"""The original program's routes, /get, /set/VALUE and /notify, for curl, scripts and old nodes.
+"""The original Go program's routes, /get, /set/VALUE and /notify, for curl, scripts and old nodes.
 
 As in the original, they accept any method and respond in text/plain. A malformed request gets 400 with the reason. In
 addition, OneValue nodes exchange states through `POST /notify`, which is signed if the cluster has a key.
@@ -55,8 +55,8 @@ class OriginalRoutes:
         return respond_text(request, b"%d" % value)
 
     def notify_original(self, request: IRequest, value: str, generation: str) -> bytes:
-        """Accept a state from an original program. Respond with this node's state, and whether it changed."""
-        if self._context.signer.requires_signatures:  # an original program cannot sign its push
+        """Accept a state from an original Go program. Respond with this node's state, and whether it changed."""
+        if self._context.signer.requires_signatures:  # an original Go program cannot sign its push
             raise self._refusal(
                 request,
                 "originals_refused",
