@@ -48,7 +48,7 @@ class _Rule(NamedTuple):
     """A pattern for one kind of mistake.
 
     Attributes:
-        last: the preceding non-whitespace character must be one of these; "" requires the start of the input.
+        last: the characters allowed just before the error, ignoring whitespace; "" means the start of the input.
         pattern: matches at the error position.
         what: the message, formatted with the pattern's groups.
         mark: the caret's offset from the end of the preceding text; None for the error position.

@@ -185,7 +185,7 @@ class ClusterName:
             self.on_mode()
 
     def _refuse(self, name: str, who: str, token: str) -> str:
-        """Record that a node was refused, and return the reason, worded to follow the node's name."""
+        """Record that a node was refused, and return the reason, as a phrase to append to its name."""
         why = f"{OTHER_CLUSTER}, {escape_controls(_short(_name_in(token)))}" if token else OTHER_CLUSTER
         cluster = escape_controls(_name_in(self.token))
         text = f"{self._node} of cluster {cluster} refused {escape_controls(who)}, which {why}"

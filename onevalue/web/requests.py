@@ -224,7 +224,7 @@ class Body:
         return tuple(values)
 
     def string_map(self, name: str) -> Mapping[str, str]:
-        """Return an object of strings; empty if the field is missing."""
+        """Return the field as a dict of strings; empty if it is missing."""
         values: dict[str, str] = self.optional(name, (dict,), {})
         _require_strings(name, values.values())
         return values

@@ -165,7 +165,7 @@ async def test_the_value_is_changed_and_changed_back_by_keyboard_alone(sandbox: 
     await browser.says("writing-fault", "False is not valid JSON: use false.")
     assert not browser.shown("as-text")
     browser.press(Keys.CONTROL + "a", "on")
-    await browser.says("writing-fault", 'write true or "on"')
+    await browser.says("writing-fault", 'use true or "on"')
     browser.tab_to("as-text")
     browser.press(Keys.ENTER)
     browser.tab_to("writing-go")
@@ -261,7 +261,7 @@ async def test_a_write_that_was_left_does_not_touch_the_next(sandbox: Sandbox, b
     browser.press(Keys.ENTER, Keys.CONTROL + "a", "8")
     process.signal("CONT")
     await browser.says("value", "7")
-    await browser.says("writing-news", "meanwhile")
+    await browser.says("writing-news", "in the meantime")
     assert browser.shown("writing")
     assert browser.script("return document.getElementById('writing-text').value") == "8"
     assert browser.console_errors() == []

@@ -31,7 +31,7 @@ async def test_a_lost_change_can_be_brought_back(sandbox: Sandbox, browser: Brow
     pushed = await node.call("POST", "/notify", json={"name": "n2", "learning": False, "state": state})
     assert pushed.status == 200, pushed.text
     browser.open(node.url)
-    await browser.says("lost", 'Lost: release: "v1.5"')
+    await browser.says("lost", 'Overwritten: release: "v1.5"')
     assert 'by ann. Concurrently, bob changed it to "v1.4".' in browser.text("lost")
     await browser.says("headline", "A concurrent write overwrote a change to .release.")
     assert violations(browser) == []

@@ -21,7 +21,7 @@ async def test_the_page_lists_overrides(sandbox: Sandbox, browser: Browser) -> N
     await node.call("PATCH", "/v1/value?for=3600&author=ann", json={"debug": True, "log": {"level": 2}})
     await browser.says("temporary", "debug reverts to false at")
     told = browser.text("temporary")
-    assert "in 60 min, as ann wanted." in told, told
+    assert "in 60 min (set by ann)." in told, told
     assert "log.level reverts to 1 at" in told, told
     assert violations(browser) == []
     await node.call("PATCH", "/v1/value", json={"debug": True, "log": {"level": 2}})  # makes both permanent

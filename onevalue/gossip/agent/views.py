@@ -65,7 +65,7 @@ class AgentMembers:
         return len(self._members)
 
     def get(self, name: str) -> Member | None:
-        """Return a member; None if there is none, and for this node until the agent has shown it."""
+        """Return a member, or None if it is unknown. The local node is unknown until the agent lists it."""
         member = self._members.get(name)
         return None if member is self._unplaced else member
 
