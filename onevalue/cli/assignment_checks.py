@@ -1,7 +1,7 @@
 """Detect likely mistakes in assignments.
 
 An assignment is rejected if programs would keep reading the old value, or would read something other than what was
-typed. Anything else is written, with a warning on stderr.
+typed. Other suspicious assignments are written, with a warning on stderr.
 """
 
 import shlex
@@ -71,7 +71,7 @@ def _type_warnings(path: Path, name: str, old: object, new: Value, typed: str) -
 
 
 def _set_command(path: Path, json: str, *, without: Path = ()) -> str:
-    """Return the command that sets `path` to `json`, and optionally removes the key `without`."""
+    """Return the command that sets a key to the given JSON, and removes the key at the path `without`, if given."""
     removal = f" {shlex.quote(f'{path_text(without)}=null')}" if without else ""
     return f"{SET} {shlex.quote(f'{path_text(path)}={json}' if path else json)}{removal}"
 
@@ -131,7 +131,7 @@ def _misspelt(value: Value, path: Path, typed: str) -> str:
 
 
 def _closest(value: Value, path: Path) -> tuple[Path, Path] | None:
-    """Correct the first unknown name in `path`. Return the corrected path, and the typed path up to that name."""
+    """Correct the first unknown name in a path. Return the corrected path, and the original cut off after that name."""
     from difflib import get_close_matches  # noqa: PLC0415  # new keys are rare
 
     for count, name in enumerate(path):

@@ -22,7 +22,7 @@ CHANGES_SHOWN_MAX = 5
 def changes(old: Value, new: Value, others: Mapping[Path, str] | None = None) -> list[str]:
     """Return a line per changed key, such as `.percent: 10 -> 25`, or just `10 -> 25` for the whole value.
 
-    `others` attributes keys that someone other than the state's author changed: `by ann on web-1`.
+    `others` names the author of each key that a different write changed, as in `by ann on web-1`.
     """
     if is_same(old, new):
         return []
@@ -54,8 +54,8 @@ def brief(value: Value) -> str:
 def changes_by(state: State, before: State | None, others: Mapping[Path, str] | None = None) -> list[str]:
     """Describe a write's changes and its rollout step, if any. If `before` is None, show its value instead.
 
-    `before` is the newest known earlier state. Missing writes between the two are pointed out, because any of them may
-    have made the changes, unless `others` attributes them (see `changes`).
+    `before` is the newest known earlier state. If this node missed writes since then, the output says so, because those
+    writes may have made the changes. That note is omitted if `others` says who changed which key.
     """
     step = step_between(before, state)
     lines = [f"rollout: {step}"] if step else []

@@ -1,6 +1,6 @@
 """Detect whether another write has overwritten the one that a command just made.
 
-The command never repeats its write: the other one may be a kill switch, flipped by someone who saw the first.
+The command never repeats its write, because someone may have overwritten it on purpose, as with a kill switch.
 """
 
 from contextlib import suppress
@@ -15,7 +15,7 @@ from onevalue.document.paths import changed_paths, path_text, text_at
 
 
 def check_overwritten(written: Reading, before: Reading | None, nodes: Nodes) -> str:
-    """Return a notice if a later write has changed the same keys again; "" if none has, or the node does not respond.
+    """Return a notice if a later write changed this command's keys again; "" if not, or if the node is unreachable.
 
     Args:
         written: the state that the command's write produced.

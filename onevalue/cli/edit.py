@@ -153,7 +153,7 @@ def _open_editor(file: FilePath) -> None:
 
 
 def _merged(base: Value, ours: Value, newer: Reading, err: TextIO) -> Value:
-    """Merge other people's changes since `base` into `ours`, and report them. Ours wins any conflict."""
+    """Merge in and report the changes that others made during the edit. The user's edit wins any conflict."""
     err.write(f"The value changed while you were editing. The last write is by {credit(newer.state)}\n")
     err.writelines(f"    {each}\n" for each in changes(base, newer.value))
     theirs = newer.value

@@ -41,9 +41,10 @@ def plain_script(program: str) -> str | None:
 
 
 def missing_env_interpreter(program: str) -> str | None:
-    """Return why a `#!/usr/bin/env NAME` script cannot start, or None if it can or is another kind of program.
+    """Return why a `#!/usr/bin/env NAME` script cannot start; None for a working script or any other program.
 
-    This is checked up front because `env` itself starts, and its exit status 127 could also come from the script.
+    The check must come first: `env` starts even without the interpreter, and exit status 127 could also be the
+    script's.
     """
     named = re.fullmatch(rb"#! ?/usr/bin/env +([\w.+][\w.+-]*\r?) *\n", _first_line(program) or b"")
     if named is None or shutil.which(named[1].decode()) is not None:

@@ -28,7 +28,7 @@ def warn_about_flags(
 
     Args:
         value: the value.
-        done: what succeeded regardless, such as "written".
+        done: the word for what succeeded despite the warnings, such as "written".
         err: standard error.
         response: the node's response to the write. Its warnings take precedence, because the node knows which consumers
             are configured.

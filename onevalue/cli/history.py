@@ -131,9 +131,9 @@ def _matching(entries: Sequence[Reading], wanted: str) -> list[Reading]:
 
 
 def _written_elsewhere(entries: Sequence[Reading], found: Reading) -> set[str]:
-    """Return the hosts that made a concurrent write with the same generation as `found`.
+    """Return the hosts that made a concurrent write with the same generation as the history entries found.
 
-    This node never held their states, but merged entries in its history attribute each changed key.
+    This node never held the states of those writes, but the merges in its history record who changed each key.
     """
     hosts: set[str] = set()
     for each in entries:

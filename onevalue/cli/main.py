@@ -98,7 +98,7 @@ _NEGATIVE_NUMBER = re.compile(r"-[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?$|-\.[0-
 
 
 class Parser(argparse.ArgumentParser):
-    """An argparse parser with two-line errors, whose help starts with examples.
+    """An argparse parser that prints two-line errors, and starts its help with examples.
 
     Attributes:
         intro: the description and the examples.

@@ -42,7 +42,7 @@ def add_node_options(parser: argparse.ArgumentParser) -> None:
 
 
 def nodes_of(options: argparse.Namespace, *, writes: bool = False) -> Nodes:
-    """Return a client for the nodes in the options or the environment. With `writes`, it uses a write token.
+    """Return a client for the nodes that the options or environment name. If `writes` is set, use a write token.
 
     Raises:
         UsageError: a URL, the token or the CA file is invalid.

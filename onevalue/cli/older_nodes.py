@@ -1,4 +1,4 @@
-"""Build a health report for a node without `GET /v1/fleet`, from its own status and its list of failed members.
+"""Build a health report from a node's status and member list, if the node is too old for `GET /v1/fleet`.
 
 Remove this module once upgrades from versions before 0.2.0.post20261224, which lack the route, are unsupported.
 """

@@ -22,7 +22,7 @@ from onevalue.common.errors import ClientError
 from onevalue.common.voters import TASK_KEEP_MAX_S
 
 PRIVILEGE_WRAPPERS = ("sudo", "doas")
-"""Programs that are rejected as task names, because the rest of the command would then run unprivileged."""
+"""Programs such as sudo that are rejected as task names, because the rest of the command would run unprivileged."""
 
 WRAPPERS = (
     *("sh", "bash", "dash", "zsh", "python", "python3", "node", "ruby", "perl", "php", "java"),
@@ -73,7 +73,7 @@ Status {FAILED}: the task's outcome is unknown. Status {BUSY}: another host is r
 
 
 def once(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
-    """Run a command unless another host is running it or has run it; or list or forget tasks."""
+    """Run a command unless another host has already started it. With --list or --forget, manage the task list."""
     if sum(map(bool, (options.list, options.forget, options.task))) != 1:
         raise UsageError("once: expected a NAME and a COMMAND, or --list, or --forget NAME")
     if options.older_than is not None and not options.forget:

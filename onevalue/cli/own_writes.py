@@ -1,7 +1,7 @@
 """Run a program once per write across the fleet, with `onevalue watch --own-writes` on every host.
 
-Each host handles the writes that its own node accepted, all of which are in its history, so no coordination is needed.
-`OwnWrites` finds new ones, and `Cursor` persists the last one handled.
+Each host handles only the writes that its own node accepted. The node's history has them all, so hosts need no
+coordination. `OwnWrites` finds new writes, and `Cursor` saves the last write handled.
 """
 
 import json
@@ -31,7 +31,7 @@ LIMIT_MIN = 8
 """History entries to fetch at first. More are fetched if all of them are new."""
 
 SEEN_MAX = 2 * LIMIT_MAX
-"""Writes remembered as seen: twice the largest history."""
+"""Maximum number of writes that are remembered as seen: twice the length of the longest history."""
 
 LINE_SHOWN_MAX = 200
 """Maximum length of a line in ONEVALUE_CHANGES."""
@@ -99,10 +99,10 @@ class Cursor:
     """The file that records the last write handled.
 
     Attributes:
-        last: that write, or None if the file does not exist yet.
+        last: the last write handled, or None if the file does not exist yet.
 
     Raises:
-        UsageError: the file has other content.
+        UsageError: the file exists, but is not a valid cursor file.
     """
 
     def __init__(self, path: Path) -> None:
@@ -194,7 +194,7 @@ class OwnWrites:
         return entries
 
     def _newest(self) -> Sequence[Reading]:
-        """Fetch the newest history entries, going back until one that has already been seen."""
+        """Fetch the newest history entries, going back as far as the first entry that has already been seen."""
         limit = LIMIT_MIN
         while True:
             entries = self._read(limit)
@@ -218,12 +218,12 @@ def _key(reading: Reading) -> Key:
 
 
 def _is_decided(reading: Reading, name: object) -> bool:
-    """Return whether this is a strict write by the node `name`. Its history entry may have any source."""
+    """Return whether a history entry, whatever its source, is a write by the named node that consensus decided."""
     return reading.state.is_strict and reading.state.origin == name
 
 
 class WriteNotifier:
-    """Runs the program for each new write in turn. A signal stops it, but only between runs.
+    """Runs the user's program for each new write in turn. A stop signal takes effect only between runs.
 
     Args:
         program: the program to run.

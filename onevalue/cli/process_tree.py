@@ -1,8 +1,8 @@
 """Run the command of `onevalue once` as `env` would, but keep track of its descendants.
 
 The command stays in the caller's process group, so the terminal, job control and signals to the group work as they do
-without a wrapper. A signal sent to the wrapper alone is forwarded to the whole tree: a shell script would die of it and
-leave its child running.
+without a wrapper. A signal sent only to `onevalue once` is forwarded to all descendants. Otherwise a shell script would
+exit and leave its child running.
 """
 
 import errno
@@ -34,7 +34,7 @@ PR_SET_CHILD_SUBREAPER = 36
 
 
 def signals(*names: str) -> list[signal.Signals]:
-    """Return those of these signals that the platform has."""
+    """Return the numbers of the named signals, skipping any that this platform lacks."""
     return [getattr(signal, name) for name in names if hasattr(signal, name)]
 
 
@@ -59,7 +59,7 @@ class ProcessTree:
         OSError: the command cannot be started.
 
     Attributes:
-        lingering: the descendants that keep the run open after a signal has ended the command itself.
+        lingering: the descendants that are still being waited for after a signal has ended the command itself.
     """
 
     def __init__(self, command: Sequence[str]) -> None:
@@ -85,7 +85,7 @@ class ProcessTree:
 
     @contextmanager
     def _exclusive(self) -> Iterator[None]:
-        """Make signal handlers only queue their signal, because Popen's methods are not reentrant."""
+        """Within this context, signal handlers only queue their signal, because Popen's methods are not reentrant."""
         self._busy = True
         try:
             yield

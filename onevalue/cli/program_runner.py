@@ -50,14 +50,14 @@ def not_ignored(*numbers: signal.Signals) -> list[signal.Signals]:
 
 
 def stop_signals() -> list[signal.Signals]:
-    """Return the signals that stop `watch --exec`. Unhandled, they would orphan a run, which has its own session."""
+    """Return the signals that stop `watch --exec`. If unhandled, they would leave the user's program running."""
     return [signal.SIGTERM, signal.SIGINT, *not_ignored(signal.SIGHUP, signal.SIGQUIT)]
 
 
 class Program:
     """A program that is run repeatedly, each time in its own session.
 
-    Stopping a run also stops every process that it started. If a run exits by itself, those may live on.
+    Stopping a run also stops all its child processes. If the program exits by itself, its children can keep running.
 
     Args:
         command: the program and its arguments.
@@ -124,7 +124,8 @@ class Program:
 def environment(reading: Reading, text: str) -> dict[str, str]:
     """Return the environment variables for a state. `text` is its value as JSON.
 
-    Programs pass them on to logs and chats, so control and bidirectional characters are escaped, as in `text`.
+    Control and bidirectional characters are escaped, as in the JSON, because programs copy the variables to logs and
+    chats.
     """
     variables = {
         "ONEVALUE_GENERATION": str(reading.generation),

@@ -11,7 +11,7 @@ from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 STANDARD_INPUT = "-"
 
 SOURCE_SIZE_MAX = 16 * VALUE_SIZE_MAX
-"""Bytes read from a source. Only the compact value is sent, so this leaves more room for indentation than HTTP does."""
+"""Maximum bytes read from a file or stdin. This exceeds the HTTP limit, since indentation is removed before sending."""
 
 
 def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err: TextIO | None = None) -> Value:

@@ -1,6 +1,6 @@
 """The `status` subcommand: a six-line summary of the fleet and this node, or every detail with `--all`.
 
-A pipe gets the summary followed by the details, because scripts look for lines of both. Fleet health comes from
+Piped output has both the summary and the details, because scripts search for lines in either. Fleet health comes from
 `/v1/fleet`, and the rest from `/v1/status`.
 """
 
@@ -80,7 +80,7 @@ def _details(document: Document) -> str:
 
 
 def _summary(document: Document, fleet: FleetReport, out: TextIO) -> dict[str, str]:
-    """Return the summary by label: six lines, plus any for remedies, rollouts, overrides and conflicts."""
+    """Return the summary's lines by label: six fixed lines, plus any remedies, rollouts, overrides and conflicts."""
     state = document.get("state")
     if not isinstance(state, dict):
         raise RemoteProtocolError("invalid response: the state is missing")
@@ -171,7 +171,7 @@ def conflict_lines(lost: Sequence[Document], now: float) -> list[str]:
 
 
 def _stale_switches(switches: Sequence[Document], now: float) -> dict[str, str]:
-    """Describe each stale switch, with the command that turns it back on."""
+    """Describe each stale switch (a key set to false days ago), with the command that turns it back on."""
     lines = []
     for each in switches[:STALE_SWITCHES_SHOWN_MAX]:
         path, when, message = tuple(map(str, each.get("names") or ())), each.get("time"), each.get("message")

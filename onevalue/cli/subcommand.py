@@ -191,7 +191,7 @@ IN_BRACKETS = re.compile(r"""\[\s*['"]?([^]'"]+)['"]?\s*\]""")
 
 
 def add_path(parser: ArgumentParser, what: str) -> None:
-    """Add the optional PATH argument, with `what` as its help."""
+    """Add the optional PATH argument, with the given help text."""
     parser.add_argument("path", nargs="?", type=key_path, default=".", metavar="PATH", help=what)
 
 

@@ -49,7 +49,7 @@ class TaskRunner:
         self._withdrawing = self._named_lingering = False
 
     def run(self, attempt: TaskAttempt) -> int:
-        """Run the task or wait for it, and return the exit status. After Ctrl-C, die of SIGINT as the command did."""
+        """Run or await the task, and return the exit status. After Ctrl-C, terminate by SIGINT like the command."""
         handlers: dict[signal.Signals, Any] = {
             **dict.fromkeys(not_ignored(*TERMINATING, *USER_DEFINED), self._on_signal),
             **dict.fromkeys(signals("SIGCHLD"), signal.SIG_DFL),  # if it is ignored, exit statuses are lost

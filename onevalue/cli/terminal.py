@@ -44,7 +44,7 @@ def write_json(value: object, out: TextIO) -> None:
 
 
 _UNITS = (("days", 86400, 2 * 86400), ("h", 3600, 2 * 3600), ("min", 60, 120), ("s", 1, 0))
-"""Name, length in seconds, and the shortest duration that is shown in this unit."""
+"""For each unit of time: its name, its length in seconds, and the shortest duration that is shown in it."""
 
 
 def span(seconds: object) -> str:

@@ -39,7 +39,7 @@ def typed_value(text: str, argument: Callable[[str], str] = str, also: str = "",
     Args:
         text: JSON, or `@FILE`.
         argument: builds the full argument for a suggested value: `.checkout=false` for `false`.
-        also: another way to pass a string, for the error message.
+        also: extra advice for the error message on how to pass a string.
         err: receives warnings about numbers that lose digits in a list or an object.
 
     Raises:

@@ -1,7 +1,7 @@
 """The `watch` subcommand: print each change of the value, or run a program for each.
 
-`states` yields the states that the nodes send. With `--exec`, it runs in a background thread and puts each state into
-`Latest`, where it replaces any that is still waiting. The main thread takes them out and passes them to `Runner`.
+The generator `states` yields the states that the nodes send. With `--exec`, a background thread puts each state into
+`Latest`, which keeps only the newest. The main thread takes states from there and passes them to `Runner`.
 """
 
 import argparse
@@ -299,10 +299,10 @@ class Latest:
 
 
 class Reports:
-    """Reports the outcome of each run to the local node, taken to be the first one that responded.
+    """Reports the outcome of each run to the local node. The first node that responded is assumed to be local.
 
-    A restarted node has forgotten the last report, so it is resent on reconnection. Reports are sent from a background
-    thread, so that an unresponsive node does not delay runs.
+    The last report is resent on reconnection, because a restarted node has forgotten it. Reports are sent from a
+    background thread, so that an unresponsive node does not delay runs.
     """
 
     def __init__(self, nodes: Nodes) -> None:
@@ -313,7 +313,7 @@ class Reports:
         threading.Thread(target=self._send, daemon=True).start()
 
     def connected(self, url: str) -> None:
-        """Resend the last report if this is the local node."""
+        """After connecting to a node, resend the last report if that node is the local one."""
         self._local_url = self._local_url or url
         if url == self._local_url:
             self._pending.set()

@@ -73,14 +73,14 @@ class Write:
 
     Attributes:
         sent: the value, or a merge patch.
-        makes: the resulting value, when applied to the state in `if_match`.
-        method: PUT, or PATCH if `sent` is a merge patch; followed by the path unless that is /v1/value.
+        makes: the value that results from applying the write to the state that `if_match` names.
+        method: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless the route is /v1/value.
         if_match: tag that the current state must have; * or None for any.
         if_none_match: tag that the current state must not have.
         message: the reason for the write, if any.
         ack: how many members must store the value: a number, "majority" or "all"; None for one.
-        ack_s: seconds to wait for them.
-        force: bypass the node's schema.
+        ack_s: seconds to wait for those members.
+        force: whether to bypass the node's schema.
         for_s: TTL after which the change reverts; None for a permanent change.
     """
 
@@ -115,7 +115,7 @@ class Write:
 
 
 def warn_of_rollout(write: Write, before: Reading, err: TextIO) -> bool:
-    """Print a warning if a write would end the rollout in `before`, and return whether it would."""
+    """Print a warning and return True if a write would end the rollout in progress."""
     named = [path for path, _ in leaves(write.sent)] if write.method == "PATCH" else []
     stage = before.state.stage
     if stage is None or not ends_rollout(stage, before.value, write.makes, named):
@@ -188,10 +188,11 @@ def send_confirmed(
     *,
     as_json: bool,
 ) -> None:
-    """Send a write that the user confirmed against `base`, retrying if other writes intervene.
+    """Send a write whose changes the user has confirmed, retrying if other writes intervene.
 
-    `rebase` returns the equivalent write for a newer state, and that state, or None. A retry happens only if it makes
-    exactly the confirmed change. Raises the errors of `send_and_report`.
+    `base` is the state that the user saw. `rebase` returns an equivalent write and the newer state it applies to, or
+    None. The write is retried only if it still makes exactly the confirmed change. Raises the errors of
+    `send_and_report`.
     """
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         try:
@@ -211,7 +212,7 @@ def _effect(write: Write, base: Reading) -> object:
 
 
 def _ttl_notices(write: Write, written: Reading, before: Reading | None) -> list[str]:
-    """Return what the write did to TTLs. Nodes before 0.3.0 do not report that."""
+    """Return notices about how the write affected TTLs. Nodes before 0.3.0 do not report such effects."""
     timers = written.document.get("timers")
     if timers or write.for_s is None:
         return timer_lines(timers or [])

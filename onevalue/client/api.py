@@ -139,7 +139,7 @@ class Client:
         return self._track(self._write("PATCH", dict(changes), if_match, ack, timeout_s, author, message))
 
     def watch(self) -> Watched:
-        """Keep the value in memory until the result or this client is stopped."""
+        """Return an in-memory copy of the value, which is updated until the copy or this client is stopped."""
         if self._stopped:
             raise UnreachableError("the client was stopped")
         watched = Watched(self._reactor, self._urls, self._open_stream, self._rng, self._identity)

@@ -1,8 +1,8 @@
 """Parse a node's event stream (`GET /v1/watch`), without I/O.
 
-`StateFollower` turns the stream's bytes into states, and `JitteredBackoff` spaces out reconnections. All clients share
-them. `EventParser` implements server-sent events (https://html.spec.whatwg.org/multipage/server-sent-events.html,
-"Interpreting an event stream").
+`StateFollower` turns the stream's bytes into states, and `JitteredBackoff` spaces out reconnections. All clients use
+both classes. `EventParser` implements server-sent events
+(https://html.spec.whatwg.org/multipage/server-sent-events.html, "Interpreting an event stream").
 """
 
 import re
@@ -40,7 +40,7 @@ class StateFollower:
 
     Attributes:
         reading: the newest state; None before the first.
-        behind: the current stream's last state if its generation is below that of `reading`, otherwise None.
+        behind: the last state from the current stream, if it has a lower generation than the newest state; else None.
     """
 
     def __init__(self) -> None:

@@ -63,7 +63,7 @@ def read(urls: Sequence[str]) -> Plan:
     """Try each node in turn until one responds with a status below 500.
 
     Raises:
-        UnreachableError: none did. The message gives the reason for each.
+        UnreachableError: no node responded that way. The message gives the reason for each node.
     """
     tried: list[str] = []
     for url in urls:
@@ -92,8 +92,8 @@ def write(
 
     Raises:
         UnreachableError: no node accepted the write. Nothing was written.
-        OutcomeOpenError: the write may have been applied. If the error's document has `written`, it was, but its
-            replication is unconfirmed.
+        OutcomeOpenError: the write may have been applied. If the error's document has the field `written`, the write
+            was applied, but its replication is unconfirmed.
     """
     tried: list[str] = []
     is_uncertain = False
@@ -123,7 +123,7 @@ def write(
 
 
 def ttl_refusal(url: str, status: Outcome) -> Outcome | None:
-    """Return why a write with a TTL must not be sent to a node, as an outcome, or None if it may be.
+    """Return a failed outcome if a write with a TTL must not be sent to a node, or None if sending is safe.
 
     Releases before 0.2.0 ignore `?for=` and would keep the change indefinitely. `status` is the outcome of GET
     /v1/status on that node.

@@ -1,4 +1,4 @@
-"""Blocking HTTP requests to one node. `exchange` reads a complete response, and `streaming` an endless one.
+"""Blocking HTTP requests to one node. `exchange` reads a complete response, and `streaming` a stream.
 
 Only the standard library is used, because `onevalue get` should take under 0.1 s and Twisted takes longer to import.
 `http.client` alone is not enough: its timeout restarts with each byte, whereas here the whole request has one deadline.

@@ -26,14 +26,15 @@ class Watched:
     node responds. The object is fork-safe: the first use in each process waits again.
 
     Reads are monotonic, even after failover to a lagging node. After a cluster is reset to a lower generation, a new
-    instance is therefore needed. During a rollout, the value is the one for the first node that responded.
+    instance is therefore needed. During a rollout, the object holds the value meant for the host of the first node that
+    responded.
 
     Args:
         nodes: the nodes to subscribe to, one at a time.
         default: the value until a node first responds. If None, reading raises UnreachableError until then.
 
     Attributes:
-        trouble: why there is no connection; None if there is one, or during the first attempt.
+        trouble: why there is no connection; None while connected, and during the first attempt to connect.
     """
 
     def __init__(self, nodes: Streams, default: Value = None) -> None:

@@ -68,7 +68,7 @@ class Nodes:
     def get(self) -> Reading:
         """Read the current state. `get().value` is the value, and `get().tag` is the tag for `if_match`.
 
-        During a rollout, this is the value for this host, and its tag cannot be used for a write.
+        During a rollout, the result has the value meant for this host, and a tag that cannot be used for a write.
 
         Raises:
             UnreachableError: no node responded.
@@ -99,7 +99,8 @@ class Nodes:
             ack: wait until this many members have stored the value, including the contacted node: a number, "majority"
                 or "all".
             timeout_s: seconds to wait for those members; 5 by default.
-            author: who is writing, in at most 64 bytes. The token's comment, if any, takes precedence.
+            author: who is writing, in at most 64 bytes. If the token file names the token's owner, that name is used
+                instead.
             message: the reason, in at most 200 bytes.
 
         Raises:
@@ -136,7 +137,8 @@ class Nodes:
     def watch(self, default: Value = None) -> "Watched":
         """Return an in-memory copy of the value, which a thread keeps up to date after the first use.
 
-        `default` is the value until a node first responds. Without it, reading raises UnreachableError until then.
+        `default` is the value until a node first responds. Without a default, reads raise UnreachableError during that
+        time.
         """
         from onevalue.client.in_memory import Watched  # noqa: PLC0415  # the CLI does not need it
 
@@ -206,7 +208,7 @@ class Nodes:
             return url, end.value
 
     def _exchange(self, url: str, request: Request, more_s: float) -> Outcome:
-        """Send a request to one node, unless that node would ignore its TTL."""
+        """Send a request to one node, unless the request has a TTL that the node would ignore."""
         if request.has_ttl:
             status = self._exchange(url, self._with_headers(Request("GET", "/v1/status")), 0.0)
             if (refusal := failover.ttl_refusal(url, status)) is not None:

@@ -74,7 +74,7 @@ class Reading:
         return self._with(seen, self.tag if self.state.stage is None else seen.tag)
 
     def without_rollout(self) -> "Reading":
-        """Return the state without its rollout, but with the same tag, so that a write can replace it."""
+        """Return the state without its rollout. The tag is kept, so that it still works for a conditional write."""
         seen = self.state.without_stage
         return self if seen is self.state else self._with(seen, self.tag)
 

@@ -32,13 +32,13 @@ PATIENCE_S = 60.0
 """Time without a response after which a call gives up."""
 
 WITHDRAW_PATIENCE_S = 5.0
-"""Time without a response after which a call gives up withdrawing its claim, after a signal."""
+"""How long an interrupted `onevalue once` waits for a response when it tries to release its claim on the task."""
 
 QUIET_S = 3.0
 """Time without a response after which a notice is printed."""
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.2, 5.0
-"""Bounds of the interval for polling another host's run, which is a tenth of the time waited so far."""
+"""Bounds of the interval for polling another host's run. The interval is a tenth of the time waited so far."""
 
 FAILED = 125
 """Exit status if the task's outcome is unknown, following `timeout` and `docker run`."""
@@ -82,7 +82,7 @@ class Print:
 
 @dataclass(frozen=True)
 class Fault:
-    """A failed request. `final`: it was rejected, and a retry would be too. `unsent`: no node received it."""
+    """A failed request. `final` means that a retry would be rejected too, and `unsent` that no node received it."""
 
     why: str
     final: bool = False
@@ -106,8 +106,8 @@ class TaskAttempt:
         run: this run's id, 12 random hex digits.
         seconds: a monotonic clock.
         rng: jitters the polling of many hosts.
-        again: rerun the task if its last run failed or its host died.
-        waits: wait for a run on another host to finish.
+        again: whether to rerun the task if its last run failed or its host died.
+        waits: whether to wait for a run on another host to finish.
         keep_s: how long the task is remembered after it ends; None for indefinitely.
         date: formats a Unix time.
     """
@@ -145,7 +145,7 @@ class TaskAttempt:
         return self._reporting_errors(self._forget())
 
     def withdraw(self) -> Generator[Step, Any, int]:
-        """Give up a claim whose command has not started, so that another host can run it. Return 0 if none is left."""
+        """Release a claimed but unstarted task, so that another host can run it. Return 0 if no claim remains."""
         return self._reporting_errors(self._release(WITHDRAW_PATIENCE_S))
 
     def _release(self, patience_s: float) -> Generator[Step, Any, int]:
@@ -196,7 +196,7 @@ class TaskAttempt:
         return (yield from self._run_here())
 
     def _begin(self, **fields: Any) -> Generator[Step, Any, Task]:
-        """Try to claim the task. Return this call's run, or the existing run that prevents it."""
+        """Try to claim the task. Return the new run on success, or else the existing run that blocks the claim."""
         try:
             task = yield from self._send("begin", **fields, **self._keep)
         except GaveUpError as error:
@@ -243,7 +243,10 @@ class TaskAttempt:
         return status
 
     def _wait_for_end(self, task: Task) -> Generator[Step, Any, Task | None]:
-        """Wait for another host's run. Return it (without a status if the host died), or None if it was removed."""
+        """Wait for another host's run to end, and return that run, or None if the task was removed.
+
+        The run has no exit status if its host died.
+        """
         yield Print(f"{_running(task)}; waiting for it to finish")
         while task["status"] is None:
             newer = yield from self._poll(task)

@@ -41,10 +41,10 @@ class Watched:
 
     Attributes:
         value: the value; None until the first state arrives (see `ready`).
-        generation: the state's generation; None until then.
-        tag: the state's tag, for `if_match`; None until then.
-        reading: the full state; None until then.
-        trouble: why there is no connection; None if there is one, or during the first attempt.
+        generation: the state's generation; None before the first state.
+        tag: the state's tag, for `if_match`; None before the first state.
+        reading: the full state; None before the first state.
+        trouble: why there is no connection; None while connected, and during the first attempt to connect.
     """
 
     _log = Logger(namespace="onevalue.client.api")

@@ -26,15 +26,15 @@ def write_request(  # noqa: PLR0913  # one per write option
     """Return the request for a write.
 
     Args:
-        route: PUT, or PATCH if `body` is a merge patch; followed by the path unless that is /v1/value.
-        body: JSON.
+        route: the HTTP method: PUT, or PATCH for a merge patch. A path follows, unless it is /v1/value.
+        body: the value or the merge patch, as JSON.
         if_match: tag that the current state must have, or * for any.
         if_none_match: tag that the current state must not have, or *.
         ack: how many members must store the value: a number, "majority" or "all".
-        ack_s: seconds to wait for them.
+        ack_s: seconds to wait for those members.
         author: who is writing.
-        message: the reason.
-        force: bypass the node's schema.
+        message: the reason for the write.
+        force: whether to bypass the node's schema.
         for_s: TTL after which the change reverts; None for a permanent change.
     """
     conditions = {"If-Match": if_match, "If-None-Match": if_none_match}

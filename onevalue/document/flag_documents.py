@@ -38,7 +38,7 @@ def flag_warnings(value: Value, *, expected: bool = False, names: Container[str]
 
     Args:
         value: the document. If it has no flags in flagd's format, there are no warnings.
-        expected: treat every object in `flags` as a flagd flag, even if none looks like one.
+        expected: whether to validate every object in `flags` as a flagd flag, even if no object resembles a flag.
         names: the flags to check; None for all.
     """
     found = list(islice(_warnings(value, names, expected=expected), WARNINGS_MAX + 1))
@@ -46,7 +46,7 @@ def flag_warnings(value: Value, *, expected: bool = False, names: Container[str]
 
 
 def flags_by_name(flags: Value) -> Mapping[str, Value] | None:
-    """Index a document's `flags`, which is an object or a list of flags with `key`. Return None if it is neither."""
+    """Return a document's flags by name. Return None unless `flags` is an object, or a list of flags with a `key`."""
     if isinstance(flags, list):
         named = {each["key"]: each for each in flags if isinstance(each, dict) and isinstance(each.get("key"), str)}
         return named if len(named) == len(flags) else None  # type: ignore[return-value]  # mypy cannot narrow this

@@ -40,7 +40,7 @@ def switched(flag: Mapping[str, Value], value: Value) -> dict[str, Value]:
 
 
 def _variant_with(variants: Mapping[str, Value], value: Value) -> str | None:
-    """Return the name of the variant whose value, or failing that whose name, equals `value`; None if there is none."""
+    """Return the name of the variant that has the given value, or else is named after it; None if none matches."""
     named = [name for name in variants if name]  # "" cannot be a default variant
     is_boolean = isinstance(value, bool)
     for name in named:

@@ -106,7 +106,7 @@ def value_at_path(value: Value, path: Path) -> Value:
 
 
 def with_key(value: Value, path: Path, item: Value) -> Value:
-    """Return a copy of `value` with `item` at `path`, which may be a new field of an existing object.
+    """Return a copy of a document with the key at `path` set to `item`. The key may be new if its parent exists.
 
     Raises:
         PathError: the parent or the list index does not exist.

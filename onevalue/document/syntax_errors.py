@@ -48,11 +48,12 @@ class _Rule(NamedTuple):
     """A pattern for one kind of mistake.
 
     Attributes:
-        last: the characters allowed just before the error, ignoring whitespace; "" means the start of the input.
-        pattern: matches at the error position.
+        last: the set of characters that can precede the error, ignoring whitespace. "" requires the start of the input,
+            and None allows anything.
+        pattern: a regular expression that must match at the error position.
         what: the message, formatted with the pattern's groups.
         mark: the caret's offset from the end of the preceding text; None for the error position.
-        problem: required prefix of the Python parser's message.
+        problem: the text with which the message from Python's parser must start.
     """
 
     last: str | None
@@ -139,7 +140,7 @@ def rejected_token(text: str, what: str, *, token: str = "", name: str = "") -> 
 def lost_digits(text: str) -> tuple[int, str, str] | None:
     """Find the first number that loses digits when stored, such as 1.10.
 
-    Return its line, its spelling and its stored form, or None.
+    Return the line number, the number as typed and the number as stored; or None if no number loses digits.
     """
     numbers = (found for found in _TOKENS.finditer(text) if found[0][0] in "-0123456789")
     return next(
@@ -272,8 +273,7 @@ def _wrong_bracket(text: str, at: int, problem: str) -> _Mistake | None:
 def _unclosed(text: str) -> int | None:
     """Return the position of an unmatched bracket, or None.
 
-    A closing bracket that is indented differently from the line of its opening bracket suggests a missing bracket in
-    between.
+    Indentation is the clue: if a pair of brackets is indented differently, a bracket is probably missing between them.
     """
     open_: list[int] = []
     suspect = None

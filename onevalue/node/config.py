@@ -75,15 +75,16 @@ class NodeConfig:
     """A node's validated options, followed by the settings derived from them.
 
     Attributes:
-        name, advertise, bind, http: "" and 0 mean unset, until `Options` fills in the defaults.
-        data_dir: None if the node keeps no journal.
-        agent: None if the node uses the built-in engine.
-        swim, serf: derived from --profile and --setting.
+        name, advertise, bind, http: the node's name and addresses. "" and 0 mean unset, until `Options` fills in the
+            defaults.
+        data_dir: the data directory; None if the node keeps no journal.
+        agent: the Serf agent's address; None if the node uses the built-in engine.
+        swim, serf: the gossip settings, derived from --profile and --setting.
         spread: replication settings that no option changes.
-        finds_address: the advertised address was not given, so the node tracks its host's address.
-        advertised_name: the name in --advertise if it did not resolve at startup, otherwise "".
+        finds_address: whether the node tracks its host's address, because no address to advertise was given.
+        advertised_name: the host name in --advertise, if that name did not resolve at startup; otherwise "".
         ignored: unknown ONEVALUE_ variables in the environment.
-        odd: warnings about identity options that look mistyped.
+        odd: warnings about seemingly mistyped values of options that identify the node, such as --name.
     """
 
     # The cluster

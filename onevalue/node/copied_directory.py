@@ -1,14 +1,14 @@
 """Handle a copied data directory: its value is used only after the node has checked with its peers.
 
-Machine images, restored backups and renamed hosts yield directories whose value the cluster may never have had,
-possibly with a higher generation. Such a node therefore starts at generation 0 and syncs like a new one. It adopts the
-directory's value only if no other node has one, which is how a cluster is restored from a backup.
+After a machine is cloned, restored from a backup or renamed, its directory can hold a value that the cluster never had,
+even at a higher generation. The node therefore starts at generation 0 and syncs like a new node. It adopts the
+directory's value only if no other node has a value. This is how a cluster is restored from a backup.
 
 A new machine id alone does not indicate a copy: read-only images get one at each boot, and rebuilt hosts keep their
 data volume. Such a directory is merged with the cluster's state if both descend from the same first write.
 
-A voter's directory also holds consensus promises, so it is used only if the other voters confirm that its vote belongs
-to this cluster (features/consensus/lineage.py).
+A voter's directory also holds consensus promises, so the directory is used only if the other voters confirm that the
+stored vote belongs to this cluster (features/consensus/lineage.py).
 """
 
 import json
@@ -59,7 +59,7 @@ def machine_fingerprint(file: Path) -> str:
 
 
 def copied_directory(journal: Journal, home: DirectoryIdentity, *, is_voter: bool = False) -> "CopiedDirectory | None":
-    """Return a `CopiedDirectory` if the directory's state needs confirmation. Otherwise claim it and return None.
+    """Return a `CopiedDirectory` if the stored state needs confirmation; else claim the directory and return None.
 
     `is_voter` says whether this node is a voter of a strict cluster.
     """
@@ -97,10 +97,11 @@ class CopiedDirectory:
 
     Args:
         journal: the directory's journal.
-        state: the state that it holds.
-        home: this node's identity, to record afterwards; None to keep the directory's.
-        is_same_node: only the machine id has changed.
-        awaits_voters: the other voters decide, through `conclude`, and `settle` does nothing.
+        state: the state that the directory holds.
+        home: this node's identity, to record afterwards; None to keep the identity already stored.
+        is_same_node: whether only the machine id has changed.
+        awaits_voters: whether the other voters make the decision. If so, `conclude` applies it, and `settle` does
+            nothing.
     """
 
     def __init__(
@@ -173,7 +174,8 @@ class CopiedDirectory:
 def _are_related(one: State, other: State) -> bool:
     """Return whether two states have a write in common.
 
-    A two-level context identifies its cluster by the time of the first write. A state without one uses its own time.
+    A two-level causal context (release 0.2) identifies its cluster by the time of the first write. A state without a
+    context uses its own write time.
     """
     ours, theirs = context_of(one), context_of(other)
     if ours.is_deep or theirs.is_deep:

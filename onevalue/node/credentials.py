@@ -1,13 +1,13 @@
 """Make `systemctl reload` either apply a changed credential or fail.
 
-The node can read only the copies that systemd makes of the `LoadCredential=` files. systemd 252 refreshes them before
-each `ExecReload=` command but the first; it does not document this, and other versions differ. So the unit
-(deploy/onevalue.service) runs this module twice, as root, before it sends SIGHUP:
+The node can read only the copies that systemd makes of the `LoadCredential=` files. systemd 252 refreshes the copies
+before each `ExecReload=` command except the first. This behavior is undocumented, and other versions differ. So the
+unit (deploy/onevalue.service) runs this module twice, as root, before it sends SIGHUP:
 
     systemctl cat UNIT | python -m onevalue.node.credentials before|after UNIT CREDENTIALS_DIRECTORY
 
-`before` rejects changes that the node cannot apply while it runs. That also prevents the refresh, so reloads keep
-failing until a restart. `after` verifies that the refresh has happened.
+`before` rejects changes that the node cannot apply while it runs. A rejection also prevents the refresh, so reloads
+keep failing until a restart. `after` verifies that the refresh has happened.
 """
 
 import re
@@ -60,9 +60,9 @@ def check(unit: str, directory: Path, unit_text: str, *, is_refreshed: bool) -> 
 
     Args:
         unit: the name of the service.
-        directory: the copies, as the node sees them in its mount namespace.
+        directory: the directory with systemd's copies of the credentials, as seen in the node's mount namespace.
         unit_text: the unit and its drop-ins.
-        is_refreshed: systemd has had its chance to refresh the copies.
+        is_refreshed: whether systemd should have refreshed the copies by now.
     """
     if not unit_text:
         return f"cannot read {unit} to verify its credentials. Run: systemctl restart {unit}"

@@ -25,12 +25,13 @@ class Feature(Extension):
     """What a feature adds to a node. `Extension` has the fields for HTTP. All fields are optional.
 
     Attributes:
-        services: stopped after the node has left its cluster.
+        services: the feature's services, which are stopped after the node has left its cluster.
         copies: services that export the value. They stop after the last write.
         connections_max: the feature's share of the node's connection limit. HTTP gets the rest.
         exposure: returns a warning for everything that the feature exposes to other hosts.
-        reload: rereads its files, after the tokens. For an invalid file it raises ConfigError and changes nothing.
-        kept: the prefix of the log message in that case, which says what stays in effect.
+        reload: rereads the feature's files, after the tokens are reloaded. For an invalid file, it raises ConfigError
+            and changes nothing.
+        kept: the start of the log message for a failed reload. It says what stays in effect.
     """
 
     services: Sequence[Service] = ()

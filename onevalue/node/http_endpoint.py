@@ -33,8 +33,8 @@ def read_http(text: str) -> HttpAddress:
     For a bare port, the host is "", which means the gossip host.
 
     Raises:
-        ValueError: the text, or its certificate or key, is unusable. The caller puts the text in front of the
-            message.
+        ValueError: the text, or its certificate or key, is unusable. The caller prefixes the message with the option's
+            value.
     """
     if text.isdecimal():
         port = port_number(text)
@@ -71,7 +71,7 @@ def everywhere(text: str) -> str:
 
 
 def endpoint_of(reactor: Any, description: str) -> IStreamServerEndpoint:
-    """Return the endpoint for a strports description. With TLS, it sends the certificate file's whole chain.
+    """Return the endpoint for a strports description. A TLS endpoint sends the whole certificate chain.
 
     `serverFromString` sends only the first certificate, unless `extraCertChain=` names a file with the others.
     """
@@ -144,7 +144,7 @@ def inherited(text: str, endpoint: AdoptedStreamServerEndpoint) -> HttpAddress:
 
 
 def _check_name(text: str) -> None:
-    """Raise ValueError if several systemd sockets have the description's name, since only one would be served."""
+    """Raise ValueError if several systemd sockets share the requested name, since only one would be served."""
     name = _NAME.search(text) if text.startswith(_INHERITED) else None
     count = os.environ.get("LISTEN_FDNAMES", "").split(":").count(name[1]) if name else 0
     if count > 1:

@@ -8,7 +8,7 @@ from onevalue.common.metrics import Histogram, LagFigures
 from onevalue.common.services import RepeatingService
 
 PROBE_INTERVAL_S = 0.5
-"""The probe interval. A stall this long is always detected, and a shorter one with proportional probability."""
+"""The probe interval. A stall this long is always detected; the shorter a stall, the likelier it is missed."""
 
 STALL_MIN_S = 0.25
 """Lag that counts as a stall and is logged: half the probe timeout on a LAN."""
@@ -27,7 +27,7 @@ class LagProbe(RepeatingService):
     """Measures reactor lag every PROBE_INTERVAL_S.
 
     Lag means a paused process, a busy CPU or a long computation. Gossip has its own check (`gossip/swim/gossip.py`),
-    because it must know before its timers fire.
+    because gossip must know about a stall before its own timers fire.
     """
 
     name = "lag probe"

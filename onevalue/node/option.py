@@ -44,14 +44,14 @@ class Option:
         usage: such as `--history-max N`, or `--no-journal` for a flag.
         meaning: the description in docs/options.md, in Markdown.
         read: the parser.
-        default: the default and range, as shown in that table.
+        default: the default and range, as shown in docs/options.md.
         many: the maximum number of values. Above 1, the option may be repeated or comma-separated.
         also: an alternative environment variable, if any.
         only_with: the option that this one requires, such as `--rpc`.
         beside_agent: False if the option has no effect with `--engine agent`.
-        verbatim: for identity options, advice on changing the value fleet-wide. Their quotes and whitespace are kept,
-            because a running cluster may depend on them.
-        is_json: the value is JSON, so its quotes are significant.
+        verbatim: advice on changing the value fleet-wide, set only for options that identify a node or cluster. Such
+            values keep their quotes and whitespace, because a running cluster may depend on the exact text.
+        is_json: whether the value is JSON, in which quotes are significant.
         feature: the directory in features/ that implements the option, if any (feature.py).
     """
 
@@ -81,7 +81,7 @@ class Option:
         """Strip the stray quotes and whitespace that shells, Docker and typing leave in a value.
 
         Raises:
-            ConfigError: it contains an unexpanded variable.
+            ConfigError: the value contains an unexpanded variable.
         """
         if self.is_json or self._is_literal(text):
             return text
@@ -134,7 +134,7 @@ class Option:
         """Parse a value, or a tuple of values for a list option.
 
         Raises:
-            ConfigError: it is invalid. The message names the option.
+            ConfigError: the value is invalid. The message names the option.
         """
         if self.many == 1:
             return self._value(text)
@@ -159,7 +159,7 @@ def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", 
         default: the default value.
         words: a description of the default, if the value does not speak for itself.
         also: an alternative environment variable.
-        more: see `Option`.
+        more: further attributes of the `Option`.
     """
     usage, _, meaning = text.partition(": ")
     meaning += f". Also `{also}`" if also else ""
@@ -231,7 +231,7 @@ def file_of(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile
 
 
 def file_unless_none(kind: Callable[[Path], SecretFile[T]]) -> Callable[[str], SecretFile[T] | None]:
-    """Like `file_of`, but a file that contains only the word `none` counts as no file.
+    """Return a parser for the path of a secret file. A file that contains only the word `none` counts as no file.
 
     systemd cannot omit an option, so the unit supplies that word when /etc lacks the file (deploy/onevalue.service).
     """

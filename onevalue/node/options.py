@@ -81,7 +81,8 @@ class Options(usage.Options):
         """Validate the options, and store them in `self["config"]`.
 
         Raises:
-            UsageError: the message names the option, its variable if that was the source, and the problem.
+            UsageError: an option is invalid. The message names the problem, the option, and the environment variable if
+                the value came from there.
         """
         try:
             self["config"] = self._config()

@@ -1,8 +1,9 @@
 """Track this host's address, which can change through DHCP, or appear only once the network is up.
 
-Without `--advertise`, a node advertises the source address of its route to its peers, and keeps it while the host has
-it and peers can reach it. A node with an unresolved name in `--advertise` does the same until the name resolves, and
-then keeps that address. A node whose `--bind` address is missing joins as soon as the host gets it.
+Without `--advertise`, a node advertises the source address of the route to its peers. That address stays in use as long
+as it is assigned to the host and reachable by peers. If the name in `--advertise` does not resolve, the node picks an
+address in the same way, and switches permanently once the name resolves. If the host lacks the `--bind` address, the
+node joins as soon as that address appears.
 
 A node without peers also follows changes of the routing table, such as a VPN that comes up after the start.
 """
@@ -28,7 +29,7 @@ ROUTES_MAX = 8
 
 
 def own_address(config: NodeConfig, reactor: Reactor, engine: IEngine) -> Sequence["OwnAddress"]:
-    """Return the service that tracks this node's address; none with a Serf agent, which has its own address."""
+    """Return the service that tracks this node's address. With a Serf agent there is no such service."""
     return [OwnAddress(config, reactor, engine)] if isinstance(engine, GossipService) else []
 
 
@@ -108,9 +109,9 @@ class OwnAddress(RepeatingService):
         self._responders[":" in host] = host
 
     def _other_family_peer(self) -> list[str]:
-        """Return a peer that responded over the other IP version, if none has responded over the advertised one.
+        """If no peer has responded over the advertised IP version, return a peer that responded over the other.
 
-        A name may have both kinds of address on a network that carries only one.
+        A host name can have both IPv4 and IPv6 addresses even if the network carries only one version.
         """
         is_ipv6 = ":" in self._side.address[0]
         if is_ipv6 in self._responders or not self._responders or not self._speaks_ipv6:
@@ -137,7 +138,7 @@ class OwnAddress(RepeatingService):
     def _find(self, others: Sequence[str], *, doubted: bool = False) -> None:
         """Advertise the source address of the route to the first routable host in `others`.
 
-        The current address is kept if the host still has it, unless it is `doubted`.
+        Unless `doubted` is set, the current address is kept as long as the host still has it.
         """
         advertised = self._side.address[0]
         is_good = not doubted and not is_loopback(advertised) and source_towards(advertised) == advertised

@@ -34,8 +34,8 @@ _LOG = Logger(namespace="onevalue")
 def use_monotonic_clock(reactor: Reactor) -> None:
     """Give the reactor a monotonic clock, unless it already has delayed calls.
 
-    Twisted uses the wall clock, so setting that back by an hour would stop all timers for an hour. Where available, the
-    clock includes time spent suspended, so that information from before a suspend counts as old.
+    By default Twisted uses the wall clock, so setting the time back by an hour would stop all timers for an hour. Where
+    possible, the new clock includes time spent suspended, so that information from before a suspend counts as old.
     """
     if not reactor.getDelayedCalls():
         reactor.seconds = SINCE_BOOT
@@ -73,7 +73,8 @@ def stop(reactor: Reactor) -> None:
 class ProcessService(Service):
     """Tunes the interpreter, and calls `reload` on SIGHUP.
 
-    If the signal means that the terminal has closed, it stops the reactor instead, unless SIGHUP was ignored at start.
+    If SIGHUP means that the terminal has closed, the service stops the reactor instead. It does not stop the reactor if
+    SIGHUP was ignored at startup, as under nohup.
     """
 
     name = "process"

@@ -22,12 +22,12 @@ class Separation:
     Args:
         home: this node's identity, including its cluster name.
         journal: records whether the name is enforced.
-        engine: gets a filter for new members.
+        engine: the gossip engine, in which a filter for new members is installed.
         store: this node's store.
         seconds: the reactor's clock.
 
     Attributes:
-        name: used by replication to check sync messages and events.
+        name: the cluster name check that replication applies to sync messages and events.
     """
 
     def __init__(

@@ -32,8 +32,8 @@ REMEDIES = {
 class StartError(SystemExit, Exception):
     """The node cannot start. The process exits with status 1, without a traceback.
 
-    It is also an Exception, because a daemonizing `twistd` waits indefinitely for a child that raises a plain
-    SystemExit.
+    The class also derives from Exception, because a daemonizing `twistd` waits indefinitely for a child that raises a
+    plain SystemExit.
     """
 
     def __init__(self, message: str) -> None:

@@ -1,7 +1,7 @@
 """Persist what this node learns from others (states, peers and Lamport clocks), like Serf's snapshot.
 
-The journal writes them a few milliseconds later. A crash may lose the latest, which the cluster still has. The
-functions at the end turn the saved peers into the next run's join targets and members.
+The journal writes this data a few milliseconds later. A crash can lose the latest changes, but the cluster still has
+them. The functions at the end turn the saved peers into the next run's join targets and members.
 """
 
 from collections.abc import Sequence
@@ -58,7 +58,8 @@ class Snapshotter(RepeatingService):
     def save_clocks(self) -> None:
         """Write the clocks to the journal.
 
-        Call this after the node has left, because its next join needs a later Lamport time than its leave.
+        Call this after the node has left the cluster, because the next join needs a later Lamport time than the leave
+        message.
         """
         self._tick()
 

@@ -23,7 +23,7 @@ class StoreService(Service):
     """Owns the node's one `Store` and its journal.
 
     Attributes:
-        copied: set if the data directory is a copy of another node's. Its value then needs the cluster's confirmation.
+        copied: decides whether to use the stored value, if the data directory was copied from another node; else None.
     """
 
     name = "store"

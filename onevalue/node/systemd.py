@@ -19,7 +19,7 @@ from onevalue.common.services import RepeatingService
 from onevalue.node.assembly import Parts
 
 READY_TIME_MAX_S = 30.0
-"""Time after which a node that is still syncing reports ready. It serves reads, and systemd would kill it otherwise."""
+"""Time after which a node reports ready even while still syncing, so that systemd does not kill it. Reads work."""
 
 READY_INTERVAL_S = 0.1
 """Interval between readiness checks."""
@@ -61,8 +61,8 @@ class NotifySocket:
 def take_notify_socket(environ: MutableMapping[str, str], pid: int | None = None) -> NotifySocket | None:
     """Return the notification socket from the environment, or None, and remove its variables.
 
-    That keeps child processes from notifying on the node's behalf. A watchdog for another process (WATCHDOG_PID) is
-    ignored.
+    Removing the variables keeps child processes from notifying on the node's behalf. A watchdog for another process
+    (WATCHDOG_PID) is ignored.
     """
     address = environ.pop("NOTIFY_SOCKET", "")
     usec, watched = environ.pop("WATCHDOG_USEC", ""), environ.pop("WATCHDOG_PID", "")

@@ -30,7 +30,7 @@ def check_path(text: str) -> Path:
 
 
 def check_directory(text: str) -> Path:
-    """Like `check_path`, for a directory."""
+    """Return the absolute path for `text`. Raise ValueError unless a directory exists or can be created there."""
     with _explaining_os_errors():
         path = _absolute_path(text)
         if os.path.lexists(path) and not _is_directory(path):
@@ -51,7 +51,7 @@ def _absolute_path(text: str) -> Path:
 
 
 def _is_directory(path: Path) -> bool:
-    """Like `Path.is_dir`, which from Python 3.14 returns False on a permission error, but raise OSError."""
+    """Return whether a path is a directory. Unlike `Path.is_dir` in Python 3.14, raise OSError if access is denied."""
     try:
         return stat.S_ISDIR(path.stat().st_mode)
     except (FileNotFoundError, NotADirectoryError):

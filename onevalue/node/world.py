@@ -21,11 +21,11 @@ class World:
     """The clocks, randomness, storage, network and secrets of one node.
 
     Attributes:
-        rng: for choosing members and delays; never for keys or nonces.
+        rng: randomness for choosing members and delays; never for keys or nonces.
         new_id: returns 16 random hex digits.
         wall_clock: returns Unix time.
         home: the identity that this node records in its data directory.
-        transport: carries gossip. Unused beside a Serf agent.
+        transport: carries gossip. Unused with a Serf agent.
         exchange_states: synchronizes with one member over HTTP.
         call_member: calls a feature on another node.
         envelope: the label and encryption keys of gossip.
@@ -33,7 +33,7 @@ class World:
         signer: signs and verifies HTTP messages between nodes.
         access: checks the tokens of clients.
         host_names: the names by which browsers may reach this host.
-        connections_max: for all client protocols together.
+        connections_max: the maximum number of client connections, across all protocols.
     """
 
     reactor: Reactor

@@ -34,7 +34,8 @@ class Countdown:
         store: holds the state whose timers are tracked.
         seconds: a monotonic clock.
         wall_clock: seconds since 1970.
-        saved: what `encoded` returned before the restart; "" if the journal is new or from an earlier release.
+        saved: the remaining times that were saved before the restart (see `encoded`); "" if the journal is new or from
+            an earlier release.
 
     Attributes:
         on_change: called when `due` may have changed. It must not write.
@@ -62,7 +63,7 @@ class Countdown:
         return self._due
 
     def remaining_s(self, timer: Timer) -> float:
-        """Return the seconds until a timer's deadline, even if it ended early; its full TTL if it is unknown here."""
+        """Return the seconds until a timer's deadline, even if it ended early. An unknown timer has its full TTL."""
         due = self._due[timer] if timer in self._due else self._others.get(timer_id(timer))
         return timer.for_s if due is None else max(0.0, due - self._seconds())
 
@@ -103,7 +104,7 @@ class Countdown:
 
 
 def timer_id(timer: Timer) -> str:
-    """Return 16 hex digits that identify a timer in messages, for which the writer's name could be too long."""
+    """Return 16 hex digits that identify a timer in messages. The writer's name could be too long to send."""
     return hashlib.sha256(f"{timer.generation} {timer.writer} {timer.for_s:.3f}".encode()).hexdigest()[:16]
 
 

@@ -31,13 +31,13 @@ class Drafts:
 
         Raises:
             TooLargeError: the value is too large. Grossly oversized input is not even parsed.
-            RemoteProtocolError: as `parse_json`.
+            RemoteProtocolError: the JSON is invalid or nested too deeply.
         """
         refuse_far_too_large(text, VALUE_SIZE_MAX if force else self.size_max)
         return self.of(parse_json(text), force=force)
 
     def of(self, value: "Value | State", *, force: bool = False) -> State:
-        """Return a draft for a value, or an existing draft unchanged. Raise TooLargeError if it is too large."""
+        """Wrap a value in a draft; a draft is returned unchanged. Raise TooLargeError if the value is too large."""
         draft = value if isinstance(value, State) else State(Generation(0), value)
         require_length(draft.text, VALUE_SIZE_MAX if force else self.size_max)
         return draft
@@ -45,7 +45,7 @@ class Drafts:
     def of_change(self, value: Value, base: State, *, force: bool = False) -> State:
         """Return a draft for a value that was computed from the earlier state `base`.
 
-        The size limit is waived if `base` already exceeds it, as when another node allows more, so that keys stay
-        writable.
+        If `base` is already too large, for example because another node has a higher limit, the size limit is waived.
+        Otherwise no key could be changed.
         """
         return self.of(value, force=force or len(base.without_stage.text) > self.size_max)

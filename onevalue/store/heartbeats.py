@@ -18,7 +18,7 @@ FORGOTTEN_AFTER_S = 900.0
 """A silent watcher may have been killed on purpose, so it is forgotten after this time."""
 
 STUCK_AFTER_S = 120.0
-"""Default time that a run may take, or runs may keep failing, before the program counts as stuck.
+"""Default time after which a program counts as stuck, if one run lasts that long or all its runs keep failing.
 
 The limit grows to twice the longest successful run.
 """

@@ -21,8 +21,9 @@ class Report:
     Attributes:
         etag: the value's tag, as in the ETag of /v1/value.json.
         ok: whether the program has applied the value.
-        reason: why applying it failed; "" on success.
-        is_anonymous: the node has tokens, and the caller presented no valid one. Not sent to other nodes.
+        reason: why applying the value failed; "" on success.
+        is_anonymous: whether the caller presented no valid token although the node uses tokens. This field is not sent
+            to other nodes.
     """
 
     etag: str
@@ -44,7 +45,7 @@ def report_from_json(obj: object) -> Report | None:
 
 
 def fails_on(state: State, host: str, report: Report | None) -> bool:
-    """Return whether a report says that the value which this host's programs currently read has failed."""
+    """Return whether a report is a failure, and concerns the value that this host's programs currently read."""
     return report is not None and not report.ok and state.on(host).value_tag == report.etag
 
 

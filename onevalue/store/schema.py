@@ -61,8 +61,8 @@ class Schema:
     """A JSON Schema that values must satisfy.
 
     Args:
-        text: JSON. Without `$schema`, draft 2020-12 is assumed.
-        path: its file, for messages.
+        text: the schema, as JSON. Without `$schema`, draft 2020-12 is assumed.
+        path: the schema's file, for messages.
 
     Raises:
         ValueError: the schema is invalid or unsupported. The message is worded to follow the file's path.
@@ -70,7 +70,7 @@ class Schema:
 
     Attributes:
         facts: the path, title and hash, for /v1/status.
-        warnings: one for each keyword that has no effect, such as the typo `maxium`.
+        warnings: a warning for each keyword that has no effect, such as the typo `maxium`.
     """
 
     def __init__(self, text: bytes, path: str = "") -> None:
@@ -125,9 +125,9 @@ class Schema:
     def _why(self, value: Value) -> str:
         """Describe the violation in an invalid value.
 
-        If the schema allows alternatives, report those that match most deeply. For example, if null or an object is
-        allowed, an object with a bad field is reported for that field. Only one union per level is followed, which
-        bounds the work.
+        If the schema allows alternatives, report the alternatives that the value matches most deeply. For example, if
+        null or an object is allowed, an object with a bad field is reported for that field. Only one union per level is
+        followed, which bounds the work.
         """
         fault = self._first_fault("#", value, ())
         if fault is None:
@@ -147,7 +147,7 @@ class Schema:
         return f"{_where(path)} matches none of the schema's alternatives, or too many"
 
     def _first_fault(self, pointer: str, value: Any, path: Path) -> "_Fault | None":
-        """Return the first way in which `value`, found at `path`, violates the subschema at `pointer`, if one is found.
+        """Return the first violation of the subschema at `pointer` by the value at `path`; None if none is found.
 
         A subschema with an `$id` has no pointer.
         """
@@ -161,10 +161,10 @@ class Schema:
 
 
 def _with_opaque_unions(schema: Any) -> Any:
-    """Rewrite a schema so that the library stops at the first violation instead of listing those of all alternatives.
+    """Rewrite a schema so that the library stops at the first violation, instead of listing every alternative's.
 
     Nested unions have exponentially many violations, so each union is wrapped in a double `not`, for which the library
-    reports only that it failed. `_alternatives` unwraps it.
+    reports a failure without details. `_alternatives` unwraps such a union.
     """
     if isinstance(schema, list):
         return [*map(_with_opaque_unions, schema)]

@@ -9,8 +9,8 @@ Programs on web-1 read `{"release": "v1.3"}`, and programs on all other hosts `{
 A rollout with an `id` owns the registers in which `next` differs from the value. Changes to other registers are applied
 to both documents (rebasing.py). A stage without an `id` ends with any write.
 
-`from` is the tag of the value without the rollout. Release 0c9fe4b keeps `$rollout` when it changes another key. That
-invalidates `from`, which ends the rollout.
+`from` is the tag of the value without the rollout. Release 0c9fe4b keeps `$rollout` when writing another key. The
+`from` tag then no longer matches, so the rollout counts as ended.
 """
 
 from collections.abc import Mapping
@@ -40,7 +40,8 @@ class Stage:
         on: names of the hosts whose programs read `next`.
         next: the new value, an object.
         id: identifies the rollout across its stages; "" for a stage that ends with any write.
-        start: the stamp of the first write of a rollout with an id. As part of the stage, it is never pruned.
+        start: the stamp of the first write of a rollout with an id. The stamp is stored in the stage, so it is never
+            pruned.
     """
 
     on: tuple[str, ...]

@@ -30,7 +30,7 @@ class TurnedOff(NamedTuple):
     """The keys that one write changed from true to false, and why.
 
     Attributes:
-        paths: the keys that were true before it.
+        paths: the keys that were true before the write.
         message: the author's reason, if any.
     """
 
@@ -41,7 +41,7 @@ class TurnedOff(NamedTuple):
 def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
     """Return the keys that have been false for LEFT_OFF_S to MEANT_S seconds, grouped by the write that last set them.
 
-    Keys under an override, which expires anyway, and keys that a rollout is turning on are excluded.
+    Two kinds of key are excluded: keys with an override, which expires anyway, and keys that a rollout is turning on.
     """
     context, found = context_of(state), dict[Stamp, list[Path]]()
     overridden = {*(each.path for each in context.temporary), *(each.path for each in context.overrides)}
@@ -54,7 +54,7 @@ def long_false(state: State, now: float) -> dict[Stamp, list[Path]]:
 
 
 def turned_off(connection: sqlite3.Connection, wanted: Mapping[Stamp, Collection[Path]]) -> dict[Stamp, TurnedOff]:
-    """Return which of these keys each write turned off; none if the history lacks the write or the state before it."""
+    """Return the keys that each write changed from true to false, if the history has the states before and after."""
     generations = ", ".join(str(stamp.generation) for stamp in wanted)
     query = f"SELECT origin, generation, time, id, tag FROM history WHERE generation IN ({generations})"  # noqa: S608  # integers
     found = {(from_blob(origin), generation): row for origin, generation, *row in connection.execute(query)}

@@ -84,7 +84,7 @@ class State:
         time: Unix time by the origin's clock, 0.0 if unknown.
         author: who wrote the value, "" if unknown.
         message: the author's reason, if any.
-        context: None if an older release wrote or relayed the state, or voters decided it.
+        context: the causal context; None if an older release wrote or relayed the state, or if voters decided it.
     """
 
     generation: Generation
@@ -262,7 +262,7 @@ class State:
 
 
 def with_context(state: State) -> State:
-    """Return the state with a causal context. If it has none, assume that it has all writes up to its generation."""
+    """Return the state with a causal context. A missing context is assumed to cover all writes up to the generation."""
     if state.context is not None or state.is_strict:
         return state
     return state.changed(context=CausalContext(versions_floor=state.generation, stamps_floor=state.generation))

@@ -45,8 +45,8 @@ class Change:
     """A change of the store's current state, as passed to observers.
 
     Attributes:
-        new: always greater than `old`.
-        got: the state that was received, and merged with `old`.
+        new: the state after the change, which always sorts above `old`.
+        got: the received state, which was merged with `old` to produce `new`.
     """
 
     old: State
@@ -65,9 +65,10 @@ class Condition:
     """A precondition on the state that a write replaces (RFC 9110, 13.1).
 
     Attributes:
-        match: the state's tag must be one of these; None permits any (`If-Match`).
-        none_match: the tag must not be one of these (`If-None-Match`).
-        no_state: there must be no state. There always is one, so the write is rejected (`If-None-Match: *`).
+        match: the allowed tags (`If-Match`); None allows any.
+        none_match: the forbidden tags (`If-None-Match`).
+        no_state: whether the write requires that no state exists (`If-None-Match: *`). A state always exists, so such a
+            write is always rejected.
     """
 
     match: tuple[str, ...] | None = None

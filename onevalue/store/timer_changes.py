@@ -16,7 +16,7 @@ class TimerChange(NamedTuple):
         path: the key's path.
         old: the TTL that the write ended, if any.
         new: the TTL that the write started, if any.
-        keeps_value: the key's visible value did not change.
+        keeps_value: whether the key's visible value stayed the same.
     """
 
     path: Path

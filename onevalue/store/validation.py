@@ -23,7 +23,7 @@ IGNORED = "(schema ignored)"
 def schema_checked(draft: State, schema: Schema | None, *, force: bool) -> State:
     """Return the draft if it satisfies the schema.
 
-    If not, raise SchemaError or, with `force`, note the violation in the message of the draft.
+    Otherwise raise SchemaError. With `force`, note the violation in the draft's message instead of raising.
     """
     if schema is None or (refusal := schema.refusal(draft.whole)) is None:
         return draft
@@ -48,10 +48,11 @@ def with_checked_context(base: State, draft: State, writer: str, intent: Intent,
     Args:
         base: the state before the write.
         draft: the new state, whose generation and time are already set.
-        writer: see Stamp.
+        writer: the id of this node and its current run.
         intent: the write's named keys, TTL and other details.
-        deepen: convert a two-level context, unless the write is an expiry, which was computed from that context.
-        force: accept a flag that is only valid while an override lasts.
+        deepen: whether to convert a two-level context to a deep one. Ignored for an expiry, which was computed from the
+            two-level context.
+        force: whether to accept a flag that is only valid while an override lasts.
 
     Raises:
         TooLargeError: the overrides would exceed a limit.

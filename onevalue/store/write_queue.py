@@ -53,16 +53,16 @@ class WaitingWrite:
     """A client's write in the queue.
 
     Attributes:
-        make: takes the preceding state, and returns the draft that replaces it. Only the draft's value is used.
-        condition: a requirement on that state.
+        make: given the preceding state, returns a draft of the next state. Only the draft's value is used.
+        condition: a precondition on the preceding state.
         author: who writes.
         message: the reason for the write.
-        force: write even if the schema refuses the value.
+        force: whether to write even if the schema refuses the value.
         size: bytes that count towards WAITING_SIZE_MAX.
-        intent: its named keys and TTL.
-        attempts: retries left, for when another node's write supersedes it.
-        dismisses: the path at or below which it dismisses conflicts; None for an ordinary write.
-        made: the state of an earlier attempt.
+        intent: the keys that the write names, and its TTL.
+        attempts: the number of retries left, in case a write on another node supersedes this write.
+        dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
+        made: the state that an earlier attempt produced, if any.
         done: fires with the result.
     """
 
@@ -83,7 +83,7 @@ class WriteQueue:
     """Commits writes in arrival order, makes them visible, and then acknowledges them.
 
     Args:
-        store: the value.
+        store: holds the value.
         journal: makes states durable.
         clock: returns the reactor's seconds.
         soon: calls a function in the next reactor turn, so that all writes of one turn share a commit.

@@ -54,7 +54,7 @@ class Voters(Protocol):
         """Have the voters decide a write, and return its state. Raise WriteRefusedError if it fails."""
 
     async def change(self, make: Callable[[State], State], condition: Condition | None) -> State:
-        """Have the voters decide the draft that `make` derives from the cluster's newest state. Return its state."""
+        """Derive a draft from the cluster's newest state with `make`, commit it by consensus, and return its state."""
 
 
 class Replication(Protocol):
@@ -83,18 +83,19 @@ class Writer:
         replicator: knows whether this node may take writes yet.
         clock: returns the seconds of the reactor.
         wall_clock: returns seconds since 1970, for the `time` of states.
-        soon: see `WriteQueue`.
-        value_size_max: bytes of canonical JSON of the largest value that clients may write.
+        soon: calls a function in the next reactor turn.
+        value_size_max: the maximum size of a value that clients write, in bytes of canonical JSON.
 
     Attributes:
-        voters: decide the writes of a strict cluster; None in an open one.
+        voters: the voters that decide writes in a strict cluster; None in a cluster without consensus.
         blocked: returns a further reason to refuse all writes, or None.
         merges_by_key: returns whether all known members can merge a deep context.
-        results: see `WriteQueue`.
-        timer_changes: the TTLs that each local write started or ended, kept for as long as its state is referenced.
+        results: the number of writes since the start, by result.
+        timer_changes: the TTLs that each local write started or ended, kept while the resulting state is still
+            referenced.
         drafts: checks the size of values. A caller that has parsed a client's JSON passes its draft to `write`.
-        schema: validates clients' values; None allows all. Other nodes' states are not validated, or nodes would never
-            converge.
+        schema: validates clients' values; None accepts any value. Other nodes' states are not validated, or nodes would
+            never converge.
     """
 
     def __init__(
@@ -150,8 +151,9 @@ class Writer:
         With `for_s`, the changed keys revert after that many seconds. Strict clusters do not support this.
 
         Raises:
-            TooLargeError: as `Drafts.of`.
-            RemoteProtocolError: as `refuse_reserved`. An undo, which is forced, may restore any value.
+            TooLargeError: the value is too large.
+            RemoteProtocolError: the value misuses the reserved key `$rollout`. Forced writes, such as an undo, are
+                exempt.
         """
         draft = self.drafts.of(value, force=force)
         if not force:
@@ -199,7 +201,7 @@ class Writer:
         return await self.derive(make, condition, author, message, force=force, intent=Intent(named, for_s))
 
     async def expire(self, timer: Timer, *, author: str = "", message: str = "") -> State:
-        """Write the removal of this timer's override, retrying as `change` does. Any concurrent write wins against it.
+        """Remove an expired timer's override, retrying as `change` does. Any concurrent write wins over the expiry.
 
         Raises:
             WriteRefusedError: as for `change`; ConflictError if the override has ended already.

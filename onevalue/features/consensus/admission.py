@@ -22,16 +22,19 @@ from onevalue.replication.sync_messages import load_json
 from onevalue.store.journal.journal import Journal
 
 LINEAGE_CALL = b'{"ask":"lineage",'
-"""Prefix of a lineage query. The rest is an ordinary read (`look`) from epoch 0, so older releases respond too."""
+"""Prefix of a call that asks where a voter's vote comes from.
+
+The rest of the call is an ordinary read (`look`) from epoch 0, so older releases respond too.
+"""
 
 RETRY_S = 0.5
 """Delay between attempts to determine whether the stored vote belongs to this cluster."""
 
 
 class VoterAdmission(Service):
-    """Checks with the other voters that the stored vote is this cluster's.
+    """Asks the other voters whether this node's stored vote belongs to their cluster.
 
-    If not, discards it as if the disk were lost.
+    A vote from another cluster is discarded, as if the disk had been lost.
 
     Args:
         reactor: clock and delayed calls.
@@ -41,13 +44,13 @@ class VoterAdmission(Service):
         calls: transport to other nodes.
         new_id: returns a new disk id.
         copied: whether the data directory was last used elsewhere.
-        admitted: called once when the voter may take part, with whether its vote was kept. `journal.contents` then has
-            its vote.
+        admitted: called once, when the voter can take part. The argument says whether the stored vote was kept.
+            `journal.contents` then has the vote to use.
         words: terms used in messages about these voters.
         can_discard: returns whether a foreign vote may be discarded yet.
 
     Attributes:
-        pending: why this voter does not take part yet; None if it does.
+        pending: why this voter is not voting yet; None once it has been admitted.
     """
 
     _log = Logger()

@@ -1,8 +1,8 @@
 """The service that runs CASPaxos for the reads and writes of a strict cluster (docs/strict.md).
 
-`register` is the acceptor and `rounds` the proposer. This module drives them: it batches operations into rounds,
-retries, and completes each client's request. Other nodes forward their operations to the leader, the first available
-voter by name. The leader only avoids contention; safety does not depend on it.
+`register` is the acceptor and `rounds` the proposer. This module drives both: it batches operations into rounds,
+retries, and completes each client's request. The leader is the first available voter in name order, and other nodes
+forward their operations to it. The leader only avoids contention; safety does not depend on it.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -44,17 +44,18 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.005, 0.5
 POLL_INTERVAL_S, POLL_FAST_S = 10.0, 1.0
 """Interval at which voters are polled for failures and new disks.
 
-The shorter one applies while an epoch is starting or a voter is unresponsive.
+The shorter interval applies while an epoch is starting or a voter is unresponsive.
 """
 
 FRESH_S = 1.0
 """How long after a successful round the next round may skip the prepare phase.
 
-Later rounds run the prepare phase first, so that a voter without a majority can guarantee that it wrote nothing.
+After this time a round starts with the prepare phase, so a voter without a majority can guarantee that it wrote
+nothing.
 """
 
 GATHER_TIME_MAX_S = 0.01
-"""How long a round waits for the previous round's clients to get their responses, which wait for the disk."""
+"""How long a round is delayed while the responses to the previous round's clients wait for the disk."""
 
 FINISH_S = 1.0
 """Minimum delay before a voter completes a round that appears to be abandoned."""
@@ -163,7 +164,7 @@ class Decider(Service):
         return [f"{name} is not responding" for name in self.readiness.silent] + self.readiness.mismatches
 
     def submit(self, operation: Operation, *, taken: bool = False) -> Deferred[OperationResult]:
-        """Submit an operation. The Deferred fires with its result. Set `taken` if another node forwarded it here.
+        """Submit an operation, and return a Deferred for its result. `taken` means that another node forwarded it.
 
         Raises:
             NotReadyError: nothing was written, and nothing will be.
@@ -176,10 +177,11 @@ class Decider(Service):
         return outcome
 
     async def write(self, draft: State, condition: Condition | None) -> State:
-        """Commit a write. Return its state once it is also on the local disk, unless that disk is failing.
+        """Commit a write and return the new state. Also wait for the local disk, unless that disk is failing.
 
         Raises:
-            ConflictError: the condition failed. The local store now includes the state that did not satisfy it.
+            ConflictError: the condition failed. The local store now includes the state against which the condition was
+                checked.
             NotReadyError, InDoubtError: as for `submit`.
         """
         operation = Operation(draft.whole, False, condition, draft.origin, draft.time, draft.author, draft.message)
@@ -327,7 +329,7 @@ class Decider(Service):
 
     @property
     def _leader(self) -> str:
-        """The first voter by name that is alive according to gossip and responded to its last call."""
+        """The first voter, in name order, that gossip reports as alive and that responded when last called."""
         now = self._reactor.seconds()
         for name in self.voting.names:
             replies = self._is_present(name) and self.voting.responding.get(name, True)
@@ -337,7 +339,7 @@ class Decider(Service):
 
     @property
     def _unfinished(self) -> bool:
-        """Whether this voter has accepted a proposal that is newer than its store's state and seems abandoned."""
+        """Whether this voter has accepted a seemingly abandoned proposal that is newer than the local state."""
         return self._finish_call is None and self.voting.is_unfinished
 
     async def _round(self) -> bool:

@@ -1,11 +1,11 @@
 """Decide whether a voter's stored vote belongs to this cluster, or was copied from another one with a disk image.
 
-Two clusters may have the same voter names, and their epochs and ballots are comparable numbers, so Paxos would let the
-higher one overwrite the other's data. Disk ids are random, however, and an epoch names the disk of each voter: two
-votes have the same lineage if they share a disk id. A starting voter compares lineages before it takes part in a round.
+Two clusters can have the same voter names. Paxos would then let the cluster with the higher epoch or ballot overwrite
+the other's data. Disk ids are random, however, and an epoch names the disk of each voter: two votes have the same
+lineage if they share a disk id. A starting voter compares lineages before it takes part in a round.
 
-The identity of the data directory (store/journal/identity.py) only breaks ties. It also changes when a cluster is
-renamed or its disks move to new machines, and its data must survive that.
+The identity of the data directory (store/journal/identity.py) only breaks ties. That identity also changes when a
+cluster is renamed or its disks move to new machines, and neither event must cause data loss.
 """
 
 from collections import Counter
@@ -19,10 +19,12 @@ class Lineage:
     """What a voter reports about the origin of its vote.
 
     Attributes:
-        disks: its own disk id, and those of the voters of its epoch.
-        empty: it has never entered an epoch.
-        copied: its data directory was last used under another name, in another cluster or on another machine.
-        has_open_value: it holds a value that was written without voters, so its cluster is about to become strict.
+        disks: the disk ids of this voter and of all voters in its epoch.
+        empty: whether the voter has never entered an epoch.
+        copied: whether the voter's data directory was last used under another name, in another cluster or on another
+            machine.
+        has_open_value: whether the voter holds a value written without consensus. If so, the cluster is about to become
+            strict.
     """
 
     disks: tuple[str, ...]

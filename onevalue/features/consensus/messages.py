@@ -55,7 +55,7 @@ class IncomingCall:
 
 @dataclass(frozen=True, slots=True)
 class Forwarded:
-    """Operations forwarded to the leader. `turn` is the nonce from its previous response."""
+    """Operations forwarded to the leader. `turn` is the nonce from the leader's previous response."""
 
     name: str
     turn: str

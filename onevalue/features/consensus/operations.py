@@ -30,9 +30,10 @@ class Waiting:
     """A pending operation, and the Deferred that its client is waiting on.
 
     Attributes:
-        until_s: its deadline, which is extended while it is being forwarded.
-        taken: it was forwarded to this voter, which must not forward it again.
-        forwarded: it may have reached the leader. For local rounds, `operation.sent` has the same role.
+        until_s: the deadline, which is extended during forwarding.
+        taken: whether another node forwarded the operation here. If so, it must not be forwarded again.
+        forwarded: whether the operation may have reached the leader. For local rounds, `operation.sent` has the same
+            role.
     """
 
     operation: Operation
@@ -46,8 +47,8 @@ class Waiting:
     def stays(self) -> bool:
         """Whether this voter must propose the operation itself instead of forwarding it to the leader.
 
-        Forwarding a write that it has already proposed could apply it twice. An operation that was forwarded here also
-        stays, because the sender may know that the leader is unavailable.
+        A write that was already proposed here could be applied twice if forwarded. An operation that another node
+        forwarded here is not passed on either, because the sender may know that the leader is unavailable.
         """
         return self.taken or self.operation.sent
 

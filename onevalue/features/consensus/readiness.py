@@ -14,10 +14,10 @@ class Messages:
     """The wording that differs between messages about `--voters` and messages about `--task-voters`.
 
     Attributes:
-        what: what the voters decide.
+        what: the noun for what the voters decide, such as "writes".
         option: the option that lists the voters.
-        reset: how to start over without their data.
-        stored: what a voter stores.
+        reset: instructions for starting over without the voters' data.
+        stored: the noun for the data that a voter stores.
         remove: what to remove from a data directory to discard the stored data.
     """
 
@@ -37,7 +37,7 @@ class Readiness:
 
     Args:
         name: this node's name.
-        voting: its acceptor, and its calls to the voters.
+        voting: this node's Paxos acceptor, which also makes the calls to the voters.
         store: holds the local state.
         is_present: returns whether a node is alive according to gossip.
         words: terms used in messages.
@@ -45,7 +45,7 @@ class Readiness:
     Attributes:
         emptied: the voters that had a new disk at the last poll.
         never_voted: whether the last poll found that no voter has ever voted.
-        unverified: returns why this voter's stored vote may be another cluster's, or None once it is verified.
+        unverified: returns why the stored vote might belong to another cluster, or None once the vote is verified.
     """
 
     _log = Logger()
@@ -97,7 +97,7 @@ class Readiness:
 
     @property
     def silent(self) -> list[str]:
-        """The voters whose last call failed. If this node is a voter, those that it has not called yet are included."""
+        """The voters that did not respond when last called. On a voter, this includes any not yet called."""
         return [name for name in self._voting.names if self._voting.responding.get(name, not self._votes) is False]
 
     def status(self) -> Mapping[str, object]:

@@ -5,7 +5,7 @@ persistent state is its `Vote`. `handle_call` returns the new vote and a reply, 
 durable before it sends the reply.
 
 The set of voters is fixed for an epoch (`era` in fields and JSON). In an open epoch any node may write. In a strict
-epoch each voter is identified by its name and a disk id: one that has lost its disk has forgotten its promises, so it
+epoch each voter is identified by its name and a disk id. A voter that has lost its disk has forgotten its promises, and
 cannot vote until the next epoch.
 """
 
@@ -28,7 +28,7 @@ class Epoch:
     """A period with a fixed set of voters.
 
     Attributes:
-        voters: empty in an open epoch, in which any node may write without consensus.
+        voters: the voters of the epoch; empty in an open epoch, in which any node may write without consensus.
         base: the state at the start of the epoch; None in the first epoch, which is open.
     """
 
@@ -52,8 +52,9 @@ class Proposal:
 
     Attributes:
         state: the new state.
-        last: for each proposer, the id of its last round that the state includes.
-        closes: the voters of the next epoch. If it is not empty, no write may follow in this epoch.
+        last: for each proposer, the id of the latest round whose writes are included in the state.
+        closes: the voters of the next epoch, if this proposal ends the current epoch; otherwise empty. No write can
+            follow such a proposal in the same epoch.
     """
 
     state: State
@@ -72,9 +73,9 @@ class Vote:
 
     Attributes:
         era: the latest epoch that the voter knows.
-        promised: the highest ballot that it has promised.
+        promised: the highest ballot that the voter has promised.
         ballot: the ballot of `proposal`.
-        proposal: the last proposal that it accepted in this epoch, if any.
+        proposal: the last proposal that the voter accepted in this epoch, if any.
     """
 
     era: Epoch = field(default_factory=Epoch)
@@ -90,7 +91,10 @@ class Read:
 
 @dataclass(frozen=True, slots=True)
 class Prepare:
-    """Phase 1: a request to reject lower ballots. `names` is `--voters`, which must match to start a strict epoch."""
+    """Paxos phase 1: a request to reject lower ballots from now on.
+
+    `names` is the caller's `--voters` list. A strict epoch starts only if the voters have the same list.
+    """
 
     ballot: int
     names: tuple[str, ...]
@@ -120,10 +124,10 @@ class VoterReply:
     """A voter's reply to a call.
 
     Attributes:
-        yes: whether it promised or accepted.
-        disk: its disk id.
-        vote: its vote after the call.
-        state: the state in its store; sent only in an epoch without voters.
+        yes: whether the voter promised or accepted.
+        disk: the voter's disk id.
+        vote: the voter's vote after the call.
+        state: the state in the voter's store; sent only in an epoch without voters.
         why: the reason for a rejection.
     """
 

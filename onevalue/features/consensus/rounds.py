@@ -28,8 +28,8 @@ class Operation:
         reads: whether this is a read.
         condition: a precondition on the state that the write replaces.
         origin, time, author, message: metadata for the new state.
-        sent: the write has been proposed, so it may be applied even if the round fails.
-        withdrawn: its client has timed out or gone, so no new proposal may include it.
+        sent: whether the write has been proposed. If so, it might be applied even if the round fails.
+        withdrawn: whether the client has timed out or disconnected. If so, new proposals must omit the operation.
     """
 
     value: Value = None
@@ -52,7 +52,7 @@ class OperationResult:
     """The result of an operation.
 
     Attributes:
-        state: the state that was written or read, or the one that failed the condition.
+        state: the state that was written or read, or the state against which the condition failed.
         refusal: why the write was rejected, or "".
     """
 
@@ -62,9 +62,9 @@ class OperationResult:
 
 @dataclass(frozen=True, slots=True)
 class QuorumCall:
-    """A call to all voters. It completes once `needed` voters have granted it, or once too many have failed to.
+    """A call to all voters. It completes once `needed` voters have agreed, or once that has become impossible.
 
-    Only voters in the epoch `era` may grant it. The caller may have entered a later epoch since its round started.
+    Only voters in the epoch `era` can agree. The caller may have entered a later epoch since its round started.
     """
 
     call: Call
@@ -120,9 +120,9 @@ class Proposer:
 
         Args:
             operations: the batch of client operations.
-            voters: the voters of the next epoch. If it is not empty, this round closes the current epoch.
-            held: the state in this node's store. It is ahead of the voters if a write bypassed them, or if they all
-                lost their disks. Readers have seen it, so the round builds on it.
+            voters: the voters of the next epoch, if this round is to close the current epoch; otherwise empty.
+            held: the state in this node's store. It can be newer than the voters' state, if a write bypassed consensus
+                or all voters lost their disks. The round builds on this state, because readers have already seen it.
         """
         needed = self.era.majority
         if self._next is not None:
@@ -157,10 +157,10 @@ class Proposer:
         self._next = None
 
     def begin(self) -> Round:
-        """Start a strict epoch. Every node in `--voters` must respond, or else two could start without the third.
+        """Start a strict epoch. All of `--voters` must respond, or else two voters could start without the third.
 
         Do not start if a node already holds a state that consensus decided. In that case either the cluster has other
-        voters, or all voters have lost their disks, and an operator must find out which.
+        voters, or all voters have lost their disks, and an operator must investigate.
         """
         total = len(self._names)
         ballot, promises = yield from self._prepare(total)
@@ -202,7 +202,7 @@ class Proposer:
 
 
 def _newest(replies: Mapping[str, VoterReply]) -> Proposal | None:
-    """Return the proposal with the highest ballot. It is not always the one with the highest generation."""
+    """Return the proposal with the highest ballot, which does not always have the highest generation."""
     votes = [reply.vote for reply in replies.values() if reply.vote.proposal is not None]
     return max(votes, key=lambda vote: vote.ballot).proposal if votes else None
 

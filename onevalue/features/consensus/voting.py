@@ -38,7 +38,7 @@ class Calls(Protocol):
         """Send a call to a member, and fire with its response.
 
         Fails with ConnectError if the call was not delivered, and with NotReadyError if it was rejected without effect.
-        `once` marks a call that is not idempotent, so it must not reuse a connection.
+        If `once` is set, the call is not idempotent and must use a new connection.
         """
 
     def is_present(self, name: str) -> bool:
@@ -62,7 +62,7 @@ class Voting:
     Attributes:
         vote: what this voter has promised and accepted.
         me: this voter.
-        responding: for each voter that has been called, whether its last call succeeded.
+        responding: for each voter called so far, whether the last call to it succeeded.
         mismatches: a message for each voter that cannot vote, because of a new disk or a different voter list.
     """
 
@@ -109,7 +109,7 @@ class Voting:
 
     @property
     def can_decide(self) -> bool:
-        """Whether a majority of the voters, including this one, responded to the last call that each was sent."""
+        """Whether a majority of the voters, including this node, responded when last called."""
         replies = [self.responding.get(name, True) for name in self.names]
         return self.responding.get(self.me.name, True) and sum(replies) > len(replies) // 2
 

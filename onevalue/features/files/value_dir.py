@@ -78,7 +78,7 @@ def files_of(state: State) -> dict[str, bytes]:
     """Return the content of each file, by name.
 
     Raises:
-        UnfitStateError: the value has been written, and is not an object.
+        UnfitStateError: the value is not an object. The initial value, before any write, is exempt.
     """
     if isinstance(state.value, dict):
         return {name: bare_text(field) for name, field in state.value.items() if _NAME.fullmatch(name)}

@@ -38,7 +38,7 @@ RETRY_MAX_S = 30.0
 """Backoff after a failure doubles from RETRY_MIN_S up to this limit. A new value is attempted immediately."""
 
 CHECK_INTERVAL_S = 3.0
-"""Interval between checks of the file. It doubles, up to RETRY_MAX_S, while another process keeps modifying it."""
+"""Interval between checks. It doubles, up to RETRY_MAX_S, while another process keeps modifying the file."""
 
 REMEDY = "Check that onevalue's user can write there and that the disk is not full"
 
@@ -78,7 +78,7 @@ class ValueFile(Service):
     Args:
         reactor: for delayed calls and results from the thread.
         store: holds the value.
-        path: validated by `node.value_paths.check_path`.
+        path: the path of the file, already validated by `node.value_paths.check_path`.
 
     Attributes:
         problem: why the file is stale, or None.
@@ -110,8 +110,8 @@ class ValueFile(Service):
         """Write this state. Runs in the worker thread.
 
         Raises:
-            OSError: the write is retried after a backoff.
-            UnfitStateError: the write is retried with the next state.
+            OSError: I/O failed. The write is retried after a backoff.
+            UnfitStateError: this state cannot be represented. Writing resumes with the next state.
         """
         replace_text(self._path, state.text)
 
@@ -280,7 +280,7 @@ def replace_text(path: Path, text: bytes) -> None:
     itself is lost, the old file remains until the node restarts.
 
     Raises:
-        OSError: the old file is unchanged.
+        OSError: I/O failed. The old file is unchanged.
     """
     old = status_of(path)  # first, so that the kernel can reject another user's symlink in /tmp or the like
     target = resolve_link(path)

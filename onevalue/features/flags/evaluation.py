@@ -67,7 +67,7 @@ class Flag:
         key: the name of the flag.
         definition: the flag in flagd's format.
         metadata: the metadata of the flag set.
-        source: identifies everything that the flag was built from.
+        source: a cache key that covers everything the flag was built from.
     """
 
     def __init__(self, key: str, definition: Mapping[str, Any], metadata: Value, source: object) -> None:
@@ -117,7 +117,7 @@ class Flag:
 
 
 def _type_of(variants: Mapping[str, object]) -> type:
-    """Return a flag's type. With the variants 1 and 0.5 it is float, because the Python client would reject an int."""
+    """Return a flag's type. Variants such as 1 and 0.5 count as floats, or the Python client would reject the 1."""
     types = [type(each) for each in variants.values()]
     return float if types[0] is int and float in types else types[0]
 
@@ -199,9 +199,9 @@ class _TimeLimitError(BaseException):
 def in_limited_time(compute: Callable[[], _T]) -> _T:
     """Return what `compute` returns. Raise GeneralError if it uses more than RULES_TIME_MAX_S of CPU time.
 
-    The signal handler runs in the main thread, like the reactor, and may interrupt any code there: a finalizer, which
-    would swallow the exception, or later code if the signal arrives late. So it raises only inside the rule
-    interpreter, and only after the deadline.
+    A signal enforces the limit. Its handler can interrupt any code in the main (reactor) thread, including a finalizer,
+    which would swallow the exception, or unrelated code if the signal arrives late. The handler therefore raises only
+    inside the rule interpreter, and only after the deadline.
     """
     until = time.thread_time() + RULES_TIME_MAX_S
 

@@ -115,7 +115,7 @@ class Ofrep:
         return self._watchers.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
 
     def _streams(self) -> list[dict[str, object]]:
-        """List the event streams to advertise; none if reads need a token, which browsers cannot send to a stream."""
+        """List the event streams to advertise. If reads need a token, list none: browsers cannot send one there."""
         tokens = self._context.access.tokens
         if tokens is not None and tokens.count(Right.READ):
             return []

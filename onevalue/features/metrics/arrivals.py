@@ -19,8 +19,8 @@ class Arrivals:
         wall_clock: returns Unix time.
 
     Attributes:
-        merges: accepted states by source; local writes have `Source.SET`.
-        delays: seconds from a write on another node to its arrival here, by the two hosts' wall clocks.
+        merges: the number of accepted states by source; local writes have `Source.SET`.
+        delays: seconds from a write on another node to its arrival here, measured with the two hosts' wall clocks.
     """
 
     def __init__(self, store: Store, wall_clock: Callable[[], float]) -> None:

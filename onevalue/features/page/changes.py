@@ -20,7 +20,7 @@ def serialize_change(
 ) -> dict[str, object]:
     """Serialize the keys that a write changed, and its rollout step. With no previous state, the whole value is new.
 
-    `others` has the stamps of the keys that other writes changed, if the state is a merge.
+    If the state is a merge, `others` says which other write changed each key.
     """
     if before is None:
         return _serialize_differences([((), {"new": state.newest})])
@@ -30,7 +30,7 @@ def serialize_change(
 
 
 def serialize_stage(state: State, *, whole: bool) -> dict[str, object]:
-    """Return the current rollout under the key "rollout", or {} if there is none. With `whole`, add its new value."""
+    """Return the current rollout under the key "rollout", or {} if there is none. `whole` adds the new value."""
     if state.stage is None:
         return {}
     fields = {"on": list(state.stage.on), **_serialize_differences([*differences(state.value, state.newest)])}

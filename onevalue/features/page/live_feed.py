@@ -67,7 +67,7 @@ class LiveFeed:
     Args:
         context: the node's components.
         watchers: holds the pages' streams.
-        left_off: finds stale switches.
+        left_off: finds stale switches, which are keys set to false days ago.
     """
 
     _log = Logger(namespace="onevalue.web")

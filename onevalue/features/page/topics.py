@@ -1,7 +1,7 @@
 """The topics that the web page's event stream carries: the state, the hosts, and recent history.
 
-`LiveTopics` builds a JSON object for each. `RecentStates` keeps the history with each state's replication time, and
-`RecentEvents` the events. `live_feed` updates both.
+`LiveTopics` builds a JSON object for each. `RecentStates` keeps the history and each state's replication time.
+`RecentEvents` keeps the events. `live_feed` updates both.
 """
 
 from collections import deque
@@ -36,10 +36,11 @@ class RecentState:
 
     Attributes:
         state: the state.
-        measured: its replication time is being or was measured; False if a member did not report.
-        spread_s: the time from the first member that had the state to the last; None if unknown.
+        measured: whether the replication time is known or being measured; False if a member did not report.
+        spread_s: the replication time: seconds between the first and the last member receiving the state; None if
+            unknown.
         differences: the diff from the previous state (`changes.serialize_change`); None until computed.
-        others: the stamps of the keys that other writes changed, if the state is a merge.
+        others: for a merge, the stamp of the write behind each key that another write changed.
     """
 
     state: State
@@ -92,10 +93,10 @@ class RecentStates:
     def settle(self, others: Collection[str], now: float) -> bool:
         """Try to finish measuring the newest state's replication time.
 
-        Return True if this call completed or abandoned it.
+        Return True if this call completed or abandoned the measurement.
 
-        It is complete when all other hosts have reported when they received the state. It is abandoned if some are
-        silent for ANSWER_TIME_MAX_S although no host is known to be behind. A single node measures nothing.
+        The measurement is complete once all other hosts have reported their time of receipt. It is abandoned if some
+        hosts are silent for ANSWER_TIME_MAX_S although no host is known to be behind. A single node measures nothing.
         """
         if not others or not self.pending:
             return False
@@ -113,7 +114,7 @@ class RecentStates:
 
     @property
     def pending(self) -> bool:
-        """Whether some member has yet to report when it received the newest state, which is being measured."""
+        """Whether the measurement of the newest state's replication time is still waiting for a member's report."""
         return bool(self._seen) and self._seen[-1].measured and self._seen[-1].spread_s is None
 
     def _give_up(self) -> None:
@@ -175,7 +176,7 @@ class LiveTopics:
         context: the node's components.
         recent: the newest states.
         member_events: the recent events.
-        left_off: finds stale switches.
+        left_off: finds stale switches, which are keys set to false days ago.
     """
 
     def __init__(
@@ -187,7 +188,7 @@ class LiveTopics:
         self._left_off = left_off
 
     async def state(self) -> dict[str, object]:
-        """Return the state's metadata, its rollout and, unless it is large, the value without the rollout.
+        """Return the state's metadata, its rollout, and the value without the rollout. A large value is omitted.
 
         The value is sent as a JSON-encoded string, because a browser would round large integers.
         """
@@ -225,7 +226,7 @@ NOTHING_WRONG: Mapping[str, object] = {
 
 
 def serialize_node(context: Context) -> dict[str, object]:
-    """Return the `node` event, whose version lets a page of the first release detect that it is outdated."""
+    """Return the `node` event. A web page from the first release uses its version to detect that it is outdated."""
     up_s = round(context.now - context.started_s, 1)
     now = round(context.wall_clock(), 3)
     return {"version": context.version, "name": context.name, "now": now, "uptime_s": up_s, **NOTHING_WRONG}

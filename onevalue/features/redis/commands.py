@@ -37,7 +37,7 @@ class RedisSession(Listener):
         on_reset: called when RESET drops the client's authentication.
 
     Attributes:
-        ended: the connection should be closed.
+        ended: whether the connection should be closed.
         token: the digest of the client's token, or b"".
     """
 
@@ -339,7 +339,7 @@ class Command:
     Attributes:
         label: its name in errors and metrics.
         run: takes the arguments and returns the reply.
-        least, most: bounds on the number of arguments.
+        least, most: the minimum and maximum number of arguments.
         needs: the required permission, or None if any client may send it.
     """
 

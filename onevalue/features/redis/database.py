@@ -34,7 +34,7 @@ class Database:
         tokens: returns the valid tokens, or None if access is unrestricted.
         version: the version of OneValue.
         listeners: the sessions that are notified of changes.
-        requests: requests since startup, by command.
+        requests: number of requests since startup, by command.
         sessions: number of sessions since startup.
         last_change: the last change of the value.
     """

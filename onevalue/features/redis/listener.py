@@ -18,7 +18,7 @@ class Listener:
     """The part of a session that handles change notifications.
 
     Attributes:
-        resp3: the client has negotiated RESP 3.
+        resp3: whether the client has negotiated RESP 3.
     """
 
     def __init__(self, database: Database) -> None:

@@ -29,7 +29,7 @@ CONNECTIONS_PERCENT_MAX: Final = 20
 """The share of the node's connection limit that goes to Redis clients. HTTP gets the rest."""
 
 INCOMPLETE_SIZE_MAX: Final = 64 * 1024 * 1024
-"""Maximum bytes of buffered requests across all clients. The client that pushes the total over it is disconnected."""
+"""Maximum bytes of buffered requests across all clients. A client whose data exceeds this total is disconnected."""
 
 AUTH_TIME_MAX_S: Final = 10.0
 """Time allowed for authentication, if reads require a token."""
@@ -191,7 +191,7 @@ class Connection(Protocol):
     # Called by the service
 
     def notify(self) -> None:
-        """Notify the client of the latest change. If it is not reading, this is deferred until it catches up."""
+        """Notify the client of the latest change. A client that is not reading is notified once it catches up."""
         if not (self._behind or self._ended):
             pushes = self._session.take_notifications()
             if pushes:

@@ -1,4 +1,4 @@
-"""Ask the hosts of a rollout which state they have, and whether their programs work with it.
+"""Query the hosts of a rollout for their current state, and for whether their programs work with that state.
 
 `/v1/fleet` reports only failures, but a rollout needs positive confirmation to proceed.
 """

@@ -96,8 +96,8 @@ def stages_of(wanted: Sequence[str], hosts: Mapping[str, Mapping[str, str]], val
     """Return the hosts of each stage. Every stage is a strict superset of the previous one.
 
     Args:
-        wanted: for each stage, a tag as `KEY=VALUE`, a percentage of all hosts such as `10%` (rounded up), or a host
-            name.
+        wanted: the hosts to select for each stage: a tag as `KEY=VALUE`, a percentage of all hosts such as `10%`
+            (rounded up), or a host name.
         hosts: each host's tags, by name.
         value: the new value as JSON. It seeds the choice of hosts for a percentage, so that the canaries vary.
 
@@ -134,15 +134,15 @@ def _matching(text: str, hosts: Mapping[str, Mapping[str, str]]) -> set[str]:
 def without_epoch(tag: str) -> tuple[int, str]:
     """Return a tag's write count and value hash, without its epoch.
 
-    Both survive when a strict cluster starts a new epoch after a voter loses its disk. States that differ only in the
-    epoch therefore come from the same write.
+    A strict cluster starts a new epoch after a voter loses its disk, but keeps the count and the hash. States that
+    differ only in the epoch therefore come from the same write.
     """
     return generation_of(tag) % ERA_SIZE, tag.partition("-")[2]
 
 
 @dataclass(frozen=True, slots=True)
 class _Goal:
-    """What a stage's hosts must report: the rollout's id or, if it has none, the tags of the state and new value."""
+    """What a stage's hosts must report: the rollout's id. Without an id, the tags of the state and the new value."""
 
     rollout_id: str
     tag: str
@@ -175,9 +175,10 @@ def plan(
         stages: the result of `stages_of`.
         hosts: all hosts that supported rollouts at the start.
         next_value: the new value.
-        reporting: the hosts with a program that reports whether it works with the value.
-        rollout_id: "" for a rollout that any write ends. With an id, newer states prove nothing, so the plan never
-            yields Abort: the caller must check at each step that the rollout is still in progress.
+        reporting: the hosts on which a program reports success or failure for each value.
+        rollout_id: the rollout's id, or "" for a rollout that ends at any write. A rollout with an id survives other
+            writes, so the plan never yields Abort. The caller must then check at each step that the rollout is still in
+            progress.
     """
     next_tag = tag_of(canonical(next_value))
     before: Collection[str] = ()
@@ -204,9 +205,9 @@ def _verify_stage(
 ) -> Generator[Step, Any, str | None]:
     """Query the members until all hosts of a stage work with the new value, or the deadline passes.
 
-    If a host that this stage did not add stops responding, the stage is not the cause. A partition is likely, and a
-    write from here could overwrite a kill switch on the other side of the partition. In that case, wait indefinitely
-    until such hosts respond or leave, even if `checked` reports a failure.
+    A host that this stage did not add can also stop responding, but not because of the stage. A partition is likely,
+    and a write from here could overwrite a kill switch on the other side of the partition. In that case, wait
+    indefinitely until such hosts respond or leave, even if the user's checks (`checked`) have failed.
 
     Returns:
         The reason to roll back; None on success; "" if another write has ended the rollout.
@@ -234,7 +235,7 @@ def _verify_stage(
 
 
 def _problem(status: HostStatus | None, reports: bool, goal: _Goal) -> str:
-    """Return why a host is not confirmed to work with the new value, or "" if it is."""
+    """Return why a host is not yet confirmed to work with the new value, or "" once it is confirmed."""
     if status is None:
         return "does not respond"
     if not goal.is_held(status):

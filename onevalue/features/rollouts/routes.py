@@ -68,7 +68,7 @@ class RolloutRoutes:
         return await self._respond(request, write)
 
     async def add_hosts(self, request: IRequest) -> bytes:
-        """Extend the rollout that the request names by `id` to the listed hosts (`on`)."""
+        """Add the hosts listed in the request's `on` field to the rollout with the given `id`."""
         body = Body(request, ("id", "on"))
         rollout_id, hosts = _valid_id(body.text("id")), self._hosts(body)
         if not (hosts and all(hosts)):

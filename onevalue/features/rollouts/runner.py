@@ -80,7 +80,7 @@ class RunningRollout:
         new: the value to roll out.
         hosts: the tags of each host that supports rollouts, by name.
         stages: the hosts of each stage.
-        reporting: hosts with a program that reports whether it works with the value.
+        reporting: the hosts on which a program reports success or failure for each value.
         writes: sends the writes, and tracks the newest state.
         options: the command-line options.
         err: receives a line for each step.

@@ -20,18 +20,18 @@ RETRY_S = 1.0
 """Delay before retrying a rollback, for example after a disk error or a competing write."""
 
 ANONYMOUS_REASON = "a client without a token reported a failure; see that node's log"
-"""Recorded in the history instead of an anonymous report's reason, since only clients with a token may write there."""
+"""The text that replaces an anonymous report's reason in the history, where only clients with a token may write."""
 
 
 class AutoRollback(Service):
     """Rolls back the rollout in progress when a program on this host reports a failure.
 
-    It checks after every report and every change of the value, so the rollback is repeated if a concurrent stage
-    revives the rollout.
+    The check runs after every report and every change of the value. If a concurrently written stage revives the
+    rollout, the rollback is therefore repeated.
 
     Args:
         reactor: the reactor.
-        store: the value.
+        store: holds the value.
         writer: writes the rollback.
         applied: the reports of local programs.
     """

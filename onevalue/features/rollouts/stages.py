@@ -33,14 +33,15 @@ async def begin_stage(
 ) -> State:
     """Add this rollout stage to the newest value and write the result. A stage with an id starts a new rollout.
 
-    The caller sets the time and the writer of `stage.start`. `old` is the value from which the client derived `next`:
-    keys that have changed since keep their newer values.
+    The caller sets the time and the writer of `stage.start`. `old` is the value on which the client based the new
+    value. Keys that were changed after the client read `old` keep their newer values.
 
     Raises:
-        WriteRefusedError: as `Writer.change`.
-        UnfitRolloutError: as `staged`; or the stage has an id and a rollout is in progress; or a key that the rollout
-            changes differs from `old`; or an expiry would make one of its flags invalid.
-        TooLargeError: as `staged`, and as `Drafts.of` for the value of the stage.
+        WriteRefusedError: the write was refused; see `Writer.change`.
+        UnfitRolloutError: `staged` rejects the value; or the stage has an id while another rollout is in progress; or
+            one of the rollout's keys has changed since `old`; or an expiring override would invalidate a flag in the
+            new value.
+        TooLargeError: the new value is too large, alone or together with the current value.
     """
     writer.drafts.of(dict(stage.next))
 
@@ -73,9 +74,9 @@ async def add_hosts(
     """Begin the next stage of a rollout. The schema is not checked again, since the old and new values are unchanged.
 
     Raises:
-        WriteRefusedError: as `Writer.change`.
+        WriteRefusedError: the write was refused; see `Writer.change`.
         NoRolloutError: that rollout is not in progress.
-        TooLargeError: as `staged`.
+        TooLargeError: the document would be too large with this stage.
     """
 
     def make(base: State) -> State:
@@ -91,7 +92,7 @@ async def promote(
     """Finish a rollout by giving its new value to all hosts. The schema is not checked again.
 
     Raises:
-        WriteRefusedError: as `Writer.change`.
+        WriteRefusedError: the write was refused; see `Writer.change`.
         NoRolloutError: that rollout is not in progress.
     """
 
@@ -112,7 +113,7 @@ async def end_rollout(
     """Roll back the rollout with this `Stage.key` or, without a key, any rollout. The schema never blocks a rollback.
 
     Raises:
-        WriteRefusedError: as for `Writer.change`.
+        WriteRefusedError: the write was refused; see `Writer.change`.
         NoRolloutError: that rollout is not in progress.
     """
 

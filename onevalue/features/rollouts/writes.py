@@ -1,7 +1,8 @@
 """The writes of `onevalue rollout` for a rollout without an id, used when the cluster has nodes of earlier releases.
 
 Each write is a compare-and-swap on the tag of the previous one, so any other write ends the rollout. A write whose
-response was lost, or that was interrupted, may still be committed later. `restore` therefore supersedes all of them.
+response was lost, or that was interrupted, may still be committed later. `restore` therefore supersedes every write
+that was sent.
 """
 
 import time
@@ -33,7 +34,7 @@ RETRY_PAUSE_S = 0.1
 
 
 def overtaken_by(state: Document) -> ConditionFailedError:
-    """Return an error saying that the write which produced this state has ended the rollout."""
+    """Return the error for a rollout that another write has ended, given the state after that write."""
     return ConditionFailedError("another write has ended the rollout", 412, {"current": state})
 
 
@@ -44,7 +45,7 @@ class WritesByTag:
         nodes: the client.
         before: the state before the rollout.
         new: the value to roll out.
-        force: bypass the node's schema.
+        force: whether to bypass the node's schema.
 
     Attributes:
         rollout_id: always "" in this class.
@@ -86,7 +87,7 @@ class WritesByTag:
             body: the request body.
             makes: the resulting value.
             message: the reason for the write.
-            force: bypass the node's schema.
+            force: whether to bypass the node's schema.
 
         Raises:
             ConditionFailedError: another write came first. The document's `current` is the newer state.
@@ -114,7 +115,7 @@ class WritesByTag:
                 return self.known
 
     def _attempt(self, request: Request, proposed: State) -> Reading:
-        """Attempt a write once. On failure, check whether it was applied anyway or another write came first."""
+        """Attempt a write once. On failure, check whether the write was applied anyway, or lost to another write."""
         try:
             written = reading(self._nodes.write(request, proposed))
         except ConditionFailedError as error:

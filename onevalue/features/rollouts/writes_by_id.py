@@ -129,7 +129,7 @@ class WritesById:
         self._pending_at = None
 
     def _is_too_late(self, state: object) -> bool:
-        """Return whether, since this rollout was planned, another has started or one of this one's keys has changed."""
+        """Return whether the plan is outdated: another rollout has started, or a key to be rolled out has changed."""
         current, stage = reading_of(state), Stage((), self._new, self.rollout_id)
         changed = changed_registers(self._old, current.value)
         return current.state.stage is not None or overlaps(owned_registers(stage, self._old), changed)
@@ -144,8 +144,8 @@ class WritesById:
     def _retry(self, request: Request, is_done: Callable[[Reading], bool]) -> Reading:
         """Send an idempotent request until it succeeds.
 
-        If an attempt's outcome is unknown and the rollout is over, `is_done` checks the state to see whether it
-        succeeded.
+        An attempt can have an unknown outcome. If the rollout then turns out to be over, `is_done` is called with the
+        state to decide whether that attempt succeeded.
         """
         is_uncertain, until = False, time.monotonic() + OUTCOME_TIME_MAX_S
         while True:

@@ -35,10 +35,10 @@ Watcher = Callable[[str], None]
 
 @implementer(ILogObserver)
 class LogMonitor:
-    """A Twisted log observer. Watchers are always called in the thread that created it.
+    """A Twisted log observer. Watchers are always called in the thread that created the observer.
 
     Args:
-        reactor: must run in that thread.
+        reactor: the reactor, which must run in the thread that creates this observer.
     """
 
     def __init__(self, reactor: Reactor) -> None:

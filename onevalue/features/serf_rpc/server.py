@@ -77,9 +77,9 @@ class RpcService(ClientsService):
 
     Attributes:
         turns: schedules requests across reactor iterations.
-        commands: executes them.
+        commands: executes the requests.
         lines: a rate-limited log.
-        key: the auth key, encoded.
+        key: the auth key, as bytes.
     """
 
     name = "rpc"
@@ -129,7 +129,7 @@ class RpcService(ClientsService):
         await self._finish_up()
 
     def change_key(self, key: str) -> None:
-        """Switch to a new auth key, and disconnect all clients if it differs."""
+        """Switch to the given auth key. If the key has changed, disconnect all clients."""
         if _encoded(key) == self.key:
             return
         self.key = _encoded(key)

@@ -247,6 +247,6 @@ def rpc_member(member: SerfMember, versions: bytes) -> rpc.RpcMember:
 
     Args:
         member: the gossip engine's record.
-        versions: six bytes: the minimum, maximum and current protocol version of memberlist, then those of Serf.
+        versions: six bytes: the minimum, maximum and current protocol version, first for memberlist and then for Serf.
     """
     return rpc.RpcMember(member.name, member.addr, member.port, member.tags, member.status.name.lower(), *versions)

@@ -1,4 +1,4 @@
-"""The `--task-voters` feature. In a strict cluster, the `--voters` also decide tasks, once the first is requested."""
+"""The `--task-voters` feature. In a strict cluster, the `--voters` also decide tasks, from the first request on."""
 
 from functools import partial
 

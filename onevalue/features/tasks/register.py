@@ -49,10 +49,11 @@ class Run(NamedTuple):
     Attributes:
         host: the node that owns the run.
         run: the run id.
-        began: Unix time, by that node's clock.
+        began: the Unix time at which the run began, by the owning node's clock.
         heard: time of the last heartbeat or of the end, by the same clock.
         status: the exit status, or None if no end was reported.
-        keep: seconds after `heard` at which the task expires, or None for never. Older releases ignore it.
+        keep: how many seconds after the last heartbeat or the end the task expires; None for never. Older releases
+            ignore this field.
     """
 
     host: str
@@ -79,9 +80,10 @@ class TaskRequest:
     """A client's request about a task.
 
     Attributes:
-        do: `begin` a run, send a heartbeat (`live`), `end` the run, `forget` the task, or query it (`look`).
+        do: the action: `begin` a run, send a heartbeat (`live`), `end` the run, `forget` the task, or query it
+            (`look`).
         name: the task's name.
-        run: the id of this host's run or, with `look`, of the run that it is waiting for.
+        run: the id of this host's run. With `look`, the id of the run that the host is waiting for.
         over: the id of a finished or abandoned run. `begin` and `forget` may replace only that run.
         status: exit status, with `end`.
         keep: retention in seconds, with `begin`; None keeps the task indefinitely.

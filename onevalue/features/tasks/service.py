@@ -43,7 +43,7 @@ RETRY_AFTER_S = 1.0
 """The retry delay that is suggested to clients, for example under contention."""
 
 PREFIX = b"tasks "
-"""Prefix of every call between task voters. It prevents replaying a recorded call to the voters that decide writes."""
+"""Prefix of every call between task voters. It keeps such calls from being replayed to the voters of the value."""
 
 PEERS_QUERIED_MAX = 3
 """Maximum number of hosts that a sole voter checks for a conflicting --task-voters setting before it begins a task."""
@@ -78,8 +78,8 @@ class Tasks(Service):
         calls: transport to other nodes.
         rng: for backoff jitter.
         new_id: returns 16 random hex digits.
-        sleeps: do not poll the other voters until the first task request in the cluster.
-        copied: the data directory was last used elsewhere.
+        sleeps: whether to delay polling the other voters until the first task request in the cluster.
+        copied: whether the data directory was last used elsewhere.
         admitted: called when the stored vote has been verified or discarded.
         peers: returns the other hosts that are up.
 
@@ -171,7 +171,7 @@ class Tasks(Service):
         Requests are idempotent, so a retry is always safe.
 
         Raises:
-            RefusedTaskError: the task list is full, or several hosts are their own only voter.
+            RefusedTaskError: the task list is full, or several hosts each list only themselves as voter.
             NotReadyError: no majority responded. The request may or may not have been applied.
         """
         self._wake()
@@ -191,17 +191,17 @@ class Tasks(Service):
         return {name: run for name in document if (run := Run.of(document, name)) is not None}
 
     async def _require_no_other_voter(self) -> None:
-        """Raise RefusedTaskError if this node is its own sole voter but another host is a voter too.
+        """Raise RefusedTaskError if this node lists only itself as voter, but another host is a voter too.
 
-        That results from `--task-voters $(hostname)` across a fleet, and every host would run the task.
+        This happens if a whole fleet uses `--task-voters $(hostname)`. Every host would then run the task.
         """
         names = self._peers()[:PEERS_QUERIED_MAX]
         queries = [Deferred.fromCoroutine(self._admission.query(name)) for name in names]
         for name, (is_voter, _) in zip(names, await DeferredList(queries, consumeErrors=True), strict=True):
             if is_voter:
                 raise RefusedTaskError(
-                    f"{self._host} is its own only task voter, but {name} is a voter too, so both could run the task."
-                    " Start all nodes with the same --task-voters"
+                    f"{self._host} lists only itself in --task-voters, but {name} is a voter too."
+                    " Both could run the task. Start all nodes with the same --task-voters"
                 )
 
     def problems(self) -> list[Problem]:
@@ -219,7 +219,7 @@ class Tasks(Service):
     def _require_voters(self) -> None:
         """Raise NotReadyError if this node is a voter and knows that consensus is unavailable.
 
-        A non-voter finds that out when it contacts a voter.
+        A non-voter only learns that consensus is unavailable when it contacts a voter.
         """
         if self.decider.votes and (why := self.decider.not_ready) is not None:
             raise NotReadyError(why, RETRY_AFTER_S)

@@ -1,7 +1,8 @@
 """Detect when this host's wall clock disagrees with the clock readings in its peers' sync messages.
 
-Each host checks only its own clock, against a majority of the peers that it last exchanged states with. The result
-spreads like any other health problem, so this works for fleets of any size. With two hosts, both report the difference.
+Each host checks only its own clock, by comparing it with the clocks of the peers that the host last synced with. The
+majority decides. The result spreads like any other health problem, so this works for fleets of any size. With two
+hosts, both report the difference.
 """
 
 from collections.abc import Callable, Collection, Iterator

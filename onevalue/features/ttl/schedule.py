@@ -27,7 +27,7 @@ class Schedule:
         self._retries: dict[Timer, float] = {}
 
     def next_turn(self, due: Mapping[Timer, float], hosts: Sequence[str]) -> float | None:
-        """Return when this node next has a timer to expire; None if there is none."""
+        """Return the next time at which this node must expire a timer; None if there is no timer."""
         return min(self._turns(due, hosts).values(), default=None)
 
     def take_due(self, due: Mapping[Timer, float], hosts: Sequence[str], now: float) -> Sequence[Timer]:

@@ -27,8 +27,8 @@ class ResolvedConflict(NamedTuple):
         lost: the overwritten change.
         stands: the canonical JSON of the key's current value; b"" if there is none.
         by: the write that set the current value.
-        repair: the JSON to set, by path, to restore the change. Empty if the lost value is unknown, or if restoring it
-            would replace the whole document and all its keys.
+        repair: the assignments that would restore the change, as JSON by path. Empty if the lost value is unknown, or
+            if they would replace the whole document.
     """
 
     lost: Conflict
@@ -90,7 +90,7 @@ def changes_of_others(before: State | None, state: State) -> dict[Path, Stamp]:
 
 
 def as_news(before: State | None, state: State) -> State:
-    """Return a state as the history should list it. A merge is attributed to the newest write that `before` lacks."""
+    """Return a state as the history should list it. A merge is attributed to the newest write that it brought in."""
     if before is None or not state.is_merged:
         return state
     if news := changes_of_others(before, state):
@@ -117,7 +117,7 @@ def credited_to_newest(merged: State, *sides: State) -> State:
 
 
 def is_credited_to(state: State, stamp: Stamp) -> bool:
-    """Return whether a state's origin, time, author and message are those of the write with this stamp."""
+    """Return whether a state's origin, time, author and message belong to the write with this stamp."""
     if not state.is_merged:
         return _has_produced(stamp, state)
     # A merge that was read from the journal may be credited to an older write (`as_news`).
@@ -146,7 +146,7 @@ def _newest(stamps: Iterable[Stamp]) -> Stamp:
 
 
 def _has_produced(stamp: Stamp, state: State) -> bool:
-    """Return whether a stamp is that of the write that produced a state. No write produces a merged state."""
+    """Return whether the write with this stamp produced the given state. Always False for a merged state."""
     return stamp.generation == state.generation and stamp.host == state.origin and not state.is_merged
 
 

@@ -4,8 +4,8 @@ A register is a unit of merging, usually one key, and its stamp identifies the l
 states are enough to distinguish concurrent writes from sequential ones (merging.py), without a history or a common
 ancestor.
 
-A context is normally *deep*: it has a register for every key. While the cluster has nodes of release 0.2, it uses their
-*two-level* format instead. upgrade.py converts a two-level context into a deep one.
+A context is normally *deep*: it has a register for every key. While the cluster has nodes of release 0.2, the context
+uses the *two-level* format of that release instead. upgrade.py converts a two-level context into a deep one.
 """
 
 import hashlib
@@ -20,7 +20,10 @@ from onevalue.store.crdt.registers import TWO_LEVELS, Patch, patch_to_json
 from onevalue.store.crdt.stamps import Conflict, Override, Stamp, Temporary, Timer
 
 WRITERS_MAX = 512
-"""Maximum entries in a version vector: one per run of a node that writes. Writes of pruned entries count as seen."""
+"""Maximum number of entries in a version vector.
+
+Each run of a node that writes adds an entry. After an entry is pruned, its writes count as seen.
+"""
 
 STAMPS_MAX = 512
 """Maximum number of registers whose stamp a causal context keeps."""
@@ -62,20 +65,22 @@ class CausalContext:
 
     Attributes:
         versions: the version vector: the generation of each writer's last write that the state contains.
-        versions_floor: writes up to this generation count as seen, whatever `versions` says.
+        versions_floor: the generation up to which all writes count as seen, whatever `versions` says.
         stamps: the last permanent write of each register, including removals.
-        stamps_floor: a register without a stamp was written at this generation or earlier.
+        stamps_floor: the latest generation at which a register without a stamp can have been written.
         cluster: two-level only: the time of the cluster's first write; 0.0 before it.
         conflicts: overwritten changes that nobody has dismissed or resolved by writing the key.
         temporary: two-level only: the registers that have a TTL.
-        possible_losses: merges that may have overwritten changes which `conflicts` does not list, by the tag of the
-            smaller state. True once dismissed; the entry stays, so that a lagging node cannot raise it again.
+        possible_losses: merges that may have overwritten changes without listing them as conflicts. Each key is the tag
+            of the merge's lower state, and the value says whether the warning was dismissed. Dismissed entries stay, so
+            that a lagging node cannot repeat the warning.
         is_deep: whether every key has its own register. The attributes below are empty in a two-level context.
-        inherited: second-level stamps from before the conversion. They apply to all keys below that have none.
+        inherited: the stamps of second-level keys from before the conversion to a deep context. Each also applies to
+            the nested keys that have no stamp of their own.
         overrides: the layer of writes with a TTL.
         hidden: the patch that restores the permanent values which the overrides hide.
-        latest: the newest write that named a key. It is stored because the largest stamp may just come from a fast
-            clock.
+        latest: the stamp of the newest write that named a key. It cannot be derived, because the largest stamp may just
+            come from a fast clock.
     """
 
     versions: Mapping[str, int] = field(default_factory=dict)
@@ -132,7 +137,7 @@ class CausalContext:
         return sorted(tag for tag, dismissed in self.possible_losses.items() if not dismissed)
 
     def dismissed(self, path: Path) -> Self:
-        """Return the context without the conflicts at or below `path`. The empty path includes possible losses."""
+        """Return the context without the conflicts at or below `path`. An empty path also dismisses possible losses."""
         conflicts = frozenset(each for each in self.conflicts if each.path[: len(path)] != path)
         losses = self.possible_losses if path else dict.fromkeys(self.possible_losses, True)
         return replace(self, conflicts=conflicts, possible_losses=losses)
@@ -149,7 +154,7 @@ class CausalContext:
 
     @property
     def has_pruned_writers(self) -> bool:
-        """Whether pruning may have raised `versions_floor`. If not, the floor comes from a state without a context."""
+        """Whether pruning may have raised `versions_floor`. Otherwise only a state without a context raised it."""
         return len(self.versions) >= WRITERS_MAX // 4  # pruning by size or of equal generations leaves fewer
 
     def bounded(self) -> Self:
@@ -209,7 +214,7 @@ class CausalContext:
     # Serialization; causal_parser.py is the inverse -------------------------------------------------------------------
 
     def encoded(self) -> bytes:
-        """Return the canonical JSON, without the authors if they would make it larger than peers accept."""
+        """Return the context as canonical JSON. Authors are omitted if the result would be too large for peers."""
         text = canonical(self.to_json())
         return text if len(text) <= CONTEXT_SIZE_MAX else canonical(self.to_json(with_authors=False))
 

@@ -20,11 +20,11 @@ from onevalue.store.crdt.stamps import NO_STAMP, Conflict, Override, Stamp
 from onevalue.store.state import State, context_of
 
 KEYS_LISTED_MAX = 8
-"""Maximum keys of one write that are listed separately when their object is lost. More are listed as one conflict."""
+"""Maximum number of conflicts listed for one write when the parent object is lost. Above this, only one is listed."""
 
 
 def new_conflicts(side: State, rest: CausalContext, merged: State) -> Iterator[Conflict]:
-    """Yield a conflict for each change in `side` that the other state had not seen and that the merge dropped."""
+    """Yield a conflict for each change of one state that the merge dropped and the other state had not seen."""
     context = context_of(side)
     deep, found = context.is_deep, dict[Path, Stamp]()
     for path in changed_registers(side.value, merged.value, deep=deep):
@@ -49,7 +49,7 @@ def conflicts_of(overrides: Iterable[Override], merged: State) -> Iterator[Confl
 
 
 def remaining_conflicts(one: State, other: State, merged: State) -> frozenset[Conflict]:
-    """Return the conflicts of both states, except those that the other state resolved or whose value is restored."""
+    """Return the conflicts of two states, omitting any that either state has resolved or whose value is restored."""
     found: dict[tuple[Path, object], Conflict] = {}
     for side, rest in ((one, other), (other, one)):
         for each in context_of(side).conflicts:
@@ -105,7 +105,7 @@ def _is_listed(path: Path, stamp: Stamp, context: CausalContext) -> bool:
 
 
 def _still_holds(side: State, conflict: Conflict) -> bool:
-    """Return whether a state still contains the overwritten change, in which case it has not resolved the conflict."""
+    """Return whether a state still contains a conflict's overwritten change, and so has not resolved the conflict."""
     context, path, key = context_of(side), conflict.path, conflict.stamp.key
     if context.stamp(path).key == key or any((each.path, each.stamp.key) == (path, key) for each in context.overrides):
         return True
@@ -115,7 +115,7 @@ def _still_holds(side: State, conflict: Conflict) -> bool:
 
 
 def _is_unaccounted(side: State, rest: CausalContext, merged: State, *, trust_floor: bool) -> bool:
-    """Return whether the merge silently dropped a value of `side` that the other state may not have seen."""
+    """Return whether the merge silently dropped a value from one state that the other state may not have seen."""
     context, result = context_of(side), context_of(merged)
     # A pruning floor proves nothing, except for writes so old that both sides have pruned them.
     floor = rest.versions_floor if trust_floor else min(rest.versions_floor, context.versions_floor)

@@ -32,15 +32,18 @@ class Intent:
     """The details of a write, other than its new value, that are needed to derive its causal context.
 
     Attributes:
-        named: leaves that it sets even if they do not change. A two-level context ignores them.
-        for_s: its TTL; 0 for a permanent write.
+        named: the paths of leaf keys that count as written even if their values do not change. A two-level context
+            ignores them.
+        for_s: the write's TTL; 0 for a permanent write.
         expires: the timer that this write expires, if any. The new value then comes from `after_expiry`.
-        deepens: convert a two-level context first.
+        deepens: whether to convert a two-level context to a deep one first.
         at: on a receiving node, the time of the write's stamp.
-        also: on a receiving node, stamps that cannot be derived, such as those of writes that had no event.
-        restores: for an undo, the permanent values and overrides that it restores (undo_layers.py). Events cannot
-            express this.
-        sets_stage: the write sets the rollout stage itself. Otherwise a running rollout is rebased onto its value.
+        also: on a receiving node, extra stamps that cannot be derived, for example from writes that had no gossip
+            event.
+        restores: the permanent values and overrides that an undo restores (undo_layers.py). Gossip events cannot carry
+            this field.
+        sets_stage: whether the write sets the rollout stage itself. Otherwise a running rollout is rebased onto the
+            written value.
     """
 
     named: Collection[Path] = ()
@@ -67,7 +70,7 @@ def apply_write(base: State, state: State, writer: str, intent: Intent = PERMANE
 
 
 def intent_of(base: State, state: State, writer: str) -> Intent:
-    """Infer a write's `Intent` from its context and the earlier state `base`. Intervening writes can make it wrong."""
+    """Infer a write's `Intent` from its context and an earlier state. Writes in between can distort the result."""
     context, dot = context_of(state), (state.generation, writer)
     stamps = {path: stamp for path, stamp in context.stamps.items() if stamp[1:3] == dot}
     timers = {timer: stamp for timer, stamp in context.timers.items() if timer[:2] == dot}
@@ -103,9 +106,9 @@ class _Effect(NamedTuple):
     """The effect of a write on the permanent document and on the temporary overrides.
 
     Attributes:
-        layers: the permanent document and overrides after the write, without the overrides that it adds.
-        stamped: the registers that it sets permanently.
-        added: the path, content and TTL of each leaf that it overrides.
+        layers: the permanent document and overrides after the write, without the newly added overrides.
+        stamped: the registers that the write sets permanently.
+        added: the path, content and TTL of each leaf that the write overrides.
     """
 
     layers: Layers
@@ -203,7 +206,7 @@ def _after(clock: float, stamps: Iterable[Stamp]) -> float:
 
 
 def _unresolved(conflicts: Iterable[Conflict], written: Collection[Path]) -> Iterable[Conflict]:
-    """Return the conflicts that a write leaves open: those that are not at, below or above a written register."""
+    """Return the conflicts that a write leaves open, because their paths do not overlap any written register."""
     return (
         each
         for each in conflicts

@@ -40,11 +40,14 @@ from onevalue.store.stage import STAGE_PATH, stage_member_of
 from onevalue.store.state import GENERATION_MAX, State, context_of, with_context
 
 BEGINNING_S = 10.0
-"""If two-level contexts began more than this far apart, they are from different clusters, and the larger state wins."""
+"""Maximum time between the first writes of two two-level contexts from the same cluster.
+
+States from different clusters are not merged: the state that sorts higher wins.
+"""
 
 
 def merge(current: State, state: State) -> State:
-    """Merge two states. If the one that sorts higher already includes all changes of the other, it is the result."""
+    """Merge two states. Return the higher-sorting state itself if it already includes all changes of the other."""
     if current.era != state.era or current.is_strict or state.context is None:
         return with_context(state) if current < state else current
     small, big = sorted((current, state), key=lambda each: (each.order, *_tie_breakers(context_of(each))))
@@ -61,10 +64,10 @@ def merge(current: State, state: State) -> State:
 
 
 def is_doubtful(one: State, other: State, result: State) -> bool:
-    """Return whether a merge may have lost a change without listing it, including to a release without causal contexts.
+    """Return whether a merge may have lost a change without listing it as a conflict.
 
-    Such a release's concurrent writes look like its sequential ones, so such losses are logged but not added to
-    `possible_losses`.
+    This includes merges with a state from a release without causal contexts, whose concurrent and sequential writes
+    look alike. Those cases are logged, but not added to `possible_losses`.
     """
     if one.context is None or other.context is None or result.context is None:
         return False
@@ -121,7 +124,8 @@ def _alike(one: State, other: State) -> tuple[State, State]:
 def _combined(small: State, big: State, *, is_converted: bool) -> State:
     """Merge two states key by key. `big` is the one that sorts higher.
 
-    If its context was just converted from two-level, it lacks the deep stamps even of the writes that it contains.
+    A context that was just converted from the two-level format has no deep stamps, even for writes that its state
+    contains.
     """
     one, other = context_of(small), context_of(big)
     # An earlier merge can end a rollout without adding a write, so `big` may contain `small` and not know of that.
@@ -242,7 +246,7 @@ def _text(state: State, path: Path) -> bytes:
 
 
 def _winner(small: State, big: State, path: Path) -> State:
-    """Return the state whose register wins: the one that has seen the other's write, else the one written later."""
+    """Return the state that wins a register. A state wins if it has seen the other's write; else last write wins."""
     one, other = context_of(small), context_of(big)
     ours, theirs = one.stamp(path), other.stamp(path)
     here, there = _text(small, path), _text(big, path)

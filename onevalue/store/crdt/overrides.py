@@ -54,7 +54,7 @@ class Layers(NamedTuple):
 
     @property
     def fits(self) -> bool:
-        """Whether both layers are within their size limits, so that the document fits whichever overrides expire."""
+        """Whether both layers are within their size limits. If so, no expiry can make the document too large."""
         size = len(canonical(overrides_to_json(self.overrides, with_authors=False))) if self.overrides else 0
         return size <= OVERRIDES_SIZE_MAX and len(canonical(self.permanent)) + size <= VALUE_SIZE_MAX
 
@@ -79,7 +79,7 @@ class Layers(NamedTuple):
 def merge_overrides(one: State, other: State, permanent: Value) -> tuple[Layers, list[Override]]:
     """Return the merged layers of two states, and the overrides that lost against concurrent writes.
 
-    If one state has seen an override but no longer holds it, the override has ended.
+    An override has ended if either state once contained it and no longer does.
     """
     kept: dict[tuple[Path, Timer], Override] = {}
     news, losers = list[Override](), list[Override]()
@@ -113,8 +113,8 @@ def check_limits(state: State, *, adds_timer: bool) -> None:
         raise TooLargeError(f"cannot use a TTL: {TIMERS_MAX} are pending already. End one, or write without a TTL")
     if context_of(state).overrides and not Layers.of(state).fits:
         raise TooLargeError(
-            f"overrides may take {OVERRIDES_SIZE_MAX} bytes, and {VALUE_SIZE_MAX} together with the permanent document."
-            " End an override, or write without a TTL"
+            f"overrides are limited to {OVERRIDES_SIZE_MAX} bytes, and overrides plus the permanent document to"
+            f" {VALUE_SIZE_MAX} bytes. End an override, or write without a TTL"
         )
 
 
@@ -137,7 +137,7 @@ class Revert(NamedTuple):
 
     Attributes:
         path: the key's path. An object that the override created counts as one key.
-        text: the canonical JSON to which it reverts; b"" if it will be removed.
+        text: the canonical JSON to which the key reverts; b"" if the key will be removed.
         override: one of the overridden leaves at or below the key.
     """
 
@@ -174,7 +174,7 @@ def _is_overwritten(override: Override, ours: tuple[State, Value], theirs: tuple
 
     Args:
         override: an override that only one side of the merge has seen.
-        ours: that side's state and permanent document.
+        ours: the state and permanent document of the side that has the override.
         theirs: the other side's state and permanent document.
         merged: the merged permanent document.
     """

@@ -4,8 +4,8 @@ A rollout with an id is a patch: the difference between the current value and th
 It owns the registers that this patch touches. When other registers change, the patch is rebased onto the new value, so
 canaries see the change at once. Ownership is derived from the two documents and never stored.
 
-In a merge, a rollout is an element of an observed-remove set, identified by the stamp of its start: a side that has
-seen that write and does not hold the rollout has ended it. An ended rollout therefore never returns.
+In a merge, a rollout is an element of an observed-remove set, identified by the stamp of its start: if a state contains
+that starting write but no longer the rollout, the rollout has ended. An ended rollout therefore never returns.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -61,7 +61,7 @@ def rebased(stage: Stage, old: Value, new: Value) -> Stage:
     """Return the rollout stage with its changes applied to the document `new` instead of the document `old`.
 
     If `new` also changes one of the rollout's keys, as when an override expires, the rollout's value stays in `next`.
-    Inside a flag this works by field, so that canaries see the expiry of a field that the rollout does not change.
+    Flags are rebased field by field, so canaries see an override expire on any field that the rollout does not change.
     """
     patch: dict[Path, bytes] = {}
     for path, text in diff(old, stage.next).items():
@@ -85,10 +85,10 @@ def is_promoted(stage: Stage, old: Value, new: Value) -> bool:
 def carry_over(
     base: State, draft: State, intent: Intent, size_max: int, fits_schema: Callable[[Value], bool]
 ) -> tuple[State, str]:
-    """Return a write's state with the previous state's rollout rebased onto it, unless the write ends that rollout.
+    """Carry the running rollout over to a write's new state, and return that state, unless the write ends the rollout.
 
     The second result is a note for the write's message if the size limit or the schema ended the rollout, and ""
-    otherwise. A limit is ignored if the rollout or the write was forced and already exceeds it alone.
+    otherwise. The schema or size limit is ignored if a forced rollout or a forced write already violates it alone.
     """
     if (stage := base.stage) is None or intent.sets_stage:
         return draft, ""
@@ -116,7 +116,7 @@ def has_ended(state: State, stage: Stage | None) -> bool:
 
 
 def with_surviving_rollout(small: State, big: State, merged: State) -> State:
-    """Add the surviving rollout to a merged state: the newest that neither side ended or concurrently overwrote."""
+    """Add to a merged state the newest rollout that neither side has ended or concurrently overwritten."""
     held = [(side.stage, side, rest) for side, rest in ((small, big), (big, small)) if side.stage and side.stage.id]
     ended = {stage.start for stage, side, rest in held if has_ended(rest, stage) or _is_hit(stage, side, rest, merged)}
     start = max({stage.start for stage, *_ in held} - ended, default=None)

@@ -26,7 +26,7 @@ Unlike a merge patch, it can set null.
 
 
 def value_at(document: Any, path: Path) -> Any:
-    """Return the value of a key, also inside a flag but not inside a list; ABSENT if there is none."""
+    """Return the value of a key, or ABSENT. The path can lead into a flag, but not into a list."""
     for name in path:
         if not isinstance(document, dict) or name not in document:
             return ABSENT
@@ -51,7 +51,7 @@ def is_within(path: Path, roots: Container[Path]) -> bool:
 def is_flag(value: Any, path: Path) -> bool:
     """Return whether the value at `path` is a feature flag.
 
-    A top-level object never is, because it may be a group of flags with one that is named `variants`.
+    A top-level object never counts as a flag, because it could be a group that contains a flag named `variants`.
     """
     return len(path) >= TWO_LEVELS and isinstance(value, dict) and isinstance(value.get("variants"), dict)
 
@@ -126,7 +126,7 @@ def leaves(value: Any, path: Path = ()) -> Iterator[tuple[Path, Any]]:
 
 
 def asserted(document: Any, named: Iterable[Path]) -> list[Path]:
-    """Return the paths named by a write that are leaves afterwards. `{}` in a merge patch names no existing keys."""
+    """Return the leaves of the new document that a write names. `{}` in a merge patch names no existing keys."""
     return [
         path
         for path in named
@@ -169,7 +169,7 @@ def overlay(document: Value, patch: Patch) -> Value:
 
 
 def patch_to_json(patch: Patch) -> dict[str, Value]:
-    """Serialize a patch as two JSON trees rather than a list of paths, so it is no larger than the keys it covers."""
+    """Serialize a patch as two JSON trees. Unlike a list of paths, the trees are no larger than the keys covered."""
     trees = {
         "set": {path: text for path, text in patch.items() if text},
         "remove": {path: b"0" for path, text in patch.items() if not text},

@@ -12,11 +12,11 @@ class Stamp(NamedTuple):
     """Identifies a write, and orders concurrent ones: the larger stamp wins.
 
     Attributes:
-        time: a hybrid logical clock, in seconds since 1970: the writer's clock, or just after the stamps that the write
-            overwrites if those are later.
+        time: a hybrid logical clock, in seconds since 1970. It follows the writer's clock, but is always later than the
+            stamps that the write overwrites.
         generation: the generation of the state that the write produced.
         writer: identifies the node and its current run, since a node that has lost its disk may use a generation twice.
-        author: "" if unknown.
+        author: who made the write; "" if unknown.
     """
 
     time: float
@@ -26,7 +26,7 @@ class Stamp(NamedTuple):
 
     @property
     def key(self) -> tuple[float, int, str]:
-        """The sort key. It excludes the author, which a gossip event omits if it has no room."""
+        """The sort key. It excludes the author, because a full gossip event omits the author."""
         return self[:3]
 
     @property
@@ -45,7 +45,7 @@ class Conflict(NamedTuple):
         path: the key's path.
         text: the canonical JSON of the overwritten value; b"" for a removal, None if it is too long to keep.
         stamp: the stamp of the overwritten change.
-        for_s: its TTL; 0 if it was permanent, or in a two-level context.
+        for_s: the TTL of the overwritten change; 0 for a permanent change, and always 0 in a two-level context.
     """
 
     path: Path
@@ -59,7 +59,7 @@ class Timer(NamedTuple):
 
     Attributes:
         generation: the write's generation.
-        writer: see Stamp.
+        writer: the id of the node, and of its run, that accepted the write.
         until: the deadline, in seconds since 1970 by the writer's clock.
         for_s: the TTL.
     """
@@ -80,9 +80,9 @@ class Override(NamedTuple):
 
     Attributes:
         path: the path of the leaf, which may be a field of a flag.
-        text: its content, as in a `registers.Patch`.
+        text: the leaf's canonical JSON, as in a `registers.Patch`.
         stamp: the write's stamp.
-        until: see Timer.
+        until: the deadline, in seconds since 1970 by the writer's clock.
         for_s: the TTL in seconds.
     """
 
@@ -103,11 +103,11 @@ class Temporary(NamedTuple):
 
     Attributes:
         path: the register's path.
-        before: the content to which it reverts, as `registers.register_text` returns it.
-        until: see Timer.
+        before: the content to which the register reverts, as `registers.register_text` returns it.
+        until: the deadline, in seconds since 1970 by the writer's clock.
         for_s: the TTL in seconds.
         generation: the write's generation. The TTL ends when the register gets another stamp.
-        writer: see Stamp.
+        writer: the id of the node, and of its run, that accepted the write.
     """
 
     path: Path

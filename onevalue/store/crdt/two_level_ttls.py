@@ -1,6 +1,6 @@
 """TTLs in a two-level context, with the semantics of release 0.2. Deep contexts use overrides.py.
 
-A register reverts only while it still has the stamp of the write with the TTL, so any later change of it is permanent.
+A register reverts only if its last write is the one that set the TTL. Any later change is therefore permanent.
 """
 
 from collections.abc import Iterable, Mapping
@@ -30,8 +30,8 @@ def begun(
     """Return a `Temporary` entry for each register that a new write with a TTL changes.
 
     Args:
-        before: the previous content of the registers that it changes.
-        pending: earlier entries. A register that has one still reverts to what it was before both writes.
+        before: the previous content of the registers that the write changes.
+        pending: the entries of earlier TTLs. A register that already has a TTL keeps its original value to revert to.
         stamp: the write's stamp.
         time: the wall-clock time of the write.
         for_s: the TTL.
@@ -58,9 +58,9 @@ def check_two_level_limits(base: State, state: State) -> None:
     if len(temporary) > TEMPORARY_MAX:
         limit = f"at most {TEMPORARY_MAX} keys can have one"
     elif any(len(each.before) > BEFORE_SIZE_MAX for each in temporary):
-        limit = f"the previous value of a key may take {BEFORE_SIZE_MAX} bytes"
+        limit = f"the previous value of a key must be at most {BEFORE_SIZE_MAX} bytes"
     elif not written <= {each.path for each in temporary} or _size(temporary) > TEMPORARY_SIZE_MAX:
-        limit = f"the names and previous values of all keys with a TTL may take {TEMPORARY_SIZE_MAX} bytes"
+        limit = f"the names and previous values of all keys with a TTL must fit in {TEMPORARY_SIZE_MAX} bytes"
     if limit:
         raise TooLargeError(f"cannot use a TTL: until all hosts are upgraded, {limit}. Write without a TTL")
 

@@ -26,7 +26,7 @@ def layers_only(state: State) -> CausalContext | None:
 
 
 def changes_overrides(before: State, write: State, current: State) -> bool:
-    """Return whether a write is known to have started or ended an override, and an undo can reverse that.
+    """Return whether a write is known to have started or ended an override, in a way that an undo can reverse.
 
     History entries from an earlier release omit overrides, so an override can wrongly appear to start or end there.
     """
@@ -48,7 +48,7 @@ def before_newest(before: State, current: State, newest: Stamp, permanent: Value
         before: the state on which that write was made.
         current: the merged state.
         newest: the stamp of the write.
-        permanent: the permanent document without it.
+        permanent: the permanent document without that write.
     """
     context, now = context_of(current), Layers.of(current)
     started = {each for each in now.overrides if each.stamp.key == newest.key}
@@ -62,8 +62,8 @@ def before_newest(before: State, current: State, newest: Stamp, permanent: Value
 def undone(old: Layers, new: Layers, now: Layers, permanent: Value, remaining_s: Callable[[Timer], float]) -> Layers:
     """Return the permanent values and overrides that result from undoing a write.
 
-    Overrides that the write ended come back for their remaining time, unless that has run out. In that case they
-    restart with their full TTL if the write did nothing but end them, as an expiry does.
+    An override that the write ended is restored for its remaining time. If no time remains, the override is restored
+    only when the write did nothing but end overrides, as an expiry does. It then gets its full TTL again.
 
     Args:
         old: the layers before the write.

@@ -14,7 +14,7 @@ def deepened(state: State, peer: State | None = None) -> State:
 
     Args:
         state: the state to convert; returned unchanged if its context is already deep.
-        peer: the deep state with which it is about to merge.
+        peer: the other state of the upcoming merge, which has a deep context.
     """
     context = context_of(state)
     if context.is_deep:

@@ -14,7 +14,7 @@ class Backlog:
     """The newest unsaved item of each kind. A field is None if there is nothing to write.
 
     Attributes:
-        learnt: the greatest state received from other nodes.
+        learnt: the highest-sorting state received from other nodes.
         peers: the known members.
         decided: all local writes that voters have decided.
         home: the data directory's identity, as JSON.
@@ -34,7 +34,7 @@ class Backlog:
         return self != Backlog()
 
     def over(self, older: "Backlog") -> "Backlog":
-        """Combine this backlog with an older one. Newer fields win, but the `decided` writes of both are kept."""
+        """Combine this backlog with an older backlog. Newer fields win, but the `decided` writes of both are kept."""
         newer = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
         return replace(older, **newer | {"decided": (*older.decided, *self.decided)[-DECIDED_MAX:]})
 

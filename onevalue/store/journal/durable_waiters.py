@@ -16,7 +16,7 @@ class DurableWaiters:
     """Callers that wait for a state to become durable, without writing it themselves.
 
     Args:
-        timeout_s: a waiter fails after this time, in case its state is never passed to the journal.
+        timeout_s: the time after which a waiter fails, in case its state is never passed to the journal.
         name: the journal's name, for errors.
     """
 
@@ -39,7 +39,7 @@ class DurableWaiters:
         return waiter.addTimeout(self._timeout_s, self._reactor, self._time_out)
 
     def fire(self, durable: State) -> None:
-        """Fire the Deferreds that are waiting for this state or for one that sorts lower."""
+        """Fire the Deferreds that are waiting for the given state or for any lower-sorting state."""
         for waiter in [waiter for waiter, state in self._states.items() if state <= durable]:
             if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.callback(None)

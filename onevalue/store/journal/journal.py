@@ -1,8 +1,8 @@
 """The journal is the durable copy of the value, with its history, the known peers and the Lamport clocks.
 
 The writer calls `Journal.commit`, `Journal._write` puts everything pending into one transaction, and a thread
-(storage.py) runs it. No caller waits for peers, clocks or states from other nodes: these form a backlog that joins the
-next transaction.
+(storage.py) runs the transaction. Peers, clocks and states from other nodes are saved without any caller waiting: they
+form a backlog that is added to the next transaction.
 """
 
 import sqlite3
@@ -79,7 +79,7 @@ class Journal:
     Attributes:
         contents: what the journal held when it was opened.
         history_max: number of accepted states that are kept.
-        problem: why the last transaction failed, as a sentence; None after one that succeeded.
+        problem: why the last transaction failed, as a sentence; None after a successful transaction.
         commit_times: seconds that each successful transaction took.
     """
 
@@ -138,11 +138,11 @@ class Journal:
         return self.problem if self._stalled else None
 
     def commit(self, states: Sequence[State]) -> Deferred[None]:
-        """Make local writes durable in one transaction, and fire when they are.
+        """Write local states to disk in one transaction. The Deferred fires once they are durable.
 
-        Only one call may be outstanding. On JournalError none of the states is kept, unless the error is `in_doubt`:
-        then all may reappear after a power failure. A running transaction has no deadline, since only the disk knows
-        its outcome.
+        Only one call may be outstanding. On JournalError none of the states is kept, unless the error has `in_doubt`
+        set, in which case all of them might reappear after a power failure. A running transaction has no deadline,
+        since only the disk knows its outcome.
         """
         assert self._next_commit is None, "one commit at a time"
         if self.refusal is not None:
@@ -153,7 +153,7 @@ class Journal:
         return committed
 
     def save_vote(self, vote: str) -> Deferred[None]:
-        """Make a voter's consensus state durable, and fire when it is, or fail with JournalError.
+        """Save a voter's consensus state. The Deferred fires once that is durable, or fails with JournalError.
 
         Only one call may be outstanding. After an error, the new vote may still reappear after a power failure.
         """
@@ -203,7 +203,7 @@ class Journal:
         self._add(Backlog(enforced=name))
 
     def doubt(self) -> None:
-        """Mark the stored state as untrusted, so that the next state written replaces it even if it sorts lower."""
+        """Mark the stored state as untrusted, so that even a lower-sorting state replaces it at the next write."""
         self._written, self._replaces = None, True
 
     def trust(self, state: State) -> None:
@@ -422,7 +422,7 @@ class Journal:
 
 
 def _attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
-    """Annotate each history entry with the keys changed by writes that this node missed or was partitioned from."""
+    """Annotate each history entry with the keys that other writes changed, if this node never saw those writes."""
     return [
         entry
         if entry.state == older  # from `explain`: the history already has it, with its changes

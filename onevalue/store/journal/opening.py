@@ -23,8 +23,8 @@ def open_journal(directory: Path, reactor: Reactor, history_max: int = HISTORY_M
     This blocks, so call it at startup. It leaves no thread and no open connection, so twistd may fork afterwards.
 
     Args:
-        directory: used by this process alone until the journal is closed.
-        reactor: IReactorCore, IReactorTime and IReactorFromThreads in one; need not run yet.
+        directory: the data directory, which is locked until the journal is closed.
+        reactor: provides IReactorCore, IReactorTime and IReactorFromThreads. It need not be running yet.
         history_max: number of accepted states to keep, 0 .. HISTORY_MAX_LIMIT.
 
     Raises:

@@ -53,7 +53,7 @@ class Contents:
     """What a node loads at startup. Everything is empty in a new journal.
 
     Attributes:
-        changed: the oldest state in the history since which the value has been unchanged.
+        changed: the state in the history at which the value last changed, or the oldest one known with this value.
         vote: a voter's consensus state, as JSON; "" on other nodes.
         home: the data directory's identity (identity.py), as JSON; "" if unknown.
         countdown: the remaining time of each TTL (countdown.py), as JSON; "" if none were ever saved.
@@ -75,7 +75,7 @@ EMPTY = Contents(state=None, peers=(), clocks=None)
 
 
 def state_at_start(contents: Contents) -> State | None:
-    """Return the state to start from: the stored one, or the first state of the stored vote's epoch if newer."""
+    """Return the state to start from: the stored state, unless the stored vote's epoch began with a newer state."""
     match json.loads(contents.vote or "{}"):
         case {"era": {"base": dict(obj)}}:
             base = state_from_json(obj)
@@ -88,9 +88,9 @@ class HistoryEntry:
     """A state that this node accepted.
 
     Attributes:
-        source: how it arrived.
-        changes: who changed which key since the previous state, other than by this state's own write.
-        layers: its overrides (`undo_layers.layers_only`); set only on entries that are read from the history.
+        source: how the state arrived.
+        changes: the keys that other writes changed since the previous state, each with the stamp of its write.
+        layers: the state's overrides (`undo_layers.layers_only`); set only on entries that are read from the history.
     """
 
     state: State
@@ -105,7 +105,7 @@ class Transaction:
 
     Attributes:
         entries: accepted states, in the order in which the store accepted them.
-        replaces: the stored state is distrusted, so `entries` replace it even if they are lower.
+        replaces: whether the stored state is untrusted. If so, even lower-sorting entries replace it.
     """
 
     entries: Sequence[HistoryEntry] = ()

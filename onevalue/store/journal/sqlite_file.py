@@ -101,7 +101,7 @@ TEXT_TABLES = ("vote", "home", "countdown", "enforced")
 """The Transaction fields that are each stored as one string in a table of their own, which is created on demand."""
 
 COPIED = "CREATE TABLE IF NOT EXISTS copied (one INTEGER PRIMARY KEY CHECK (one = 1), last INTEGER NOT NULL)"
-"""Table for the id of the last history entry inherited from a copied journal. Set when a lower state replaces it."""
+"""Table for the id of the last history entry from a copied journal. Set when a lower state replaces the copied one."""
 
 _TOUCH = f"PRAGMA user_version={len(MIGRATIONS)}"
 """The smallest transaction. It rewrites the schema version, to probe whether the disk works."""
@@ -266,7 +266,7 @@ def _create(path: Path) -> None:
     """Create a journal next to `path`, and rename it into place when it is complete."""
     log = path.with_name(f"{path.name}-wal")
     if log.exists():
-        raise JournalError(f"{path}: is missing, but {log.name} exists. Restore both files, or move that one away too")
+        raise JournalError(f"{path}: is missing, but {log.name} exists. Restore both files, or move the log away too")
     for leftover in path.parent.glob(f"{path.name}.new*"):
         leftover.unlink()  # from an interrupted start, so it has no acknowledged writes
     new = path.with_name(f"{path.name}.new")
@@ -372,12 +372,13 @@ def _read_changed(connection: sqlite3.Connection) -> State | None:
 def _write_entries(connection: sqlite3.Connection, entries: Sequence[HistoryEntry]) -> list[State]:
     """Store the greatest state as the current one, and append the accepted states to the history.
 
-    A remote state counts as accepted if it is greater than all before it. A local write is always accepted, even if a
-    greater state arrived while it waited. So is a write that voters decided, unless gossip has already delivered it.
+    A state from another node counts as accepted if it sorts above all earlier states. A local write is always accepted,
+    even if a greater state arrived in the meantime. A write decided by voters is accepted too, unless gossip has
+    already delivered it.
 
     Returns:
-        The states whose author and message to write. An identical concurrent write has the tag of a stored state, but
-            another origin or time, and must not replace its author.
+        The states whose author and message must be saved. A concurrent write with the same tag as a stored state but a
+            different origin or time is excluded, so that the stored author is kept.
     """
     current: State | None = None
     credited: list[State] = []

@@ -62,7 +62,7 @@ class FileStorage:
 
     Args:
         path: a file that `sqlite_file.open_file` has accepted.
-        reactor: IReactorCore and IReactorFromThreads in one.
+        reactor: provides IReactorCore and IReactorFromThreads.
         history_max: number of accepted states to keep.
     """
 
@@ -159,7 +159,7 @@ class OpenFiles:
         self._known = {self._path: self._identity(self._path) or _REMOVED}
 
     def check(self) -> None:
-        """Check that the file is the one that was opened. The log is recorded when it first appears.
+        """Check that the journal file has not been replaced. Track the write-ahead log too, once it exists.
 
         Raises:
             GoneError: the file or its log was removed or replaced.

@@ -187,7 +187,7 @@ class OverrideTests(SynchronousTestCase):
         first = {"banner": "x" * 50_000}
         state = write(write(EMPTY, first), {"banner": "y" * 60_000}, for_s=HOUR)
         assert course(state)[-1] == first
-        with pytest.raises(TooLargeError, match="together with the permanent document"):
+        with pytest.raises(TooLargeError, match="overrides plus the permanent document"):
             write(state, {"more": "z" * 30_000})
 
     def test_a_merge_keeps_more_timers_than_writes_may_make(self):
