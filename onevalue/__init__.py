@@ -6,7 +6,7 @@
     onevalue.set({"checkout": False})
     flags = onevalue.watch()                 # flags.value is in memory from then on
 
-`onevalue.aio` does the same for asyncio, and `onevalue.client` for Twisted. See docs/python-client.md.
+`onevalue.aio` is the asyncio client, and `onevalue.client` is the Twisted client. See docs/python-client.md.
 """
 
 TYPE_CHECKING = False  # importing `typing` would more than double the load time

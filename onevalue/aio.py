@@ -1,4 +1,4 @@
-"""The client for asyncio under the name that programs import: `import onevalue.aio`. It is in `onevalue.client.aio`."""
+"""The public import path of the asyncio client, which is implemented in `onevalue.client.aio`."""
 
 from onevalue.client.aio import get, patch, set, watch  # noqa: A004  # as everywhere
 

@@ -1,4 +1,4 @@
-"""The errors of this package under the name that programs import: `from onevalue.errors import ClientError`."""
+"""The public import path of this package's exceptions: `from onevalue.errors import ClientError`."""
 
 # ruff: noqa: PLC0414  # by `as` type checkers know that the names are for others
 

@@ -24,7 +24,7 @@ from onevalue.node.process import stop
 
 
 class RunOptions(Options):
-    """The options of `twistd onevalue`, with the periodic members and state line turned off."""
+    """The options of `twistd onevalue`, with the periodic log line of members and state disabled."""
 
     synopsis = """\
 Start a node on this host, until you press Ctrl-C.

@@ -66,7 +66,7 @@ def split_host_port(text: str, default_port: int) -> tuple[str, int]:
         return host, default_port
     number = port_number(port)
     if not number:
-        raise ValueError("has no port from 1 to 65535")
+        raise ValueError("has an invalid port: use a number from 1 to 65535")
     return host, number
 
 
@@ -74,8 +74,8 @@ class GossipAddresses(NamedTuple):
     """The addresses that gossip binds and advertises, each a numeric host and a port.
 
     Attributes:
-        advertise: loopback, if it is detected and there is no route to other hosts yet.
-        is_found: the address was detected, not configured, so the node follows its changes.
+        advertise: the address that other nodes use. A detected address is loopback until a route to them exists.
+        is_found: whether the advertised address was detected rather than configured. If so, the node tracks changes.
     """
 
     bind: Address
@@ -188,7 +188,7 @@ class _Route(NamedTuple):
 
 
 def _route_towards(join: Sequence[str]) -> _Route | None:
-    """Return the route to the first reachable remote join address; None if all are on loopback.
+    """Return the route to the first reachable remote join address; None if all join addresses are loopback.
 
     Transient errors, such as an unplugged cable, do not prevent startup.
 
@@ -254,7 +254,7 @@ def has_address(host: str) -> bool:
 
 
 def _routes_to_itself(probe: socket.socket, host: str) -> bool:
-    """Return whether the address that `probe` is bound to is local. With `ip_nonlocal_bind`, any address binds."""
+    """Return whether a socket's bound address is local. With `ip_nonlocal_bind`, a successful bind proves nothing."""
     if ":" in host:  # IPv6 selects a local destination as its own source (RFC 6724, rule 1)
         return source_towards(host) == str(probe.getsockname()[0]).partition("%")[0]
     try:
@@ -317,7 +317,7 @@ def http_at(host: str, port: int) -> HttpAddress:
 
 @lru_cache(LOOPBACK_CACHE_MAX)
 def is_loopback(host: str) -> bool:
-    """Return whether a numeric host is a loopback address, also as IPv4 mapped into IPv6."""
+    """Return whether a numeric host is a loopback address, including an IPv4-mapped IPv6 one."""
     address = _numeric(host.partition("%")[0])
     mapped = getattr(address, "ipv4_mapped", None)
     return (mapped or address).is_loopback if address else False

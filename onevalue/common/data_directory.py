@@ -64,7 +64,7 @@ def lock_directory(directory: Path) -> int:
 
 
 def left_beside(directory: Path, file: str) -> Path | None:
-    """Return the sibling directory whose `file` is newest; None if there is none, or a node has locked it."""
+    """Return the sibling directory with the newest copy of `file`; None if none exists or a node has locked it."""
     with suppress(OSError, JournalError):
         found = [each for each in directory.parent.glob(f"*/{file}") if each.parent != directory]
         if found:

@@ -37,8 +37,8 @@ class NoJsonError(RemoteProtocolError):
 
     Attributes:
         what: the problem, and how to fix it.
-        line: its line number; None if the input has only one line.
-        excerpt: that line, with a caret below the position.
+        line: the line number of the error; None if the input has only one line.
+        excerpt: the offending line, with a caret below the error.
     """
 
     def __init__(self, what: str, line: int | None = None, excerpt: str = "") -> None:
@@ -48,7 +48,7 @@ class NoJsonError(RemoteProtocolError):
         self.excerpt = excerpt
 
     def in_file(self, name: str) -> str:
-        """Return the message with a file name, such as `flags.json, line 4: trailing comma`."""
+        """Return the error message prefixed with a file name, such as `flags.json, line 4: trailing comma`."""
         where = name if self.line is None else f"{name}, line {self.line}"
         return f"{where}: {self.what}" + (f"\n{self.excerpt}" if self.excerpt else "")
 
@@ -86,7 +86,7 @@ class BusyError(LocalProtocolError):
 
 
 class AwayError(BusyError):
-    """The Serf agent is not connected. The request had no effect, unless the agent got it and the response was lost."""
+    """The Serf agent is not connected. The request had no effect, unless only its response was lost."""
 
 
 class WriteRefusedError(OneValueError):

@@ -1,7 +1,7 @@
 """Escape untrusted strings, so that they cannot control a terminal, forge a log line or reorder text.
 
-Only control and bidirectional characters are escaped, as in JSON. All scripts, joined emoji and no-break spaces are
-kept.
+Only control and bidirectional characters are escaped, as in JSON. All writing systems, joined emoji and no-break spaces
+are kept.
 """
 
 import json
@@ -11,7 +11,7 @@ _CODED = re.compile("[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u
 
 
 def escape_controls(text: str) -> str:
-    """Escape control and bidirectional characters. A JSON document keeps its value."""
+    """Escape control and bidirectional characters. Escaping a JSON document does not change its meaning."""
     return _CODED.sub(lambda found: json.dumps(found[0])[1:-1], text)
 
 

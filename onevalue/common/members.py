@@ -14,16 +14,16 @@ VERSION_TAG = "ov"
 """Name of the Serf tag that says which version of OneValue a member runs. Releases before 0.2.0 have none."""
 
 CALLS_TAG = "ov-calls"
-"""Name of the Serf tag of members that accept HTTP calls on their gossip port. Older nodes and Serf agents lack it."""
+"""The Serf tag that marks members that accept HTTP calls on their gossip port. Older nodes and Serf agents lack it."""
 
 CALLS_AT_GOSSIP = (CALLS_TAG, "gossip")
-"""CALLS_TAG with its value."""
+"""The tag and value with which a node advertises that it accepts HTTP calls on its gossip port."""
 
 KEYS_TAG = "ov-keys"
 """Name of the Serf tag of members that merge concurrent writes key by key, at any nesting depth."""
 
 MERGES_BY_KEY = (KEYS_TAG, "1")
-"""KEYS_TAG with its value."""
+"""The tag and value with which a node advertises that it merges concurrent writes key by key."""
 
 CLUSTER_TAG = "ov-cluster"
 """Name of the Serf tag with a member's cluster name (replication/cluster_name.py)."""
@@ -87,7 +87,7 @@ class Candidate(NamedTuple):
 
 
 class MemberFilter(Protocol):
-    """Keeps the members of other clusters out. Each reason that it returns begins with OTHER_CLUSTER.
+    """Keeps the members of other clusters out. Each reason for a refusal begins with OTHER_CLUSTER.
 
     Attributes:
         tag: the value of CLUSTER_TAG for this node; "" for none. It may change.
@@ -122,9 +122,10 @@ def older_members(members: Iterable[Member]) -> list[str]:
 
 
 def all_merge_by_key(members: Iterable[Member], lost: Iterable[Member]) -> bool:
-    """Return whether no known node, whatever its status, runs a release before 0.3.
+    """Return whether all known nodes, whatever their status, run release 0.3 or later.
 
-    Serf agents are ignored. A lost (failed and forgotten) member may have unknown tags, so it must have KEYS_TAG.
+    Serf agents are ignored. The tags of a lost (failed and forgotten) member may be unknown, so such a member counts as
+    upgraded only if it has KEYS_TAG.
     """
     return all(KEYS_TAG in each.tags for each in (*(m for m in members if HTTP_TAG in m.tags), *lost))
 
@@ -141,7 +142,7 @@ class MemberEvent:
 
     Attributes:
         kind: one word, such as "failed".
-        text: a sentence or clause.
+        text: a description of the event, as a sentence or clause.
         name: the member concerned; "" if none.
     """
 
@@ -160,7 +161,8 @@ class QueryRequest:
         ack: whether members acknowledge receipt.
         relay_factor: how many other members also relay each response.
         timeout_s: None for a timeout that suits the cluster's size.
-        expected: end after this many responses. None waits for all queried members, if they are cheap to count.
+        expected: the number of responses that ends the query. With None, it ends when all queried members have
+            responded, provided that counting those members is cheap.
     """
 
     name: str
@@ -178,7 +180,7 @@ class QueryResult:
     """The responses to a query, in order of arrival.
 
     Attributes:
-        acks: the members that acknowledged it.
+        acks: the members that acknowledged the query.
         answers: the member's name and the payload of each response.
         times: the reactor time at which each response arrived.
     """
@@ -190,7 +192,7 @@ class QueryResult:
 
 @dataclass(frozen=True, slots=True)
 class KeyResult:
-    """The members' responses to a key request. It holds fingerprints, never keys.
+    """The members' responses to a key request. Keys appear only as fingerprints.
 
     Attributes:
         nodes: how many members were alive when the request started.
@@ -198,7 +200,7 @@ class KeyResult:
         errors: how many refused.
         messages: the members' messages, by name.
         keys: how many members have each key; empty unless keys were listed.
-        primary_keys: how many encrypt with each key.
+        primary_keys: how many members encrypt with each key.
     """
 
     nodes: int
@@ -219,7 +221,7 @@ class UserEvent:
     """A Serf user event that this node received.
 
     Attributes:
-        raw: the Serf message including its id byte. Relay the event as these bytes.
+        raw: the encoded Serf message, including its id byte. Use these bytes to relay the event.
         relay_wanted: the event came by gossip, and an observer must decide whether to re-gossip it.
         ltime: its Lamport time; 0 if the engine does not report it.
         by_push_pull: the event came by push/pull, so it may be old.

@@ -28,11 +28,11 @@ class EngineFigures:
 
     Attributes:
         health_score: Lifeguard's local health; 0 is best.
-        counters: by name.
+        counters: the value of each counter, by name.
         queues: the length of each queue.
         packets: direction (in, out), kind, packet count and UDP payload bytes.
         round_trips: seconds from a direct ping to its ack.
-        agent_connected: None for the built-in engine.
+        agent_connected: whether the Serf agent is connected; None for the built-in engine.
     """
 
     health_score: int | None = None
@@ -57,7 +57,7 @@ class IMembership(Interface):
     def absent() -> Mapping[str, str]:
         """Return the expected hosts that are missing, each with the reason: `{"web-3": "has not joined"}`.
 
-        A `--join` host is named as it was configured, without the default port, and a member that has left by its name.
+        A `--join` host is listed as configured, without the default port. A member that has left is listed by its name.
         A failed or lost member is included only if its messages are unreadable, for example because it has another key.
         An engine that does not join by itself returns nothing.
         """
@@ -69,10 +69,10 @@ class IMembership(Interface):
         """Return the seconds since the last contact with any other member; None if there was none."""
 
     def exchanged(name: str) -> None:
-        """Record an HTTP response from a member as contact, for an engine that does not receive gossip itself."""
+        """Count an HTTP response as contact with a member. Engines that receive no gossip themselves need this."""
 
     def compare_held(held: Callable[[], bytes], heard: Callable[[str, bytes], None]) -> None:
-        """Exchange state digests in probe acks: `held` returns ours, and `heard` gets each member's name and digest.
+        """Exchange state digests in probe acks. `held` returns our digest; `heard` receives a member's name and digest.
 
         An engine that does not probe members itself ignores this.
         """
@@ -95,7 +95,7 @@ class IMembership(Interface):
     def observe_addresses_tried(observer: Callable[[bool], None]) -> None:
         """Call `observer` once all join addresses have been dialled, or immediately if that has already happened.
 
-        Its argument is True if all the addresses lead to this node, so that there is nobody to join.
+        The observer's argument is True if all the addresses lead to this node, so that there is nobody to join.
         """
 
     def send_value_event(payload: bytes, direct: Sequence[Member]) -> None:
@@ -105,7 +105,7 @@ class IMembership(Interface):
         """Relay another node's value event unchanged."""
 
     def copy_value_event(direct: Sequence[Member], raw: bytes | None = None) -> None:
-        """Send direct copies of the value event `raw`, by default the newest one, to additional members."""
+        """Send an encoded value event (by default the newest) directly to additional members."""
 
     def send_event(name: str, payload: bytes, coalesce: bool) -> Deferred[None]:
         """Send a user event of this node by gossip.

@@ -13,7 +13,7 @@ class Histogram:
     """A histogram that counts observed values in buckets with fixed upper bounds.
 
     Args:
-        bounds: in ascending order. Values above the last bound count too.
+        bounds: the buckets' upper bounds, in ascending order. Values above the last bound are counted too.
 
     Attributes:
         sum: sum of all values.
@@ -48,7 +48,7 @@ class LagFigures:
 
     Attributes:
         lag_s: the newest measurement.
-        lag_max_s: the largest of the last minute.
+        lag_max_s: the largest lag in the last minute.
         stalls: how many measurements counted as a stall.
         lags: all measurements.
     """
@@ -73,9 +73,9 @@ class ClientFigures:
         meaning: its name in messages, such as "the agent RPC".
         address: where it listens.
         clients: connected clients.
-        clients_max: their limit.
-        requests: by command.
-        events: by the names in the server's EVENTS.
+        clients_max: the limit on connected clients.
+        requests: request counts, by command.
+        events: other counts, keyed by the names in the server's EVENTS.
     """
 
     server: str

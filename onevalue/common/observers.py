@@ -15,10 +15,10 @@ MEMBER_EVENTS_PER_TURN = 50
 """Membership events reported per reactor turn. Each takes time to format, and the page shows fewer."""
 
 PAUSE_PER_MEMBER_S = 0.0001
-"""The pause between two notifications, per cluster member: ten times the observers' processing time per member."""
+"""The pause between notifications is this times the cluster size, or ten times the observers' processing time."""
 
 SINGLE_TURN_MEMBERS_MAX = 100
-"""With up to this many members, all observers are called in one reactor turn; with more, each gets its own."""
+"""With up to this many members, all observers are called in one reactor turn; with more, each gets its own turn."""
 
 
 class Observers:
@@ -46,7 +46,7 @@ class Observers:
         self._events_left = MEMBER_EVENTS_PER_TURN
 
     def report(self, found: Callable[[], Iterable[MemberEvent]]) -> None:
-        """Send the events that `found` returns, unless there are no observers or this turn's limit is reached."""
+        """Build membership events and send them, unless there are no observers or this turn's limit is reached."""
         if self.member_events and self._events_left:
             self._events_left -= 1
             for event in found():

@@ -11,9 +11,9 @@ class Problem(NamedTuple):
 
     Attributes:
         text: what is wrong, and where.
-        remedy: what to do. Empty if the problem resolves itself, or if `text` includes it.
-        here: whether it concerns this host.
-        waits: whether it may be transient.
+        remedy: what to do. Empty if the problem resolves itself, or if `text` already says what to do.
+        here: whether the problem concerns this host.
+        waits: whether the problem may be transient.
     """
 
     text: str

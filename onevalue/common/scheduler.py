@@ -3,7 +3,7 @@
 - `FanOut` calls a function for many items, for example to send a change to thousands of watchers.
 - `Scheduler` interleaves the steps of long tasks, such as large HTTP requests and RPC commands.
 - `RequestTime` divides a time budget per turn among HTTP connections.
-- `Worker` runs work that cannot be split in a thread.
+- `Worker` uses a thread for work that cannot be split.
 """
 
 from collections import deque
@@ -24,19 +24,19 @@ DONE_PER_TURN = 100
 """Clients served per reactor turn, which takes 3 ms for streams and 15 ms for long polls."""
 
 PAUSE_PER_WATCHER_S = 0.00002
-"""The pause per client after notifying all clients.
+"""After all clients are notified, the fan-out pauses this long for each client.
 
-It roughly equals the work, leaving half the time for other tasks.
+The pause roughly equals the time spent notifying, which leaves half of the time for other tasks.
 """
 
 TURN_TIME_S = 0.005
 """The budget per reactor turn for one kind of work: task steps, or HTTP requests."""
 
 HALF_TURN_S = TURN_TIME_S / 2
-"""The HTTP budget is not reset until this much is used, since most turns are short and the reset needs a timer."""
+"""The HTTP time budget is reset only once this much is used: most turns are short, and a reset needs a timer."""
 
 CACHED_TIME_S = 0.00001
-"""The time charged for serving a cached response. Measuring the real time would make it 10% slower."""
+"""The time charged for serving a cached response. Measuring the real time would slow serving by 10%."""
 
 ONE_REQUEST_S = 0.000001
 """The budget of a queued connection: enough to start one request, but not a second."""
@@ -58,7 +58,8 @@ class FanOut(Generic[T]):
 
     Args:
         items: returns the items when a round starts.
-        call: gets each item, which may be gone by then. If it raises, the reactor logs that and the round continues.
+        call: called with each item, even one that was removed since the round began. An exception is logged by the
+            reactor, and the round continues.
     """
 
     def __init__(
@@ -105,7 +106,7 @@ class FanOut(Generic[T]):
 
 
 Step = Callable[[], bool]
-"""Does a few milliseconds of a task, and returns whether there is more to do."""
+"""A function that does a few milliseconds of a task's work, and returns whether more remains."""
 
 
 class Scheduler:

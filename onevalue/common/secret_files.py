@@ -42,10 +42,10 @@ class SecretFile(Generic[T]):
 
     Attributes:
         option: the option's name, for errors.
-        what: what it contains, for errors: "keys".
-        size_max: in bytes.
+        what: a word for the file's contents in error messages, such as "keys".
+        size_max: the maximum file size in bytes.
         parse: parses the content. The message of its ValueError is shown after the path.
-        path: absolute, because a daemon changes its working directory.
+        path: the file's path. It is absolute, because a daemon changes its working directory.
     """
 
     option: str
@@ -55,7 +55,7 @@ class SecretFile(Generic[T]):
     path: Path
 
     def read(self) -> T:
-        """Read and parse the file. Raise ConfigError if it is unreadable, not private or invalid."""
+        """Read and parse the file. Raise ConfigError if it is unreadable, invalid or accessible to other users."""
         with named(f"--{self.option}: {self.path}"):
             return self.parse(read_secrets(self.path, self.what, self.size_max))
 
@@ -76,12 +76,12 @@ def read_secrets(path: Path, what: str, size_max: int) -> str:
     """Read a secret file, following symbolic links.
 
     The checks apply to the open descriptor, so the file cannot be swapped in between. Invalid UTF-8 becomes U+FFFD,
-    because comments may contain some.
+    because the file's comments may be in another encoding.
 
     Raises:
         OSError: the file cannot be read.
-        ValueError: it is not regular, too large, not private, or owned by neither root nor this user. The message is a
-            predicate, to follow the path.
+        ValueError: the file is too large, is not a private regular file, or belongs to neither root nor this user. The
+            caller prefixes the message with the path.
     """
     without_waiting = getattr(os, "O_NONBLOCK", 0)  # do not block on a FIFO; Windows has none
     descriptor = os.open(path, os.O_RDONLY | without_waiting)
@@ -119,7 +119,7 @@ KeyFile = SecretFile[tuple[bytes, ...]]
 def key_file(path: Path) -> KeyFile:
     """Return the `--key-file`, which holds 1 to KEYS_MAX distinct keys, the primary first.
 
-    It has one base64 key per line, with blank lines and # comments, or is the JSON array of a Serf keyring file.
+    The file has one base64 key per line (blank lines and # comments are allowed), or is a Serf keyring (a JSON array).
     """
     return SecretFile("key-file", "keys", KEY_FILE_SIZE_MAX, _parse_keys, path.absolute())
 
@@ -174,7 +174,7 @@ class KeyringFile:
 def choose_keys(given: tuple[bytes, ...], kept: tuple[bytes, ...] | None) -> tuple[tuple[bytes, ...], str | None]:
     """Return the keys to start with, and a warning if they may surprise the user.
 
-    The saved keyring (`kept`) wins over the key file (`given`), because only it has followed key rotations.
+    The saved keyring (`kept`) wins over the key file (`given`), because only the saved keyring reflects key rotations.
     """
     if kept is None:
         return given, None
@@ -242,7 +242,7 @@ _RANDOM = re.compile(
     r"(?<![A-Za-z0-9])(?=(?:[A-Za-z]*+[0-9]++[A-Za-z]){3})[A-Za-z0-9]{20}"  # digits and letters, well mixed
     r"|[A-Za-z0-9+/]{22}="  # padded base64
 )
-"""Finds a generated token, but not a long name."""
+"""Matches text that looks like a randomly generated token, but not a long name."""
 
 _ENTRY = rf"(?:read|write)\s++(?=[A-Za-z0-9._~+/=-]{{{TOKEN_LENGTH_MIN}}})"
 _SECOND_ENTRY = re.compile(rf"\S{_ENTRY}|^\S+\s+{_ENTRY}|{_ENTRY}\S*[0-9]")
@@ -274,8 +274,8 @@ class Tokens:
     """A node's tokens. Only digests are stored, so no log or memory dump can reveal a token.
 
     Attributes:
-        rights: by SHA-256 of the token.
-        comments: the comment after each token, by the same digest. It is the author of the token's writes.
+        rights: what each token permits, keyed by the token's SHA-256 digest.
+        comments: each token's comment, keyed by digest. The comment is recorded as the author of the token's writes.
     """
 
     rights: Mapping[bytes, Right] = field(repr=False)
@@ -333,7 +333,8 @@ def parse_tokens(text: str) -> Tokens:
 
     Raises:
         ValueError: there is no token or too many, a line is invalid, or a token is repeated or appears in a comment.
-            The caller prefixes the message with the path. It names the line without quoting it.
+            The caller prefixes the message with the path. The message gives the line number, but never the line's
+            contents.
     """
     rights: dict[bytes, Right] = {}
     comments: dict[bytes, str] = {}
@@ -393,7 +394,7 @@ AuthFile = SecretFile[str]
 
 
 def auth_file(option: str, path: Path) -> AuthFile:
-    """Return the SecretFile for the auth key of an agent RPC, ours or Serf's. The key is the first line, stripped."""
+    """Return the SecretFile for the agent RPC key of this node or a Serf agent. The key is the stripped first line."""
     return SecretFile(option, "key", AUTH_KEY_SIZE_MAX, _parse_auth_key, path.absolute())
 
 

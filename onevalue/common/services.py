@@ -29,7 +29,7 @@ STOP_GRACE_S = 1.0
 class ListeningService(Service):
     """Base of services that listen on an endpoint. A subclass sets `stop_time_s`, `_log` and `_factory`.
 
-    Unlike `StreamServerEndpointService`, which only logs the error, it fails to start if it cannot listen.
+    Unlike `StreamServerEndpointService`, which only logs the error, this service fails to start if it cannot listen.
     """
 
     stop_time_s: float
@@ -102,7 +102,7 @@ class ClientsService(ListeningService, ServerFactory):
     clients. Each connection adds itself to `connections`, and calls `forget` when it is lost.
 
     Attributes:
-        connections: each has `finish_up` to close gracefully, and `cut_off` to abort.
+        connections: the open connections. Each has the methods `finish_up` (close gracefully) and `cut_off` (abort).
         requests: counters by command.
         events: other counters, by name.
     """

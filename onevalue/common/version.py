@@ -4,7 +4,7 @@ So versions grow from commit to commit, also in a shallow clone and without tags
 same time; the second and later ones get the suffix `+1`, `+2` and so on, which pip and dpkg both sort numerically.
 The suffix needs the history, so `git archive` omits it. A plain copy of the source has the version RELEASE.
 
-`setup.py` runs this file by itself, so it imports nothing of the package.
+`setup.py` runs this file by itself, so this file must not import anything from the package.
 """
 
 import os
@@ -17,7 +17,7 @@ RELEASE = "0.3.0"
 """The newest release in CHANGELOG.md. Its `.postN` builds sort after it, so the next release needs a higher number."""
 
 SAME_TIME_COMMITS_MAX = 1000
-"""How many commits are examined to number those that have the same commit time."""
+"""How many recent commits are searched for commits with the same time, which need a `+N` suffix."""
 
 ARCHIVED_AT = "$Format:%ct$"
 """The commit's Unix time, which `git archive` fills in (.gitattributes)."""

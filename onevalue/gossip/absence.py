@@ -1,4 +1,4 @@
-"""Explain why expected hosts are missing: those in `--join`, and failed members whose messages are unreadable."""
+"""Explain why hosts are missing. This covers `--join` hosts, and failed members whose messages are unreadable."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -13,7 +13,7 @@ def absent(targets: Sequence[Tried], members: Sequence[Member], unreadable: Mapp
     """Return the missing hosts, each with a reason such as "has not joined"; see IMembership.
 
     Args:
-        targets: the join addresses, after their last attempts.
+        targets: each join address, with the outcome of the last attempt to dial it.
         members: all known members, including this node and lost ones.
         unreadable: the reason for each address whose messages are unreadable; see `Unreadable.found`.
     """

@@ -31,13 +31,13 @@ FAULT_PAUSE_S = 1.0
 
 
 class Driver:
-    """Connects a `Serf` to its transport and the clock. A caller of the core must call `drain` afterwards.
+    """Connects a `Serf` to its transport and the clock. After calling the core directly, call `drain`.
 
     Args:
         reactor: the clock.
         serf: the core.
         transport: carries packets and streams.
-        log: gets exceptions.
+        log: the logger for exceptions.
         on_event: called with each event of the core.
         on_pass: called in each pass of a drain, before packets are sent. Returns True to request another pass.
         deadline: returns when `on_pass` has work next, or None.
@@ -70,7 +70,7 @@ class Driver:
         self._leaving: Deferred[None] | None = None
 
     def open(self) -> None:
-        """Bind both ports. Raise CannotListenError if one is taken; neither is bound then."""
+        """Bind both ports. If either is in use, raise CannotListenError and leave both unbound."""
         self._transport.open(self)
         self.is_open = True
 
@@ -83,7 +83,7 @@ class Driver:
         return left
 
     def drain(self) -> None:
-        """Process all pending output of the core, then set the timer. A nested call leaves this to the outer one."""
+        """Process all pending output of the core, then set the timer. A re-entrant call does nothing."""
         if self._is_draining:
             return
         self._is_draining = True
@@ -116,7 +116,7 @@ class Driver:
         self._log.failure("{what} failed; the node continues", Failure(), what=what)
 
     def _drain_once(self) -> bool:
-        """Process the core's output once. Return True if there was any, since it may have produced more."""
+        """Process the core's output once. Return True if there was any, since handling it may have produced more."""
         busy = False
         while (event := self._serf.next_event()) is not None:
             busy = True

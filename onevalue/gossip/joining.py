@@ -26,8 +26,8 @@ RESOLVE_TIME_MAX_S = 5.0
 LOOKUPS_MAX = 6
 """The most concurrent lookups. Further ones fail at once.
 
-Each holds one of the reactor's ten threads, for 30 s if the name server is down, and decoding large gossip messages
-needs those threads too.
+Each lookup occupies one of the reactor's ten threads, for 30 s if the name server is down. Those threads are also
+needed to decode large gossip messages.
 """
 
 LOOKUP_FORGOTTEN_S = 60.0
@@ -48,13 +48,13 @@ class Joiner:
     Args:
         dialler: has the join addresses, and decides when each is due.
         lines: logs when a join address starts or stops responding.
-        begin: starts a push/pull with an address, and returns the id with which `ended` will be called. If the name is
-            not "", the push/pull happens only with the node of that name.
+        begin: starts a push/pull with an address, and returns the id with which `ended` will be called. If it is also
+            given a node name, the push/pull happens only if the node at that address has that name.
         changed: called after each step, because the core may then have output.
 
     Attributes:
         about_to_join: called with each address before its push/pull. Must not raise.
-        has_joined: called with each address that completed one. Must not raise.
+        has_joined: called with each address whose push/pull succeeded. Must not raise.
     """
 
     def __init__(
@@ -204,7 +204,7 @@ class Resolver:
 
 
 def _is_resolvable(host: str) -> bool:
-    """Return False for a name that Twisted's resolver cannot encode, since that lookup would log and never end."""
+    """Return False for a name that Twisted's resolver cannot encode, since that lookup would log an error and hang."""
     try:
         return bool(host.encode("idna"))
     except UnicodeError:

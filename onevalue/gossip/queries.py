@@ -26,7 +26,7 @@ from onevalue.gossip.serf.own_queries import OutgoingQuery
 from onevalue.gossip.wire.internal_queries import NodeFilter, TagFilter
 
 KEEPING_TIME_MAX_S = 10.0
-"""The timeout for saving a keyring. After it, the key change is rejected."""
+"""The timeout for saving a keyring. When it expires, the key change is rejected."""
 
 Keep = Callable[[Sequence[bytes]], None]
 """A function that writes a keyring to disk. It runs in a thread, and may raise OSError."""

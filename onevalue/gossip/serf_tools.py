@@ -35,7 +35,7 @@ class JoinResult:
 
     Attributes:
         count: how many addresses completed a push/pull.
-        errors: each target that did not, with the reason.
+        errors: each target that could not be joined, with the reason.
     """
 
     count: int
@@ -94,7 +94,7 @@ class SerfSide:
         return {} if own is None else own.tags
 
     def change_tags(self, sets: Mapping[str, str], deletes: Iterable[str]) -> None:
-        """Delete and set tags of this node, and gossip the change. It lasts until a restart.
+        """Delete and set tags of this node, and gossip the change. The change lasts until a restart.
 
         DEPARTURE (own-tag): Serf has no reserved tag.
 
@@ -128,12 +128,12 @@ class SerfSide:
     def observe_joins(self, before: Callable[[Address], object], after: Callable[[Address], object]) -> None:
         """Call `before` with each address that this node is about to join, and `after` on success.
 
-        They must not raise.
+        The callbacks must not raise.
         """
         self._joiner.about_to_join, self._joiner.has_joined = before, after
 
     def force_leave(self, name: str, *, prune: bool) -> None:
-        """Mark a failed member as left, and with `prune` forget it. An alive member refutes that.
+        """Mark a failed member as left, and with `prune` forget it. A member that is still alive refutes the leave.
 
         Raises:
             LocalProtocolError: the member is this node.

@@ -56,7 +56,7 @@ class GossipService(Observable, Service):
     Args:
         reactor: clock, resolver and threads.
         name: name of this node.
-        serf: the core. Only this service and its parts may call it, and they call `Driver.drain` afterwards.
+        serf: the core. Only this service and its components may call the core, and must then call `Driver.drain`.
         dialler: decides when each join address is dialled.
         transport: carries packets and streams. Only this service may use it.
         envelope: label and keys; the core has the same object.
@@ -136,7 +136,7 @@ class GossipService(Observable, Service):
         """Bind both ports, become a member, and begin to dial the join addresses.
 
         Raises:
-            CannotListenError: one of the ports is taken. Neither is bound then.
+            CannotListenError: one of the ports is in use. Both are left unbound.
         """
         self._driver.open()
         super().startService()

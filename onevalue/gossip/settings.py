@@ -101,7 +101,7 @@ class SwimSettings:
     """
 
     compression: bool = True
-    """Whether to compress short streams, and packets that get smaller by it. EnableCompression.
+    """Whether to compress short streams, and any packet that compression makes smaller. EnableCompression.
 
     Without compression gossip takes less processor time and more bytes.
     """
@@ -109,7 +109,7 @@ class SwimSettings:
     tcp_pings: bool = True
     """Whether a failed UDP probe is retried by TCP. The inverse of DisableTcpPings.
 
-    Without it, a member whose UDP port is blocked counts as failed.
+    Without TCP pings, a member whose UDP port is blocked counts as failed.
     """
 
     def __post_init__(self) -> None:
@@ -146,13 +146,13 @@ class SerfSettings:
     reap_interval_s: float = 15.0
     """Seconds between two searches for members to forget. ReapInterval.
 
-    A smaller value forgets them more promptly, and costs more work.
+    A smaller value forgets departed members more promptly, and costs more work.
     """
 
     reconnect_interval_s: float = 30.0
     """Seconds between two attempts to reach a failed member. ReconnectInterval.
 
-    A smaller value finds a member that is back sooner, and dials dead hosts more often.
+    A smaller value notices a member's return sooner, and dials dead hosts more often.
     """
 
     reconnect_timeout_s: float = 24 * 3600.0
@@ -164,7 +164,7 @@ class SerfSettings:
     tombstone_timeout_s: float = 24 * 3600.0
     """Seconds after which a member that left is forgotten. TombstoneTimeout.
 
-    A larger value shows it in the list of members for longer; smaller clears the list sooner.
+    A larger value keeps such members in the list for longer; smaller clears the list sooner.
     """
 
     recent_intent_timeout_s: float = 300.0
@@ -212,9 +212,9 @@ class SerfSettings:
     """
 
     join_retry_max_s: float = 30.0
-    """The maximum delay before a join address is redialled. It is dialled until it leads to an alive member.
+    """The maximum delay before a join address is redialled. Dialling continues until an alive member is found there.
 
-    After that, this is the interval at which a DNS name is resolved again.
+    Once a member is found, this setting is the interval for resolving a DNS name again.
 
     A smaller value joins sooner after a long outage; larger sends less to dead hosts.
     """
@@ -250,8 +250,8 @@ class SpreadSettings:
     plain_member_retry_s: float = 60.0
     """Seconds between two HTTP attempts to a member without the `http` tag, which may be the original Go program.
 
-    The attempts end once it responds like that program. A smaller value finds such a node sooner; a larger one sends
-    less to Serf agents.
+    The interval no longer applies once the member responds like the Go program. A smaller value finds such a node
+    sooner; a larger one sends less to Serf agents.
     """
 
     encrypted: bool = False
@@ -262,7 +262,7 @@ class SpreadSettings:
     """
 
     tie_patience_s: float = 5.0
-    """Seconds to tolerate a different value at our generation from the original Go program, before raising ours.
+    """Seconds before this node raises its generation, when the original Go program has another value at the same one.
 
     A larger value writes fewer new generations; smaller ends the disagreement sooner.
     """
@@ -270,13 +270,13 @@ class SpreadSettings:
     events_per_s: float = 5.0
     """Value events per second that this node originates, on average.
 
-    A larger value spreads a value that changes often faster; smaller keeps gossip free for other updates.
+    A higher rate spreads frequent changes faster; a lower rate keeps gossip free for other updates.
     """
 
     events_burst: int = 5
     """The number of value events that this node can originate in a burst before `events_per_s` applies.
 
-    A larger value spreads some quick writes without delay; smaller keeps the traffic even.
+    A larger value spreads a quick series of writes without delay; smaller keeps the traffic even.
     """
 
     direct_members_max: int = 100
@@ -287,7 +287,7 @@ class SpreadSettings:
     """
 
     direct_copies_per_s: float = 2000.0
-    """Copies of value events per second that this node sends directly to members, at most.
+    """The maximum number of value event copies per second that this node sends directly to members.
 
     A larger value spreads faster in large clusters; smaller protects the network from bursts.
     """

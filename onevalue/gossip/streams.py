@@ -26,7 +26,7 @@ REACTOR_DECODE_MAX = 512
 """Messages up to this size, such as pings and acks, are decoded in the reactor, and longer ones in a thread."""
 
 INBOUND_BYTES_MAX = 64 * 1024 * 1024
-"""The most bytes buffered by all inbound streams. The stream that exceeds it is aborted."""
+"""The limit on the total bytes buffered by inbound streams. A stream that would exceed the limit is aborted."""
 
 
 CALL_START = b"P"
@@ -58,8 +58,8 @@ class MessageReader(Protocol):
     Bytes after the message are ignored.
 
     Args:
-        time_max_s: when the connection is aborted.
-        open_streams: contains this stream while the connection is open.
+        time_max_s: the seconds after which the connection is aborted.
+        open_streams: a collection to which this stream adds itself while the connection is open.
 
     Attributes:
         size: bytes received.
@@ -206,7 +206,7 @@ class InboundStream(MessageReader):
     Args:
         answer: returns the response to the message, or None to close without one.
         malformed: called with the error and the peer's host if the input is invalid.
-        take_call: takes over a connection with HTTP calls. Without it, a call is malformed.
+        take_call: takes over a connection with HTTP calls. If None, an HTTP call counts as malformed input.
     """
 
     _reads_requests = True
@@ -259,7 +259,8 @@ class InboundStream(MessageReader):
     def reading_failed(self, error: RemoteProtocolError) -> None:
         """Send the error, as memberlist does (gossip-wire.md 3.1), and close. Send nothing if nothing was received.
 
-        DEPARTURE (err-answers): memberlist is silent about a wrong label, and about errors inside a readable layer.
+        DEPARTURE (err-answers): memberlist sends no error for a wrong label, or for malformed content inside a layer
+        that it could unwrap.
         """
         if self.size:
             assert self.transport is not None, "something came"

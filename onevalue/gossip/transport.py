@@ -81,7 +81,7 @@ class Transport(TypingProtocol):
         """Open the ports, and deliver all input to `receiver`.
 
         Raises:
-            CannotListenError: a port is taken. Nothing is open then.
+            CannotListenError: a port is in use. All ports are left closed.
         """
 
     def send(self, data: bytes, address: Address) -> None:
@@ -104,7 +104,7 @@ class Sockets:
         stream_time_max_s: seconds that a stream opened by another node may take.
 
     Attributes:
-        take_call: builds the protocol for HTTP calls from other nodes. Without it, a call is a malformed stream.
+        take_call: builds the protocol for HTTP calls from other nodes. If None, an HTTP call counts as malformed.
     """
 
     def __init__(
@@ -225,7 +225,7 @@ class Connections:
         envelope: label and keys.
         time_max_s: seconds that a stream opened by another node may take.
         receiver: gets messages and results.
-        take_call: as for Sockets.
+        take_call: builds the protocol for HTTP calls from other nodes.
 
     Attributes:
         factory: makes the protocols of connections that others open.

@@ -11,7 +11,7 @@ from onevalue.store.reports import Report
 from onevalue.store.store import Change, Store
 
 SILENT_S = 10.0
-"""If a value was current for this long without a report, the program has exited and its last report is discarded."""
+"""If a new value goes unreported for this long, the local program counts as exited, and its report is dropped."""
 
 SERVED_TAGS_MAX = 16_384
 """How many versions of a rollout's new value a node remembers. A report about an older version is ignored."""
@@ -21,11 +21,11 @@ class Applied:
     """Keeps the last report from a program on this host, and whether the current rollout has worked here.
 
     Writes to other keys change the tag of a rollout's new value, possibly faster than a program can apply it. A report
-    therefore counts for the rollout if it names any value that this host has served as part of it.
+    therefore counts for the rollout if it names any value that this host has served during the rollout.
 
     Attributes:
         report: the last report; None before the first, and when the program has exited.
-        rollout_id: the rollout that currently includes this host, or the last one if it failed here; else "".
+        rollout_id: the id of the rollout that includes this host, or of the last rollout if that failed here; else "".
         verdict: the first failure with the rollout's new value, or else the last success; None without a report.
     """
 

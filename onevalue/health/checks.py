@@ -28,10 +28,10 @@ class LocalHealth:
 
     Attributes:
         learning: the initial sync is not finished.
-        not_ready: why it rejects writes, apart from disk problems; None if it accepts them.
-        isolated: a sentence that says why it has no contact with other members; None if it has.
+        not_ready: why the node rejects writes, apart from disk problems; None if it accepts writes.
+        isolated: a sentence that says why the node has no contact with other members; None if it has contact.
         unreached: a clause that says which advertised address is unreachable, and for whom; None if there is none.
-        missed: a clause that says which newer state it cannot fetch, and from where; None if it is up to date.
+        missed: a clause that names a newer state that the node cannot fetch, and its source; None if there is none.
         disk: why the journal cannot write; None if it can.
         problems: the findings of other components (`HealthReport.checks`).
         up_s: the uptime after a recent restart; else None.
@@ -61,7 +61,7 @@ class Health(NamedTuple):
         level: "good", "wait" or "bad".
         text: the headline.
         more: further sentences.
-        problems: the worst first; empty if the level is "good".
+        problems: the problems found, the worst first; empty if the level is "good".
         hosts: the hosts that were evaluated.
     """
 
@@ -207,7 +207,7 @@ def _or_forget(host: str) -> str:
 
 
 def _absent_problem(host: str, why: str, for_s: float | None) -> Problem:
-    """Return the problem for a `--join` host that is not a member. `for_s` is the time since it left, if it did."""
+    """Return the problem for a `--join` host that is not a member. `for_s` is the time since the host left, if any."""
     if why == HAS_LEFT:
         waits = for_s is not None and for_s < RESTART_TIME_MAX_S
         return Problem(_has_left(host, for_s), f"start {host} again, {_or_forget(host)}", waits=waits)
@@ -313,7 +313,7 @@ def _has_left(name: str, for_s: float | None) -> str:
 def _duration(seconds: float | None) -> str:
     """Format a duration, such as "5 min"; "" if it is short.
 
-    It is coarse, since each change is pushed to open pages.
+    The result is coarse, because every change of the text is pushed to all open web pages.
     """
     for unit, length, least in _UNITS:
         if seconds is not None and seconds >= least:

@@ -29,10 +29,10 @@ RESPONSES_KEPT_MAX = 1000
 """The maximum number of hosts whose last status response is kept."""
 
 RESPONSE_AGE_MAX_S = 60.0
-"""How long a problem that a host reported stays valid. While a client watches, hosts are polled more often."""
+"""How long a host's problem report stays valid. While a client watches, hosts are polled within this time."""
 
 FOLLOWING_S = 1.0
-"""For this long after a host's write arrives, the host is not reported as ahead, since a constant writer always is."""
+"""How long after its last write a host is not reported as ahead. A host that writes constantly is always ahead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,9 +40,9 @@ class LastResponse:
     """A host's last response.
 
     Attributes:
-        generation: of the host's state.
+        generation: the generation of the host's state.
         at: when the response arrived, in reactor time.
-        since: when the host received that state; None if it did not say.
+        since: when the host received that state; None if the host did not report this.
     """
 
     status: HostStatus
@@ -63,7 +63,7 @@ class Fleet:
         cluster_size: `--cluster-size`, if given.
 
     Attributes:
-        sample: the hosts that are queried on behalf of a large fleet.
+        sample: the subset of hosts that is queried in a large fleet.
     """
 
     def __init__(
@@ -221,7 +221,7 @@ class Fleet:
         )
 
     def why_failed(self, name: str) -> str | None:
-        """Return why a program on a host failed to apply the value that it now reads; None if none did."""
+        """Return why a program on a host failed to apply that host's current value; None if no program failed."""
         response = self._responses.get(name)
         report = (
             self._report()

@@ -55,7 +55,7 @@ class Absences:
         self._absent = absent
 
     def missing(self, now: float, status: Status = Status.FAILED) -> dict[str, float | None]:
-        """Return how many seconds each member has had this status, or None if it had it before this node started."""
+        """Map each member with the given status to its seconds in that status; None if this node never saw it alive."""
         return {
             name: now - absence.noticed_s if absence.was_alive else None
             for name, absence in self._absent.items()
@@ -81,7 +81,7 @@ class Hosts:
         ahead: hosts that have a newer value than this one.
         suspect: hosts that are not responding, and may soon be declared down.
         down: the seconds that each failed host has been down; None if unknown.
-        left: the seconds since each host left. It counts as missing only if it is also in `absent`.
+        left: the seconds since each host left. Such a host counts as missing only if it is also in `absent`.
         absent: hosts that `--join` names and that are not members, each with a reason such as "has another key".
         namesakes: for each duplicate name, the addresses that use it.
         failing: why a program failed to apply the current value, by host.

@@ -27,14 +27,14 @@ class HostStatus:
     """A node's report about itself.
 
     Attributes:
-        tag: of its state.
+        tag: the tag of the node's state.
         report: the last report of a program on its host, if any.
-        problem: why it cannot write to disk; "" if it can, or does not say.
+        problem: why the node cannot write to disk; "" if it reports no disk problem.
         warning: any other problem, worded to name the host; "" if there is none.
-        held_s: how long it has had the state; None if it does not say.
+        held_s: how long the node has had its state; None if not reported.
         knows_stages: whether the node supports staged rollouts; False for early releases.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
-        works: whether a program there works with that rollout; None if none has reported.
+        works: whether a program on the host applied the rollout's value successfully; None if no program has reported.
     """
 
     tag: str
@@ -61,7 +61,7 @@ def encode_host_status(
     """Return this node's status as JSON of at most ANSWER_SIZE_MAX bytes.
 
     A value or origin that does not fit is omitted. The tag is always present, so that responses can be compared.
-    `applied` is the last report of a local program, or null. Releases without rollouts omit it.
+    `applied` is the last report of a local program, or null. Releases without rollouts omit `applied`.
     """
     response: dict[str, Value] = {
         "applied": None if report is None else report.to_json(),

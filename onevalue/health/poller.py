@@ -23,7 +23,7 @@ ANSWER_TIME_MAX_S = 1.0
 """How long to wait for the responses to one query."""
 
 PAUSE_MIN_S = 0.02
-"""The initial pause before lagging hosts are polled again: enough for a healthy fleet to converge. It then doubles."""
+"""The first pause before lagging hosts are polled again, enough for a healthy fleet to converge. Each pause doubles."""
 
 NAMES_SIZE_MAX = 700
 """The maximum total size of the host names in a filtered query, which must fit Serf's size limit."""

@@ -20,7 +20,7 @@ MISSED_AFTER_S = 2.0
 """Failing to fetch a known newer state for this long is a problem."""
 
 RESTART_SHOWN_S = 300.0
-"""For how long after a restart the health report mentions it. This applies only if the node already had a value."""
+"""How long the health report mentions a restart. A restart is mentioned only if the node already had a value."""
 
 
 class HealthReport:
@@ -32,8 +32,8 @@ class HealthReport:
     Attributes:
         voters: the nodes that decide writes; none in an open cluster.
         checks: functions that return the current problems of other components. They must be cheap and never raise. A
-            problem that has `here=True` or is `ObservedProblem` is also reported to other hosts, so it must name this
-            host.
+            problem with `here=True`, or an `ObservedProblem`, is also reported to other hosts, so its text must name
+            this host.
     """
 
     def __init__(

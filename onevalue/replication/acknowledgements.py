@@ -34,7 +34,7 @@ class Confirmed:
 
     Attributes:
         held: the number of nodes that have the write on disk.
-        needed: the number that the client asked for.
+        needed: the number of nodes that the client required.
         superseded_by: a state in which a concurrent write overwrote some of the write's keys, if any.
         winner: a state of the same generation that beat the whole write, if any. The write then disappears everywhere.
     """
@@ -126,7 +126,7 @@ class PendingAcks:
         self._finish()
 
     def ended(self, name: str, now: float) -> None:
-        """Record the end of an exchange. Back off from a member that could have confirmed a write but did not."""
+        """Record the end of an exchange. If the member failed to confirm a pending write, delay its next retry."""
         announced = self._asked.pop(name, None)
         if announced is None:
             return
@@ -151,7 +151,7 @@ class PendingAcks:
 
 @dataclass(eq=False)
 class _Waiting:
-    """One write that awaits confirmation. `PendingAcks` and `PendingAcks.begin` describe the arguments."""
+    """One local write that is waiting for other nodes to confirm it. See `PendingAcks.begin` for the arguments."""
 
     state: State
     writer: str
@@ -178,7 +178,10 @@ class _Waiting:
         return name not in self.held and (self.names is None or name in self.names)
 
     def is_in(self, message: SyncMessage, known: State | None) -> bool:
-        """Return whether the state that a member reported contains the write. `known` is that state, if available."""
+        """Return whether the state that a member reported contains the write.
+
+        `known` is the full state, if available.
+        """
         if known is not None:
             return contains(known, self.state, self.writer)
         # Older releases and strict clusters send no digest. For them, a higher generation counts.

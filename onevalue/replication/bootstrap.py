@@ -7,8 +7,8 @@ Learning ends when one of these holds:
 
 - A member that is not itself learning has responded with its state.
 - The whole cluster is starting: every join address was dialled, all OneValue members were queried twice, half a second
-  apart, and all that responded are learning too. A member without the `http` tag may be the original Go program, which
-  has a state but cannot be queried, so its presence forces the node to wait for the timeout.
+  apart, and every member that responded is learning too. A member without the `http` tag may be the original Go
+  program, which has a state but cannot be queried, so its presence forces the node to wait for the timeout.
 - `join_timeout_s` has passed. The node then starts its own cluster.
 """
 
@@ -24,7 +24,7 @@ PAUSE_S = 0.5
 """The pause before a member is queried again. Meanwhile that member may get the value from peers that only it knows."""
 
 ROUNDS = 2
-"""How many times a member must fail or report that it is also starting, before this node stops waiting for it.
+"""This node stops waiting for a member after this many failed queries, or responses that the member is starting too.
 
 A single lost response must not hide the member that has the value.
 """
@@ -37,7 +37,7 @@ class Learning:
         ended: called when learning has ended.
 
     Attributes:
-        ended_because: the reason, for the log.
+        ended_because: why the initial sync ended, for the log.
     """
 
     def __init__(self, settings: SpreadSettings, ended: Callable[[], None]) -> None:

@@ -1,7 +1,7 @@
 """The I/O shell around the pure `Replicator`.
 
-It feeds in members, events and responses, and starts an anti-entropy round at each interval. When woken, it performs
-the exchanges, events and writes that `Replicator` has decided on.
+`Broadcaster` passes members, events and responses to `Replicator`, and starts an anti-entropy round at each interval.
+When woken, it performs the exchanges, events and writes that `Replicator` has decided on.
 """
 
 from collections.abc import Callable
@@ -107,7 +107,10 @@ class Broadcaster(Service):
         return DeferredList(self._in_flight.cancel(), consumeErrors=True).addCallback(lambda _: None)
 
     def ask_before(self, origin: str, tag: str) -> "Deferred[State | None]":
-        """Ask the node that made a write for the preceding state. The result is None if it is gone or does not know."""
+        """Fetch the state that preceded a write from the write's origin.
+
+        Yield None if that node is gone or lacks it.
+        """
         contact = self._replicator.contact_of(origin)
         if contact is None:
             return succeed(None)

@@ -1,7 +1,7 @@
-"""Verify members' TLS certificates: a trusted CA (`--ca-file`) must have issued them for the member's IP address.
+"""Verify members' TLS certificates: each must be issued by a trusted CA (`--ca-file`) for the member's IP address.
 
 Twisted's own check accepts a certificate that contains no name at all (seen with Twisted 26.10 and service-identity
-24.1). This one rejects any certificate that it cannot verify.
+24.1). This module rejects any certificate that it cannot verify.
 """
 
 from collections.abc import Callable, Sequence
@@ -78,7 +78,10 @@ class Authorities:
 
 @implementer(IOpenSSLClientConnectionCreator)
 class Verified:
-    """Creates TLS connections to one IP address, which must be a subject alternative name (RFC 9525)."""
+    """Creates TLS connections to one IP address, and verifies that the certificate lists that address.
+
+    The address must be a subject alternative name (RFC 9525).
+    """
 
     def __init__(self, context: SSL.Context, address: str) -> None:
         self._context = context

@@ -3,10 +3,10 @@
 Member tags, sync messages and value events carry a *token*, and a node refuses those whose token does not match its
 own. Checking all three means that a Serf agent, which relays everything, cannot connect two clusters.
 
-- An unnamed node matches any name. It adopts the name of its members, so that it cannot connect two clusters either.
-- Release 0.2 did not check names, so an upgraded cluster may have several. Its nodes are *lenient*: their token ends in
-  LENIENT, and two lenient tokens always match. A node enforces its name, permanently, once all known members have been
-  upgraded and have had at most one name for SETTLE_S.
+- An unnamed node matches any name. It adopts the cluster name of its peers, so that it cannot bridge two clusters.
+- Release 0.2 did not check names, so an upgraded cluster may have several names. Such a cluster's nodes are *lenient*:
+  their token ends in LENIENT, and two lenient tokens always match. A node enforces its name, permanently, once all
+  known members have been upgraded and have had at most one name for SETTLE_S.
 """
 
 from collections import Counter
@@ -51,15 +51,15 @@ class ClusterName:
 
     Args:
         node: name of this node.
-        name: of the cluster; "" if it has none.
-        is_new: the node has never been part of this cluster, so it becomes lenient if it joins one that is.
+        name: the cluster's name; "" if it has none.
+        is_new: the node has never been part of this cluster. A new node becomes lenient if it joins a lenient cluster.
         is_lenient: the node was part of the cluster before names were enforced.
 
     Attributes:
         tag: the value of CLUSTER_TAG that this node advertises; "" for none.
-        on_refused: called with a problem when a node is refused that has not been refused recently.
+        on_refused: called with a problem when a node is refused, unless the same node was refused recently.
         on_mode: called when `is_lenient` has changed.
-        on_mixed: called with the sentence of `unenforced` when that has changed.
+        on_mixed: called with the warning that `unenforced` returns, whenever that warning changes.
     """
 
     def __init__(self, node: str = "", name: str = "", *, is_new: bool = False, is_lenient: bool = False) -> None:
@@ -113,7 +113,7 @@ class ClusterName:
         return None
 
     def refuse_members(self, members: Sequence[Candidate]) -> str | None:
-        """See MemberFilter. A list is refused if it has a member of another cluster, and none of this one."""
+        """See MemberFilter. Refuse a member list that has members of another cluster and no member of this cluster."""
         others = [(each, each.tags.get(CLUSTER_TAG, "")) for each in members if each.name != self._node]
         tokens = Counter(token for _, token in others if token)
         has_old = any(HTTP_TAG in each.tags and KEYS_TAG not in each.tags for each, _ in others)
@@ -130,7 +130,7 @@ class ClusterName:
         return self._refuse(member.name, f"{member.name} ({member.address})", token)
 
     def members_changed(self, members: Sequence[Member], lost: Sequence[Member]) -> None:
-        """Update the current members, including this node, and the lost ones."""
+        """Record the current members, including this node, and the lost (failed and forgotten) members."""
         before = self.unenforced()
         others = [each for each in members if each.name != self._node]
         named = [each for each in others if CLUSTER_TAG in each.tags]

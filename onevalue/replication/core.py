@@ -98,7 +98,7 @@ class Replicator:
 
     @property
     def learning(self) -> bool:
-        """Whether this node is in its initial sync. It rejects writes then, as its cluster may have a newer state."""
+        """Whether this node is in its initial sync. Writes are rejected meanwhile, as peers may have a newer state."""
         return self._learning.active
 
     @property
@@ -123,7 +123,7 @@ class Replicator:
     def holds(self, name: str) -> bool | None:
         """Return whether a member is in sync with this node; None if that is unknown.
 
-        False means that it still reported an older state after ours was announced to it.
+        False means that the member still reported an older state after this node announced its own.
         """
         return self._peer_states.holds(name, self._store.current)
 
@@ -152,12 +152,12 @@ class Replicator:
         return b"" if self.learning else ack_digest_of(self._store.current)
 
     def answer_to(self, sync_message: SyncMessage, held: State, *, durable: bool = False) -> SyncMessage:
-        """Return the response to a sync message. It includes the whole state if the sender's is older.
+        """Return the response to a sync message. Include the whole state if the sender's state is older.
 
         Args:
             sync_message: the request, already passed to `receive_sync_message`.
-            held: this node's state after that.
-            durable: whether `held` is on disk, and the sender asked for confirmation.
+            held: this node's state after processing the request.
+            durable: True if the sender asked for confirmation and `held` is on disk.
         """
         if self._cluster.refuse_message(sync_message.name, sync_message.cluster):  # reveal nothing but the name
             return SyncMessage(self.name, learning=True, state=None, named=NO_TAG, cluster=self._cluster.token)
@@ -275,7 +275,7 @@ class Replicator:
 
         Args:
             state: the state that was written.
-            needed: how many nodes must acknowledge it, including this one. `by_all` overrides it.
+            needed: how many nodes must acknowledge the write, including this node. Ignored if `by_all` is set.
             by_all: wait for every current OneValue member.
             until: the deadline.
             done: called once with the result. It must not raise.
@@ -367,7 +367,7 @@ class Replicator:
     def writes_to_make(self, now: float) -> list[State]:
         """Return the states to rewrite unchanged, each to break a tie with the original Go program.
 
-        The write must be conditional on that state (If-Match), or it could replace a newer value with an old one.
+        Each write must be conditional on the returned state (If-Match), or it could overwrite a newer value.
         """
         ends_ties = not self.learning and not self._store.current.is_strict
         return self._ties.take_due(self._store.current, now) if ends_ties else []

@@ -1,7 +1,7 @@
 """Delta-encode the causal context, which is too large for a gossip event.
 
-An event instead names a base (an earlier state) and describes the write. A receiver that holds the base, or did
-recently, derives the new context from it. Other receivers fetch the context from the sender.
+An event instead names a base (an earlier state) and describes the write. A receiver that has the base, or had it
+recently, derives the new context from the base. Other receivers fetch the context from the sender.
 """
 
 from collections import deque
@@ -26,9 +26,9 @@ class DeltaBase:
     """The fields of a value event from which receivers derive the causal context of its state.
 
     Attributes:
-        on: the digest of the earlier state to derive it from; "" if there is none, so that receivers must fetch it.
+        on: the digest of the base (an earlier state); "" if there is no base, and receivers must fetch the context.
         start: the short id of the writing node's run; see Store.
-        intent: describes the write. Its `at` is None if the stamp has the time of the state.
+        intent: describes the write. `intent.at` is None if the write's timestamp equals the state's time.
     """
 
     on: str
@@ -88,7 +88,7 @@ class KnownBases:
         return basis if is_own and _derived(self._shared, state, basis).context == state.context else basis.bare
 
     def derived(self, state: State, basis: DeltaBase) -> State | None:
-        """Return an event's state with its causal context, derived from the base state; None if that is unknown."""
+        """Return an event's state with a causal context derived from the base state; None if the base is unknown."""
         base = self.base_of(basis)
         if base is None:
             return None

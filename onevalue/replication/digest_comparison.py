@@ -1,13 +1,13 @@
 """Piggyback state digests on SWIM probe acks, to avoid HTTP exchanges (about 3 ms of CPU each, for both nodes).
 
-Gossip probes one member per second, and the ack carries the digest of its state. If that differs from ours, an exchange
-starts immediately. If it matches, the next anti-entropy round contacts one member fewer.
+Gossip probes one member per second, and the ack carries a digest of that member's state. If the digest differs from
+ours, an exchange starts immediately. If it matches, the next anti-entropy round contacts one member fewer.
 """
 
 from onevalue.store.state import State
 
 CALLED_EVERY = 10
-"""One anti-entropy round in this many ignores the acks, to find HTTP-unreachable members before a write needs them."""
+"""Every Nth anti-entropy round ignores the digests in acks, to detect early which members are unreachable over HTTP."""
 
 
 def ack_digest_of(state: State) -> bytes:

@@ -26,7 +26,7 @@ PULL_PAUSE_S = 1.0
 
 
 class Dissemination:
-    """The push half of `Replicator`, which documents the arguments.
+    """Announces local writes, and handles the states that other nodes push. See `Replicator` for the arguments.
 
     Attributes:
         members: all members, sorted by name.
@@ -101,7 +101,7 @@ class Dissemination:
         """Merge an event's state. Return True if the event should be relayed: it is the newest, or changed our state.
 
         A state without a causal context counts as containing all earlier writes, so it reverts changes on every host.
-        Accept one only if its context may never arrive, and never from an event replayed after a partition.
+        Accept such a state only if its context might never arrive, and never from an event replayed after a partition.
         """
         state, current = news.state, self._store.current
         if news.basis is not None and not state.is_strict:
@@ -119,7 +119,7 @@ class Dissemination:
         return self._store.merge(state, Source.EVENT) or state == self._store.current
 
     def _take_patch(self, patched: Patched, event: UserEvent, now: float) -> None:
-        """Apply a patch, or schedule a fetch. Always relay it: other nodes may have the state that it applies to."""
+        """Apply a patch, or schedule a fetch. Always relay the patch, since other nodes may have its base state."""
         outcome = self.patches.receive(patched)
         is_newest = outcome is PatchResult.NEWEST
         if outcome in {PatchResult.KEPT, PatchResult.WRONG}:

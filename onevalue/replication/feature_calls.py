@@ -62,9 +62,9 @@ def call_member(
 ) -> Deferred[bytes]:
     """Send a feature's request to a member, and fire with the body of the response.
 
-    It fails like `exchange_states`, or with NotReadyError if the member rejected the request without acting on it. With
-    `once`, the request gets its own connection and is never retried. Other requests use persistent connections, which
-    saves a third of the time.
+    The Deferred fails with the same errors as `exchange_states`, or with NotReadyError if the member rejected the
+    request without acting on it. With `once`, the request gets its own connection and is never retried. Other requests
+    use persistent connections, which saves a third of the time.
     """
     signed = signer.request(body)
 

@@ -1,8 +1,8 @@
 """Fetch a state that was announced but not delivered.
 
 Either the value was too large for an event, so only its tag is known, or the event's delta base is missing
-(delta_bases.py), so its causal context is unknown. In the second case, if calls depend on an HTTP port and no member
-supplies the context in time, the value is merged without it.
+(delta_bases.py), so its causal context is unknown. In the second case, the value is merged without its context if calls
+between the nodes need the HTTP port (which may be blocked) and no member supplies the context in time.
 
 Members are queried one at a time: first those that announced the state, then random ones. Any exchange will do, because
 a member with a newer state responds with all of it. The first query is jittered, so that the receivers of an
@@ -25,12 +25,12 @@ WAIT_MAX_S = 1.0
 """The longest jitter before the first query."""
 
 REORDER_S = 0.1
-"""The extra delay before a fetch if a patch arrives before the state it applies to, which is usually in transit."""
+"""The extra delay before fetching when a patch arrives before its base state. The base is usually still in transit."""
 
 PATIENCE_S = 5.0
 """How long to wait for a value's causal context, from the first query, before merging the value without it.
 
-Otherwise one lost event would freeze a node whose calls a firewall blocks.
+Without this timeout, a single lost event would freeze a node if a firewall blocks its calls.
 """
 
 LATE_S = 1.0
@@ -48,7 +48,7 @@ ATTEMPTS_MAX = 12
 GIVE_UP_S = 30.0
 """After ATTEMPTS_MAX failures, announcements of the same state are ignored for this long.
 
-A member that has the state will notice during anti-entropy that this node lacks it, and push it.
+During anti-entropy, a member that has the state will notice that this node is behind, and push the state.
 """
 
 HOLDERS_MAX = 8
@@ -60,7 +60,7 @@ class _Wanted:
     """A state to fetch.
 
     Attributes:
-        source: how it was announced.
+        source: how the state was announced.
         holders: the members to query first.
         next_at: the time of the next query.
         attempts: the number of members queried so far.
@@ -78,7 +78,7 @@ class _Wanted:
     until: float = inf
 
     def add(self, holders: Sequence[str]) -> None:
-        """Remember that the first of these members has the state, unless HOLDERS_MAX are already known."""
+        """Remember the first of these members as a source of the state, unless HOLDERS_MAX are already known."""
         if len(self.holders) < HOLDERS_MAX:
             self.holders += [name for name in holders[:1] if name not in self.holders]
 
@@ -101,7 +101,8 @@ class Fetcher:
     """Fetches the newest announced state that this node lacks.
 
     Attributes:
-        missed: that state, even after all attempts have failed; None if this node is up to date.
+        missed: the state that this node lacks, kept even after all attempts have failed; None if this node is up to
+            date.
     """
 
     def __init__(self, rng: Rng) -> None:
@@ -140,13 +141,14 @@ class Fetcher:
         Args:
             tag: the state's tag.
             holders: members that have the state.
-            source: how it was announced.
+            source: how the state was announced.
             current: this node's state.
             members: the size of the cluster.
             now: the current time.
-            value: the state without its causal context, if only that is missing.
+            value: the state without its causal context, if only the context is missing.
             at_once: skip the jitter, because few nodes lack the state.
-            has_patch: a patch for the state is kept, so that no fetch is needed if its base arrives.
+            has_patch: whether this node holds a patch that produces the state. If the patch's base arrives, no fetch is
+                needed.
         """
         generation = generation_of(tag)
         if generation < current.generation or tag in {current.tag, self._compared}:

@@ -114,7 +114,7 @@ def call(
         client: the HTTP client.
         envelope: wraps request and response on the gossip port.
         contact: the member.
-        path: including the query string.
+        path: the URL path, including the query string.
         body: JSON, if any.
         signed: the signature headers.
         size_max: the largest response, in bytes.
@@ -143,7 +143,7 @@ def call(
 def exchange_states(
     client: HTTPClient, signer: Signer, exchange: Exchange, sync_message: SyncMessage
 ) -> Deferred[SyncMessage | None]:
-    """Send a sync message to a member, and fire with its response, or with None if it is the original Go program.
+    """Send a sync message to a member, and fire with its response, or with None if it runs the original Go program.
 
     Fail with UndecipherableError if the signature, key or certificate is rejected, and with other errors if there is no
     valid response. Cancelling closes the connection.
@@ -242,7 +242,7 @@ def parse_sync_response(
 ) -> SyncMessage | None:
     """Verify and parse a member's response; return None if it comes from the original Go program.
 
-    `signed` has the request's signature headers, and `signature` is that of the response.
+    `signed` has the request's signature headers, and `signature` is the response's signature.
 
     Raises:
         UndecipherableError: the signature is missing or wrong, or another node made it.

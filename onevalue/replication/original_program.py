@@ -1,8 +1,8 @@
 """Break ties with nodes of the original Go program, which OneValue replaces and can run alongside.
 
-The original Go program compares only generations, so it never adopts our value if it has another at the same
-generation. When it has pushed such a value, and ours has stayed current for `tie_patience_s`, this node rewrites its
-value at the next generation. Nodes that do so concurrently produce the same state.
+The original Go program compares only generations, so it never adopts our value while it has a different value at the
+same generation. If the Go program pushes such a value, and our value stays current for `tie_patience_s`, this node
+rewrites its value at the next generation. Nodes that do so concurrently produce the same state.
 """
 
 from onevalue.store.state import State
@@ -22,7 +22,10 @@ class TieWatch:
         return self._until if self._tag is not None else None
 
     def original_pushed(self, state: State, current: State, now: float) -> None:
-        """Record a state pushed by the original Go program. It is a tie if `current` wins at the same generation."""
+        """Record a state pushed by the original Go program.
+
+        A tie exists if our state beats it at the same generation.
+        """
         if state.generation == current.generation and state < current and self._tag != current.tag:
             self._tag, self._until = current.tag, now + self._patience_s
 

@@ -35,7 +35,7 @@ class Patched:
 
     Attributes:
         tag: identifies the state that the patch produces.
-        header: that state without its value: generation, origin, time, author and message.
+        header: the resulting state without its value: generation, origin, time, author and message.
         patch: turns the value of the base (an earlier state) into the new value.
         basis: names the base, and determines the causal context. None in a strict cluster, which has no context.
         after: the tag of the base in a strict cluster.
@@ -119,7 +119,7 @@ class IncomingPatches:
 
 
 def make_patch(old: Value, new: Value) -> Value:
-    """Return a patch that turns `old` into `new`. It is nested at least as deeply as anything that it adds."""
+    """Return a patch that turns `old` into `new`. The patch is nested at least as deeply as any value that it adds."""
     match old, new:
         case dict(), dict():
             removed: dict[str, Value] = dict.fromkeys(old.keys() - new.keys())
@@ -160,7 +160,7 @@ def patched_json(text: bytes, old: Value, new: Value, patch: Value) -> bytes | N
     """Return the canonical JSON of `new` by editing the JSON of `old` in `text`; None if that is not possible.
 
     Encoding a large document costs more than all other handling of a patch. If the patch has a single path, the old
-    `"key":value` of each step occurs in `text`. Where it occurs only once, that must be the place to edit.
+    `"key":value` of each step occurs in `text`. If that substring occurs only once, it must be the place to edit.
     """
     if not (isinstance(patch, dict) and len(patch) == 1 and isinstance(old, dict) and isinstance(new, dict)):
         return None

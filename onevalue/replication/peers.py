@@ -5,7 +5,7 @@ one open port. Older nodes, and nodes that use a Serf agent, accept them on the 
 scheme and port, e.g. `http:8080`, or `-` if other hosts cannot reach it. The host is the member's address.
 
 A *plain* member has no `http` tag. It is either a Serf agent or the original Go program on port 8080. The member list
-does not say which, so it is tried once a minute until it responds like the original Go program. With
+cannot distinguish the two, so this node calls the member once a minute until it responds like the Go program. With
 `SpreadSettings.encrypted`, every plain member is a Serf agent and is never called.
 """
 
@@ -133,7 +133,7 @@ class Contacts:
     def needs_http_port(self, name: str) -> bool:
         """Return whether this node and a member can call each other only on their HTTP ports, if at all.
 
-        Those may be permanently blocked, whereas the gossip port must be open, or they could not have joined.
+        HTTP ports may be permanently blocked, whereas the gossip port must be open for the nodes to have joined.
         """
         contacts = [self._contact_of(self._seen[each]) for each in (self._name, name) if each in self._seen]
         return bool(contacts) and not any(contact and contact.sealed for contact in contacts)
@@ -192,8 +192,8 @@ class Contacts:
 class PeerStates:
     """Tracks each member's state, so that a large value is sent only to members that need it.
 
-    It keeps two tags per member: the one that the member last reported, and the one that this node had announced to it
-    by then.
+    Two state tags are kept per member: the tag that the member last reported, and the tag that this node had announced
+    to the member by then.
     """
 
     def __init__(self) -> None:
@@ -214,7 +214,7 @@ class PeerStates:
     def lacks(self, name: str, current: State) -> bool:
         """Return whether the member still reported an older state after this node announced its current one.
 
-        Announcing it again is then useless: the member must fetch the whole state, or have it pushed.
+        Another announcement is then useless: the member needs the whole state, by fetch or by push.
         """
         tag, our_tag = self._tags.get(name, ("", ""))
         return our_tag == current.tag != tag and generation_of(tag) <= current.generation

@@ -33,7 +33,7 @@ from onevalue.store.state import ORIGIN_LENGTH_MAX, State, generation_of, is_tex
 EVENT_SIZE_MAX = 512
 """The largest payload that is accepted, in bytes: Serf's UserEventSizeLimit.
 
-The newest value event precedes all other gossip in a packet, and must leave room for it.
+The newest value event comes first in a packet, and must leave room for other gossip.
 """
 
 OWN_EVENT_SIZE_MAX = 448
@@ -51,8 +51,8 @@ TOKEN_PAUSE_MIN_S = 0.005
 CLOCK_GRAIN_S = 1e-6
 """A margin added to each wait for a rate-limit token.
 
-Reactor times are floats near 1.7e9, with a resolution of 0.2 us. Without this margin a wait could end just before its
-token, and the next one would be too short to advance the clock.
+Reactor times are floats near 1.7e9, with a resolution of 0.2 us. Without this margin a wait could end just before the
+token is available, and the next wait would be too short to advance the clock.
 """
 
 
@@ -220,8 +220,9 @@ def encode_event(
     The payload is the first of these that fits:
 
     1. The whole state. If necessary the message is omitted, then the author; anti-entropy delivers both.
-    2. An announcement with a patch. It omits nothing, because nodes with equal tags never exchange a large state.
-    3. The announcement {"tag", "origin", "time"}. Older releases read the second form as this one.
+    2. An announcement with a patch. Author and message are always included, because nodes with equal tags never
+       exchange a large state.
+    3. The announcement {"tag", "origin", "time"}. Older releases treat form 2 as form 3.
 
     Args:
         state: the state to send.
@@ -229,7 +230,7 @@ def encode_event(
         basis: determines the causal context.
         patch: canonical JSON of the patch from the base to `state`; empty if there is none.
         base_tag: names the base in a strict cluster, which has no `basis`.
-        cluster: see `ClusterName.event_token`.
+        cluster: the token that identifies this cluster (`ClusterName.event_token`).
     """
     named = {"cluster": canonical(cluster)} if cluster else {}
     if len(state.text) <= OWN_EVENT_SIZE_MAX:
@@ -298,7 +299,7 @@ def _holder(obj: object) -> str:
 
 
 def targets_of_origin(members: Sequence[Member], name: str, direct_members_max: int) -> list[Member]:
-    """Return the direct recipients of an event from `name`: all members, or each slice's head and its own slice."""
+    """Return who gets an event directly from its origin: all members, or each slice's head plus the origin's slice."""
     others = [m for m in members if m.name != name and m.is_present]
     if len(others) <= direct_members_max:
         return others
@@ -307,7 +308,7 @@ def targets_of_origin(members: Sequence[Member], name: str, direct_members_max: 
 
 
 def targets_of_head(members: Sequence[Member], name: str, direct_members_max: int) -> list[Member]:
-    """Return whom `name` forwards an event to: the rest of its slice of the member list, if it is the slice's head."""
+    """If the named node heads a slice of the member list, return the rest of the slice, to which it forwards events."""
     present = _present(members, name)
     if len(present) <= direct_members_max + 1:
         return []
@@ -324,7 +325,7 @@ def slices(members: Sequence[Member]) -> list[Sequence[Member]]:
 
 
 def _present(members: Sequence[Member], name: str) -> list[Member]:
-    """Return the members that get direct copies: the present ones and this node, so all nodes slice the same list."""
+    """Return the alive or leaving members. This node is included, so that all nodes split the same list into slices."""
     return [m for m in members if m.name == name or m.is_present]
 
 

@@ -37,7 +37,7 @@ class Direction(Enum):
 
 
 class Signer:
-    """Signs and verifies one node's requests and responses. Without a keyring it does neither.
+    """Signs and verifies one node's requests and responses. Without a keyring, nothing is signed or verified.
 
     Args:
         envelope: has the node's label and keyring, and whether the node signs (`encrypts`) and requires signatures

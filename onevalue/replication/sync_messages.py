@@ -11,8 +11,9 @@ A request, and the response of a node that also has the value 42:
   whole state in the response, so a node fetches a state by sending its own.
 - `"confirm": true` asks the receiver to respond only once its resulting state is on disk. The response then has
   `"durable": true`.
-- `"before": "4-6b86b273ff34fce1"` asks for the state that preceded this write of the receiver. The response has it as
-  `"before"`, if the receiver's history still has both. Its context has only the overrides.
+- `"before": "4-6b86b273ff34fce1"` asks for the state that preceded this write of the receiver. The response has that
+  state in `"before"`, if the receiver's history still has both states. The returned state's context contains only the
+  overrides.
 - `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
 - `"cluster"` is the sender's cluster name, if it has one (cluster_name.py).
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
@@ -49,17 +50,17 @@ class SyncMessage:
 
     Attributes:
         learning: whether the node is still in its initial sync.
-        state: its state; None if only the tag is sent.
-        named: the tag, if `state` is None.
-        named_digest: the digest, if `state` is None; "" from an older release.
+        state: the node's state; None if only the tag is sent.
+        named: the tag of the node's state, if `state` is None.
+        named_digest: the digest of the node's state, if `state` is None; "" from an older release.
         confirm: asks the receiver to respond once its state is on disk.
         durable: the state is on disk. Set only in a response to `confirm`.
-        before: in a request, the tag of one of the receiver's writes; in the response, the state that preceded it.
-        is_deep: `named_digest` is that of a deep context.
-        merges_by_key: the node understands deep contexts.
+        before: in a request, the tag of one of the receiver's writes; in the response, the state before that write.
+        is_deep: whether `named_digest` covers a deep causal context, which tracks keys at any nesting depth.
+        merges_by_key: whether the node understands deep causal contexts.
         remainders: the remaining seconds of the node's pending TTLs.
         clock: the node's wall clock; None from an older release.
-        cluster: see `ClusterName.token`.
+        cluster: the token that identifies the node's cluster (`ClusterName.token`).
     """
 
     name: str

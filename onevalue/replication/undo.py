@@ -1,10 +1,11 @@
 """Undo a write: find the state that preceded it, and revert its changes by a three-way merge with the current value.
 
 Only a write's origin knows its predecessor for certain, since other nodes may have missed states in a burst, so the
-origin is asked. If it is gone, the local history is used, provided that it has no gap there.
+origin is asked. If the origin is gone, the local history is used, provided that no state is missing just before the
+write.
 
-For a merged state, undo reverts the newest change, whichever side made it. Naming its tag instead reverts what the
-history shows for that tag: everything that the other side brought to this node.
+For a merged state, undo reverts the newest change, whichever side made it. Passing the merged state's tag explicitly
+instead reverts what the history shows for that tag: everything that the other side brought to this node.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -51,9 +52,9 @@ class Reversal:
     Attributes:
         current: the current state, on which the write must be conditional (If-Match).
         undoes: the write to revert.
-        before: the state that preceded it.
+        before: the state that preceded that write.
         value: the current value without that write's changes. Later changes to other keys are kept.
-        layers: what to write instead if overrides start or end, which `value` cannot express.
+        layers: what to write instead of `value` if the undo starts or ends temporary overrides.
     """
 
     current: State
@@ -71,11 +72,11 @@ class CannotUndoError(OneValueError):
     """A write cannot be reverted automatically.
 
     Args:
-        history: newest first, beginning with the current state.
+        history: this node's states, newest first, beginning with the current state.
 
     Attributes:
-        parts: the earlier values of the write's keys that have not changed since, by path; None for a key that did not
-            exist.
+        parts: the previous value of each key that the write changed and no later write touched, by path. The value is
+            None if the key did not exist.
         candidates: earlier states with distinct values that can be written instead, newest first.
     """
 
@@ -92,7 +93,7 @@ class Undo:
     Args:
         name: this node's name.
         initial: the value at generation 0.
-        ask: asks the named member for the state before its write with this tag, which yields None if it is unknown.
+        ask: given a member and a tag, fetches the state that preceded that write, or None if the member lacks it.
         countdown: knows the remaining time of overrides.
     """
 
@@ -224,7 +225,7 @@ def layered_line(history: Sequence[HistoryEntry]) -> list[State]:
 
 
 def state_before(history: Sequence[State], write: str) -> State | None:
-    """Return the state that preceded the write with this tag; None if the history lacks either.
+    """Return the state that preceded the write with this tag; None if either state is missing from the history.
 
     With ANY_VALUE in the tag, any state of its generation counts as that write.
     """
@@ -257,7 +258,7 @@ def _means_rollout(tag: str | None, history: Sequence[State]) -> bool:
 def _incoming_merge(
     tag: str | None, history: Sequence[State], entries: Sequence[HistoryEntry]
 ) -> tuple[State, State] | None:
-    """Return the state with this tag and its predecessor in the local history, if other nodes made all its changes."""
+    """Return the tagged state and its predecessor in the local history, if the state has only other nodes' changes."""
     for state, before in pairwise(history):
         if state.tag == tag:
             entry = next((each for each in entries if each.state == state), None)
@@ -277,7 +278,8 @@ def _is_no_change(before: State, write: State, current: State) -> bool:
 def _with_shared_objects(before: Value, written: Value, current: Value) -> Value:
     """Return `before`, plus an empty object wherever the write created an object that later writes have changed.
 
-    Undo then removes the write's keys from that object, and not the object with everybody's keys.
+    Undo then removes the write's keys from that object, instead of removing the whole object along with other writers'
+    keys.
     """
     if not (isinstance(before, dict) and isinstance(written, dict) and isinstance(current, dict)):
         return before
@@ -286,7 +288,7 @@ def _with_shared_objects(before: Value, written: Value, current: Value) -> Value
 
 
 def _untouched(before: Value, written: Value, current: Value) -> dict[str, Value]:
-    """Return the earlier values of the keys that a write changed and that have not changed since, by path."""
+    """Return the previous value of each key that a write changed and no later write touched, by path."""
     unchanged = [path for path in changed_paths(before, written) if text_at(path, current) == text_at(path, written)]
     return {path_text(path): find(before, path, None) for path in unchanged}
 

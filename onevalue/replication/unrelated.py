@@ -1,8 +1,8 @@
 """Warn when a node merges a state whose history has nothing in common with its own.
 
-Two clusters without names have met, or a new host took writes before it could join. A node cannot tell these apart, so
-it merges by key as always, and reports the tags that restore either value. Only the first node to merge the two
-notices; the others see the problem in its health report.
+This happens when two unnamed clusters meet, or when a new host accepted writes before it could join. A node cannot tell
+these cases apart, so it merges by key as always, and reports the tags that restore either value. Only the first node to
+merge the two notices; the others see the problem in its health report.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -19,7 +19,7 @@ class UnrelatedHistories:
     """Detects a merge of two states with unrelated histories, and reports it as a problem until the next write.
 
     Args:
-        store: of this node.
+        store: this node's store.
         members: returns the known members.
         warn: called with each new problem.
     """

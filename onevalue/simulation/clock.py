@@ -14,7 +14,7 @@ class Call:
     """A scheduled call; a minimal IDelayedCall.
 
     Attributes:
-        is_timer: the node scheduled it itself. All other calls are external events, such as packets.
+        is_timer: whether the node itself scheduled the call. All other calls are external events, such as packets.
     """
 
     __slots__ = ("args", "at", "func", "is_over", "is_timer", "kwargs", "owner")

@@ -103,7 +103,7 @@ class Host:
     """A machine with a disk.
 
     Attributes:
-        index: counts from 0.
+        index: the host's number, starting at 0.
         node: the running node, if any.
         moves: how often its address has changed.
         runs: how many node processes have run on it.

@@ -21,11 +21,12 @@ class Disk:
     """One host's disk and its faults.
 
     Attributes:
-        contents: what is durable.
+        contents: the data that is durably stored.
         write_s: the usual maximum duration of a transaction.
         broken: the error with which all transactions fail; None while the disk works.
         hangs: transactions block until `repair`.
-        syncs: if False, every fsync fails. The last such transaction may or may not survive a power failure.
+        syncs: if False, every fsync fails. The last transaction whose fsync failed may or may not survive a power
+            failure.
     """
 
     def __init__(self, rng: Random, write_s: float = 0.01) -> None:

@@ -66,10 +66,10 @@ class Link:
     """The link between any two hosts.
 
     Attributes:
-        latency: one way.
+        latency: the distribution of one-way delays.
         loss: the fraction of packets that are lost, in each direction.
-        copies: the fraction that is duplicated.
-        spikes: the fraction that gets an extra delay of up to `spike_s`.
+        copies: the fraction of packets that are duplicated.
+        spikes: the fraction of packets that get an extra delay of up to `spike_s`.
     """
 
     latency: Latency
@@ -312,7 +312,7 @@ class Network:
     def _carry(
         self, a: str, b: str, owner: NodeClock | None, then: Callable[[], None], until: float, *, trips: int
     ) -> None:
-        """Call `then` after `trips` one-way TCP trips from a to b, unless that is later than `until`."""
+        """Run a callback after `trips` one-way TCP trips between two hosts, unless `until` passes first."""
         if b in self.gone or (a, b) in self.cuts or (trips > 1 and (b, a) in self.cuts):
             if self._clock.now + 5 * RETRANSMISSION_S < until:
                 self._clock.call(5 * RETRANSMISSION_S, None, self._carry, a, b, owner, then, until, trips=trips)

@@ -27,7 +27,7 @@ COLD_START_S = 1.0
 """A cold start is spread over this time."""
 
 INCIDENT_S = 30.0
-"""False failures of one member that are less than this apart count as one incident."""
+"""If a running member is declared failed several times within this interval, that counts as one incident."""
 
 HEALTHY_S = 30.0
 """A node counts as healthy again this long after a stall."""
@@ -43,11 +43,11 @@ class Plan:
     Attributes:
         loss: the packet loss rate.
         latency: a name in LATENCIES.
-        duration_s: in virtual time.
+        duration_s: the length of the run, in virtual seconds.
         cold: all nodes start with empty member lists.
         plain: send the write as a plain user event, like a Serf agent, so that only gossip spreads it.
         crash: whether a node crashes.
-        power: whether its host goes down too, and no longer refuses connections.
+        power: whether the crashed node's host goes down too, and no longer refuses connections.
         stalling: the fraction of nodes that stall repeatedly, each time for up to `stall_s`.
         writes_per_s: background writes during the whole run.
         write: whether to make the measured write.
@@ -75,13 +75,13 @@ class SimulationResult:
 
     Attributes:
         written_at: when the write was acknowledged, if it was.
-        got_at: the delay from then, for each node that received the value.
+        got_at: the delay after `written_at` until each node received the value.
         crashed_at: when the node crashed, if one did.
-        detected: the delay from then, for each node that detected the crash.
+        detected: the delay after `crashed_at` until each node detected the crash.
         false_failures: incidents in which a running node was declared failed.
-        false_failures_healthy: those in which the node had not stalled in the last HEALTHY_S.
-        packets, bytes: sent by all nodes within `traffic_s`.
-        traffic_s: the node-seconds that were measured.
+        false_failures_healthy: the false failures in which the node had not stalled in the last HEALTHY_S.
+        packets, bytes: the totals that all nodes sent during the measurement.
+        traffic_s: the measured time, summed over all nodes.
         traffic: the mean bytes sent per node, for each second.
         wall_s: the real duration of the simulation.
         steps: the number of simulated calls.
@@ -221,7 +221,7 @@ class _Run:
         self._cluster.crash(host, power=self._plan.power)
 
     def _stall(self, host: Host) -> None:
-        """Stall the node, and schedule its next stall after a pause that averages four times as long."""
+        """Stall the node, and schedule its next stall. On average, the gap is four times as long as a stall."""
         stall_s = self._rng.uniform(0, self._plan.stall_s)
         if host.node is not None:
             host.node.clock.stalled_until = self._cluster.clock.now + stall_s

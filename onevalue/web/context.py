@@ -51,7 +51,7 @@ class Context:
         exposure: returns a warning for each interface that is currently unauthenticated or unencrypted.
         access: checks tokens.
         host_names: the names of this host that browsers may use.
-        expects_others: the node was started to join others, so having no peer means that it is partitioned.
+        expects_others: whether the node was started to join others. If so, having no peer indicates a partition.
         cors_origins: the sites whose pages may read from this node (`--cors-origin`).
     """
 

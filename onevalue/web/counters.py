@@ -13,12 +13,12 @@ class Traffic:
     """Counters of connections and requests since startup, and gauges of those now open.
 
     Attributes:
-        connections: currently open.
-        connections_refused: closed immediately, because too many were open.
-        requests_refused: rejected before routing as malformed, too large or too slow.
-        requests_expired: those of `requests_refused` that were not complete in time.
-        requests_denied: rejected before routing with 401, 403 or 421.
-        requests_remembered: served from the response cache.
+        connections: the number of open connections.
+        connections_refused: connections closed immediately, because too many were open.
+        requests_refused: requests rejected before routing as malformed, too large or too slow.
+        requests_expired: requests that did not arrive completely in time. They also count in `requests_refused`.
+        requests_denied: requests rejected before routing with 401, 403 or 421.
+        requests_remembered: requests served from the response cache.
         errors: unexpected errors.
         watchers: streams and long polls currently open.
         watchers_refused: streams and long polls rejected because there were too many.
@@ -65,7 +65,7 @@ class LastChangingWrite:
 
     Args:
         store: the store to observe.
-        kept: that write according to the journal at startup, if known.
+        kept: the last write that changed the value, as read from the journal at startup; None if unknown.
 
     Attributes:
         state: the state that the write produced. The current state may have a later time and another author.

@@ -19,7 +19,7 @@ RETRY_MS = 2000
 """The delay before a client reconnects."""
 
 UNSENT_SIZE_MAX = 512
-"""Unsent bytes above which the transport pauses a stream until they are sent. Twisted's default is 64 KiB.
+"""The transport pauses a stream when more than this many bytes are unsent. Twisted's default is 64 KiB.
 
 TLS connections keep that default.
 """
@@ -92,7 +92,7 @@ class EventStream:
         self._send(preamble + b"retry: %d\n\n" % RETRY_MS)
 
     def notify(self) -> None:
-        """Send the newest event of each topic that the client lacks, unless it is behind."""
+        """Send each topic's newest event if the client lacks it. Send nothing while the client is behind on reading."""
         if self._full or self.ended.called:
             return
         events = []
@@ -112,7 +112,7 @@ class EventStream:
         self._request.write(data)
 
     def end(self) -> None:
-        """End the stream. Disconnect the client if it is behind."""
+        """End the stream. Disconnect the client if it is behind on reading."""
         self._request.unregisterProducer()
         if self._full:
             self._request.channel.abort()

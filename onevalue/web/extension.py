@@ -45,15 +45,16 @@ class Extension:
     """The routes and hooks of one feature. All fields are optional.
 
     Attributes:
-        routes: builds its routes.
-        description: returns their OpenAPI description.
-        warnings: returns the problems that its clients would have with a value, without full stops. Never raises.
+        routes: builds the feature's routes.
+        description: returns the OpenAPI description of those routes.
+        warnings: returns the problems that a value would cause the feature's clients, without full stops. Never raises.
         calls: the handlers of signed calls from other nodes, by path.
         newest: waits until this node has the cluster's newest write, or raises NotReadyError.
-        status: returns its fields of /v1/status.
-        gauges: returns the help text and the value of each of its metrics, by name.
-        clients: returns the counters of its own server.
-        written: returns a Deferred that fires when its exported files show the newest state, or soon if they cannot.
+        status: returns the feature's fields of /v1/status.
+        gauges: returns the help text and the value of each of the feature's metrics, by name.
+        clients: returns the counters of the feature's own server.
+        written: returns a Deferred that fires when the feature's exported files contain the newest state. If the files
+            cannot be written, it still fires soon.
     """
 
     routes: Callable[[Context, HttpParts], Sequence[RouteGroup]] = lambda *_: ()

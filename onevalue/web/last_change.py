@@ -6,8 +6,9 @@ from onevalue.store.store import Change, Store
 class LastChange:
     """Remembers the first state that had the current value, as local programs read it.
 
-    All states since then had this value, so a client that received its tag has read no other value since. Comparing
-    values is not enough: the value may have changed and changed back, and the client may have read it in between.
+    All states since then had this value, so a client that received the first state's tag has read no other value since.
+    Comparing values is not enough: the value may have changed and changed back, and the client may have read it in
+    between.
     """
 
     def __init__(self, store: Store) -> None:

@@ -75,7 +75,7 @@ def word_or_integer(args: Parameters, name: str, words: Sequence[str], high: int
 
 
 def is_true(args: Parameters, name: str) -> bool:
-    """Return whether a parameter is `true`. It may be missing."""
+    """Return whether a query parameter is `true`. A missing parameter counts as false."""
     given = text(args, name)
     if given not in {None, "true", "false"}:
         raise ProblemError(400, f"{name} must be true or false")
@@ -85,7 +85,7 @@ def is_true(args: Parameters, name: str) -> bool:
 # Entity tags in If-Match and If-None-Match (RFC 9110, 13.1) ---------------------------------------------------------
 
 TAGS_MAX = 16
-"""Tags in one condition; more is 400."""
+"""The maximum number of tags in one conditional header. A request with more gets status 400."""
 
 _TAG = r'(?:W/)?"[\x21\x23-\x7e\x80-\xff]*"'
 _TAG_LIST = re.compile(rf"[\s,]*{_TAG}(?:\s*,[\s,]*{_TAG})*[\s,]*")  # RFC 9110, 5.6.1.2: ignore empty elements
@@ -163,7 +163,7 @@ def require_json(request: IRequest, special: str | None = None) -> None:
 
 
 def header(request: IRequest, name: str) -> str | None:
-    """Return a header, or None if it is absent. Repeated headers, which no node sends, are joined."""
+    """Return a header, or None if it is absent. The values of a repeated header are joined; nodes never repeat one."""
     lines = request.requestHeaders.getRawHeaders(name.encode())
     return None if lines is None else b",".join(lines).decode("latin-1")
 

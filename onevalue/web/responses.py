@@ -100,7 +100,7 @@ ERRORS_LOGGED_MAX = 10
 """The number of unexpected errors logged per period; further ones are only counted."""
 
 ERROR_LOG_PERIOD_S = 60.0
-"""Length of that period."""
+"""The period over which at most ERRORS_LOGGED_MAX unexpected errors are logged."""
 
 _STATUS: dict[type, int] = {
     RemoteProtocolError: 400,
@@ -167,7 +167,7 @@ class ErrorLog:
         self._traffic = traffic
 
     def report(self, failure: Failure) -> ProblemError:
-        """Count and log the error. Return the error for the client, which reveals only the id."""
+        """Count and log the error. Return an error response that reveals only the id of the log entry."""
         self._traffic.errors += 1
         error_id = secrets.token_hex(8)
         self._lines.failure("error {error_id} while handling a request", failure, error_id=error_id)

@@ -6,7 +6,7 @@
 - `Access` checks the bearer token; `need_of` says what each route requires.
 - `refuse_cross_site` rejects writes from another site's pages (cross-site request forgery).
 
-`CorsResource` wraps it if other sites are allowed to read.
+`CorsResource` wraps `Guard` if other sites are allowed to read.
 """
 
 import re
@@ -150,13 +150,13 @@ class Access:
         return self.tokens.comment_of(bearer)
 
     def agrees(self, before: Tokens | None, request: IRequest) -> bool:
-        """Return whether a request's token has the same rights now as it had in `before`."""
+        """Return whether a request's token has the same rights now as under the previous set of tokens."""
         bearer = _bearer_of(request)
         return agree(before, self.tokens, b"" if bearer is None else digest_of(bearer))
 
 
 def need_of(method: bytes, path: bytes) -> Need:
-    """Return the token that a request requires. Routes not listed here require a write token.
+    """Return the kind of token that a request requires. Routes not listed here require a write token.
 
     Args:
         method: the request's method.
@@ -189,7 +189,7 @@ def _bearer_of(request: IRequest) -> bytes | None:
 
 
 def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
-    """Return the challenge. Without a token in the request it has no error code (RFC 6750, 3.1)."""
+    """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
     if sent_one:
         detail = "unknown or revoked token; check the node's --token-file"
         return ProblemError(401, detail, {"WWW-Authenticate": f'{REALM}, error="invalid_token"'})
@@ -227,7 +227,7 @@ def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool)
 
 HOSTS_FILE = Path("/etc/hosts")
 HOSTS_FILE_SIZE_MAX = 1 << 20
-"""Characters of /etc/hosts that are searched for other names of this host."""
+"""How many characters of /etc/hosts are searched for other names of this host."""
 
 _SENT_BY_BROWSERS = (b"Accept-Language", b"Origin", b"Referer", b"Sec-Fetch-Site")
 
@@ -239,8 +239,8 @@ class HostCheck:
     the node and lets the page read the responses. The Host header still says evil.example, which this check detects. IP
     addresses are accepted, since another site cannot be served from this node's address.
 
-    On a loopback address the check applies to all clients. Elsewhere it applies only to browsers, because programs
-    reach a node by names that it cannot know, such as a load balancer's.
+    On a loopback address the check applies to all clients. Elsewhere it applies only to browsers, because programs may
+    use names that the node cannot know, such as a load balancer's name.
 
     The result depends only on the request's bytes and the local address, so responses can be cached.
 

@@ -66,7 +66,7 @@ class Waiter:
 
 
 class NewestState:
-    """The topic of /v1/watch."""
+    """The source of events for /v1/watch: this node's newest state."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -86,7 +86,7 @@ class NewestState:
 
 
 class FileStream(EventStream):
-    """A stream that announces a state only after the exported files contain it. It is its own topic.
+    """A stream that announces a state only after the exported files contain it. It also acts as its own Topic.
 
     Args:
         request: the request to respond to.
@@ -164,7 +164,10 @@ class Watchers:
         app.route("/v1/watch", methods=["GET"])(self.watch)
 
     def watch(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
-        """Send the state, unless the client has it (Last-Event-ID), then each change, until the client disconnects."""
+        """Stream the current state and then each change.
+
+        Skip the current state if Last-Event-ID shows the client has it.
+        """
         if is_true(request.args, "files"):
             return self._stream(request, lambda: FileStream(request, self._store, self._written))
         return self.stream(request, PREAMBLE, self._topics, [request.getHeader(b"Last-Event-ID")])
@@ -234,7 +237,7 @@ class Watchers:
             raise ProblemError(503, detail, {"Retry-After": str(RETRY_AFTER_S)})
 
     def _add(self, request: LimitedRequest, watcher: EventStream | Waiter, ended: Deferred[T]) -> Deferred[T]:
-        """Count the watcher until `ended` fires, which it also does when the client disconnects."""
+        """Count the watcher as open until its `ended` Deferred fires, which includes a client disconnect."""
         self._watchers[watcher] = request
         self._traffic.watchers += 1
 

@@ -1,6 +1,7 @@
 """Parse the options of a write: conditions, `force`, `for`, `ack`, `timeout`, `author` and `message`.
 
-Each function raises ProblemError (400) for malformed input. The client sees the first error, in the route's order.
+Each function raises ProblemError (400) for malformed input. The client sees only the first error that the route
+encounters.
 """
 
 from collections.abc import Callable, Iterable
@@ -31,7 +32,7 @@ TAG_LENGTH_MAX = 64
 def condition_of(request: IRequest) -> Condition | None:
     """Return the precondition in If-Match and If-None-Match, or None if there is none.
 
-    An overlong tag is truncated; it cannot match either way.
+    An overlong tag is truncated, which is harmless because it could never match.
     """
     match, none_match = tags_of(request, "If-Match"), tags_of(request, "If-None-Match")
     if none_match == ["*"]:
@@ -78,7 +79,7 @@ class Quorum:
     """The nodes that must acknowledge a write before the client gets its response.
 
     Attributes:
-        nodes: how many, including this node.
+        nodes: the number of nodes required, including this node.
         by_all: all alive members must acknowledge, regardless of `nodes`.
         timeout_s: how long to wait for them.
     """

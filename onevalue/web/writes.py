@@ -1,4 +1,4 @@
-"""Execute the writes of HTTP clients: attribute, write, wait for acknowledgements (`?ack=`), and respond."""
+"""Execute the writes of HTTP clients: record the author, write, await acknowledgements (`?ack=`), and respond."""
 
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any
@@ -24,7 +24,8 @@ class Writes:
     """Executes the writes of all routes that change the value.
 
     Attributes:
-        warning_checks: each returns the problems that clients would have with a value. They appear in the response.
+        warning_checks: functions that return the problems that a value would cause clients. The response lists these
+            problems as warnings.
     """
 
     def __init__(self, context: Context) -> None:

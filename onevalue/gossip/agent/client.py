@@ -41,7 +41,7 @@ PAUSE_MAX_S: Final = 5.0
 """The longest delay between connection attempts."""
 
 REQUEST_TIME_MAX_S: Final = 10.0
-"""The request timeout. After it, the agent counts as unavailable and the connection is closed."""
+"""The request timeout. When it expires, the agent counts as unavailable and the connection is closed."""
 
 REQUESTS_MAX: Final = 256
 """The most pending requests per connection."""
@@ -71,7 +71,7 @@ class AgentLink:
 
     Args:
         auth_key: returns the agent's RPC key, or None. Called for each connection.
-        begin: initializes a new connection, after which the agent counts as available. An exception closes it.
+        begin: initializes a new connection; the agent then counts as available. An exception closes the connection.
         hold: runs while the agent is available, and never returns. An exception closes the connection.
         changed: called after each change of `why_away`.
         ended: called when a connection has closed, so that no more responses will arrive on it.
@@ -241,7 +241,7 @@ class AgentConnection(Protocol):
 
     Attributes:
         lost: fires once, when the connection has ended, with the reason.
-        why_lost: that reason; None while the connection is there.
+        why_lost: why the connection ended; None while it is open.
     """
 
     transport: Any  # ITransport lacks what all transports have
@@ -266,7 +266,7 @@ class AgentConnection(Protocol):
     ) -> Deferred[Any]:
         """Send a request, and fire with the body of its response, or None if it has none.
 
-        Cancel to ignore the response.
+        Cancel the Deferred to ignore the response.
 
         Args:
             command: see `rpc.REQUESTS`.
@@ -304,7 +304,7 @@ class AgentConnection(Protocol):
         return answered
 
     def close(self, why: str) -> None:
-        """Close the connection for this reason, if it is open, and fail the pending requests."""
+        """Close the connection if it is open, and fail the pending requests with the given reason."""
         if self.why_lost is not None:
             return
         self.why_lost = why

@@ -59,13 +59,13 @@ class AgentEngine(AgentRequests, Observable, Service):
     """Membership through a Serf agent.
 
     Args:
-        name: this node's name, which must be the agent's.
-        endpoint: the agent's RPC.
-        at: its address, for messages.
-        auth_file: has the RPC key, if there is one.
+        name: this node's name, which must equal the agent's name.
+        endpoint: the endpoint of the agent's RPC.
+        at: the agent's RPC address, as shown in messages.
+        auth_file: the file with the RPC key, if there is one.
         http_tag: returns the `http` tag for a node at a given address.
         rng: chooses members to join.
-        peers: the members of the last run, used until the agent has listed its own.
+        peers: the members known in this node's previous run. They are used until the agent sends its member list.
         clocks: the initial member, event and query Lamport times.
     """
 
@@ -148,11 +148,11 @@ class AgentEngine(AgentRequests, Observable, Service):
         self._screened.filter = member_filter
 
     def lost(self) -> Sequence[Member]:
-        """See IMembership. Return the former members that the agent is asked to rejoin after losing all its peers."""
+        """See IMembership. If the agent has lost all its peers, return the former members that it should rejoin."""
         return self._members.lost()
 
     def absent(self) -> Mapping[str, str]:
-        """See IMembership. The agent does not say whom it joins, so only refused members are returned."""
+        """See IMembership. Return only refused members, because the agent does not reveal its join addresses."""
         return self._screened.absent()
 
     def namesakes(self) -> Mapping[str, Sequence[str]]:
@@ -193,7 +193,7 @@ class AgentEngine(AgentRequests, Observable, Service):
         return sentences
 
     def rtt_s(self, one: str, other: str) -> float | None:  # noqa: ARG002  # the agent would have to be asked
-        """See IMembership. Return None; `serf rtt` shows round trips."""
+        """See IMembership. Always return None. With an agent, use `serf rtt` to see round-trip times."""
         return None
 
     def clocks(self) -> tuple[int, int, int]:
@@ -267,7 +267,7 @@ class AgentEngine(AgentRequests, Observable, Service):
             self._rejoin()
 
     async def _read_stats(self, connection: AgentConnection) -> AgentStats:
-        """Fetch the agent's stats. Raise AgentError if it has another node's name."""
+        """Fetch the agent's stats. Raise AgentError if the agent's name differs from this node's."""
         stats = AgentStats((await connection.request("stats")).sections)
         if stats.name != self.local_name:
             raise AgentError(
@@ -351,7 +351,7 @@ class AgentEngine(AgentRequests, Observable, Service):
     def _members_changed(self) -> None:
         """Notify member observers. When the first peers appear, also report that the join addresses were tried.
 
-        An agent without peers may not have joined yet, so its node waits for the join timeout.
+        An agent without peers might still be joining, so until peers appear this node waits for the join timeout.
         """
         self._screened.update(self._members.sorted())
         self._notifier.notify_soon()

@@ -1,4 +1,4 @@
-"""Flow control for one agent RPC connection, which bounds its memory and its share of the reactor.
+"""Flow control that bounds the memory and reactor time used by one agent RPC connection.
 
 Both sides read with `Incoming`. The server writes with `ClientOutput`.
 """
@@ -16,7 +16,7 @@ from onevalue.common.scheduler import cancel
 from onevalue.gossip.wire.msgpack_dialect import Splitter
 
 UNSENT_SIZE_MAX = 8 << 20
-"""The most bytes of records buffered for a client that is not reading. Beyond that it is disconnected.
+"""A client that is not reading is disconnected once more than this many bytes of records are buffered for it.
 
 Serf drops records instead, which the client cannot detect.
 """

@@ -28,7 +28,7 @@ class OwnTag:
         http_tag: returns the `http` tag for a node at a given address.
 
     Attributes:
-        problem: why peers cannot find this node by its tag; None if they can, as far as is known.
+        problem: why peers cannot find this node by its `http` tag; None if no such problem is known.
     """
 
     def __init__(self, http_tag: Callable[[str], str], seconds: Callable[[], float], log: Logger) -> None:
@@ -48,11 +48,11 @@ class OwnTag:
         self._contested = 0
 
     async def keep(self, connection: AgentConnection, own: Member, cluster: str = "") -> None:
-        """Set the tag if the agent's copy is wrong or missing. Raise AwayError if the connection is lost.
+        """Set this node's tags on the agent if they are wrong or missing. Raise AwayError if the connection is lost.
 
         Args:
-            connection: to the agent.
-            own: this node as the agent shows it.
+            connection: the connection to the agent.
+            own: this node's entry in the agent's member list.
             cluster: the value of CLUSTER_TAG; "" for none.
         """
         tag, now = self._http_tag(own.address), self._seconds()

@@ -91,7 +91,7 @@ class AgentRequests:
 
 
 class _Query:
-    """A pending query and its responses. It ends after the expected number of responses, even if the agent goes on."""
+    """A pending query and its responses. It ends after the expected number of responses, even if more follow."""
 
     def __init__(self, seconds: Callable[[], float], expected: int | None) -> None:
         self.done: Deferred[QueryResult] = Deferred()
@@ -104,8 +104,8 @@ class _Query:
     def record(self, record: rpc.QueryRecord) -> None:
         """Handle an ack, a response, or the end of the query.
 
-        An agent that notices the end late first sends hundreds of records without a sender, because it reads from
-        closed channels (ipc_query_response_stream.go in Serf).
+        If the agent is slow to notice that the query has ended, it sends hundreds of records without a sender, because
+        it keeps reading from closed channels (ipc_query_response_stream.go in Serf).
         """
         if self.done.called or (record.kind != rpc.DONE and not record.sender):
             return

@@ -4,7 +4,8 @@ Example: `encode_request("force-leave", 7, ForceLeave("n2", prune=True))` gives 
 "Seq": 7}` and `{"Node": "n2", "Prune": true}`.
 
 Each message is a dataclass whose field types define the encoding. A field's key is its name in Go's CamelCase
-(`filter_nodes` is `FilterNodes`), unless the type names another. The request's command determines the type of a body.
+(`filter_nodes` is `FilterNodes`), unless the field's annotation specifies another key. The request's command determines
+the type of a body.
 """
 
 from collections.abc import Mapping, Sequence
@@ -140,7 +141,7 @@ class Join:
 
 @dataclass(frozen=True, slots=True)
 class MembersFiltered:
-    """List the members whose tags, status and name match these regular expressions as a whole; "" matches any."""
+    """A request for the members whose tags, status and name fully match these regular expressions. "" matches all."""
 
     tags: TextMap
     status: Text
@@ -149,7 +150,7 @@ class MembersFiltered:
 
 @dataclass(frozen=True, slots=True)
 class Tags:
-    """Delete tags of the agent, then set some."""
+    """A request to delete some of the agent's tags, and then set others."""
 
     tags: TextMap
     delete_tags: Strings = ()
@@ -281,11 +282,11 @@ class KeyReply:
     """The members' responses to a key command.
 
     Attributes:
-        messages: by member.
+        messages: each member's message, by name.
         num_nodes: members queried.
         num_resp: members that responded.
         num_err: members that refused.
-        keys: how many members have each key, in base64; None unless keys were listed.
+        keys: how many members have each key, indexed by the base64 key; None unless keys were listed.
     """
 
     messages: TextMap = field(default_factory=dict)

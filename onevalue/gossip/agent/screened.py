@@ -9,9 +9,9 @@ class ScreenedMembers:
     """The agent's members that belong to this node's cluster.
 
     Attributes:
-        filter: None accepts every member.
-        members: the accepted ones, including this node.
-        refused: the reason for each of the others, by name.
+        filter: decides which members to accept. With None, all are accepted.
+        members: the accepted members, including this node.
+        refused: the reason why each refused member was refused, by name.
     """
 
     def __init__(self, local_name: str, members: Sequence[Member]) -> None:

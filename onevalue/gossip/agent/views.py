@@ -47,7 +47,7 @@ class AgentMembers:
     on purpose are remembered, and the agent is asked to rejoin them.
 
     Args:
-        remembered: the members of the last run, used until the agent has listed its own.
+        remembered: the members known in this node's previous run. They are used until the agent sends its member list.
         rng: chooses the members to join, so that nodes do not all pick the same ones.
     """
 
@@ -126,13 +126,16 @@ class AgentMembers:
     # What the agent has lost
 
     def lost(self) -> Sequence[Member]:
-        """Return the agent's former peers, marked as failed; none while it still knows a peer that has not left."""
+        """Return the agent's former peers, marked as failed.
+
+        Return nothing while the agent knows a peer that has not left.
+        """
         return [] if self._has_others else [replace(each, status=Status.FAILED) for each in self._to_join.values()]
 
     def to_join(self, now: float) -> Sequence[str]:
-        """Return the addresses that the agent should rejoin now; none while it knows another member.
+        """Return the addresses that the agent should rejoin now; nothing while the agent knows another member.
 
-        That includes a failed member, because the agent itself keeps trying to reconnect to it.
+        Even a failed member counts as known, because the agent itself keeps trying to reconnect to failed members.
         """
         if self._has_others:
             self._alone_since = None
@@ -169,8 +172,8 @@ class AgentStats:
         sections: the raw response.
         name: the agent's name.
         clocks: the member, event and query Lamport times.
-        counts: all remembered members, failed ones, and those that left.
-        health_score: 0 is best.
+        counts: the numbers of all known members, of failed members, and of members that left.
+        health_score: the agent's Lifeguard health score; 0 is best.
         encrypted: whether gossip is encrypted.
         queues: the length of each queue.
     """

@@ -43,9 +43,9 @@ class Broadcasts:
     `Swim` asks for them whenever it builds a packet (gossip-wire.md 4.6 and 4.7). Each message that `take` or
     `take_urgent` returns counts as sent once more.
 
-    DEPARTURE (value-slot): Serf's messages never replace each other. Here an urgent message replaces the one before it,
-    and goes into packets before memberlist's own messages. If the value changes often, only its newest state is
-    gossiped.
+    DEPARTURE (value-slot): Serf's messages never replace each other. Here an urgent message replaces the previous
+    urgent message, and goes into packets before memberlist's own messages. If the value changes often, only its newest
+    state is gossiped.
     """
 
     def __init__(self, settings: SwimSettings) -> None:
@@ -104,7 +104,7 @@ class Broadcasts:
     def _add(
         self, queue: BroadcastQueue, message: bytes, *, slot: str | None = None, token: object | None = None
     ) -> None:
-        """Queue a message unless it is too long for any packet; push/pulls still spread a long user event."""
+        """Queue a message, unless it is too long for any packet. An overlong user event still spreads by push/pull."""
         if len(message) <= self._size_max:
             queue.add(message, slot=slot, token=token)
 
@@ -114,15 +114,15 @@ class SerfShared:
     """The members, queues and timers that all components of one Serf node share.
 
     Attributes:
-        name: of this node.
-        settings: of Serf.
-        swim: the SWIM member below.
+        name: this node's name.
+        settings: Serf's settings.
+        swim: the underlying SWIM member.
         roster: the members.
         broadcasts: Serf messages to gossip.
         timers: deadlines; each component uses keys of its own.
         rng: the random source.
         emit: appends an event for the caller.
-        counters: counts by COUNTER_NAMES.
+        counters: event counts, keyed by the names in COUNTER_NAMES.
     """
 
     name: str

@@ -1,9 +1,10 @@
 """Network coordinates (Vivaldi), from which the round trip between any two members is estimated.
 
-Each ack of a probe carries the coordinate of the member, and its round trip is measured. `CoordinateClient.acked` then
-moves the coordinate of this node a little, in the order of the steps of gossip-wire.md 5.11.
+Each ack of a probe carries the sender's coordinate, and this node measures the probe's round-trip time.
+`CoordinateClient.acked` then moves the coordinate of this node a little, in the order of the steps of gossip-wire.md
+5.11.
 
-Members may send any finite numbers. Nothing here may raise, and the own coordinate must stay finite. So squares are
+Members may send any finite numbers. Nothing here may raise, and this node's coordinate must stay finite. So squares are
 written as products, because `**` raises OverflowError; and `min` and `max` have the constant as the second argument, so
 that NaN gets through to the check in `update`.
 """
@@ -73,7 +74,7 @@ class CoordinateClient:
     """The coordinate of this node, and the last known coordinates of at most MEMBERS_MAX other members.
 
     Attributes:
-        resets: how often this node's coordinate began again at the origin.
+        resets: how often this node's coordinate was reset to the origin.
     """
 
     def __init__(self, name: str, rng: Rng) -> None:
@@ -107,7 +108,7 @@ class CoordinateClient:
         """Move this node's coordinate after one round trip to a peer at `other`.
 
         Return False, and change nothing, for a round trip outside 0..RTT_MAX_S. If the result is not finite, this
-        node's coordinate begins again at the origin.
+        node's coordinate is reset to the origin.
         """
         if not 0 <= rtt_s <= RTT_MAX_S:
             return False
@@ -122,7 +123,7 @@ class CoordinateClient:
         return True
 
     def of(self, name: str) -> Coordinate | None:
-        """Return the coordinate of this node, or the last one of a peer; None if it is unknown."""
+        """Return the last known coordinate of the named member, which may be this node; None if it is unknown."""
         if name == self._name:
             return self._own
         known = self._peers.get(name)

@@ -65,10 +65,10 @@ class Serf:
     used.
 
     Attributes:
-        swim: the underlying SWIM member. Read its state, but pass messages to this object.
-        coordinates: of this node and of other members.
+        swim: the underlying SWIM member. Callers may read its state, but must pass messages to `Serf` instead.
+        coordinates: the network coordinates of this node and of other members.
         names: tracks name conflicts.
-        held: returns the digest of this node's state, which follows the coordinate in its acks.
+        held: returns the digest of this node's state. The digest is sent after the coordinate in each ack.
         heard_held: called with a member's name and the digest in its ack.
     """
 
@@ -90,12 +90,12 @@ class Serf:
         """Make a node that has not started.
 
         Args:
-            name: unique in the cluster.
-            addr: 4 or 16 raw bytes, at which others reach this node.
-            port: for gossip, UDP and TCP.
-            tags: at most 512 bytes when encoded; all members get them.
-            swim_settings: of memberlist.
-            settings: of Serf.
+            name: this node's name, unique in the cluster.
+            addr: the IP address at which others reach this node, as 4 or 16 raw bytes.
+            port: the gossip port, for UDP and TCP.
+            tags: the tags that this node advertises to all members; at most 512 bytes when encoded.
+            swim_settings: memberlist's settings.
+            settings: Serf's settings.
             rng: the random source.
             clocks: the Lamport clocks before a restart; events older than that are not delivered again.
             held_events: names of user events that this core does not re-gossip. The caller gets them with
@@ -137,7 +137,10 @@ class Serf:
     # Input
 
     def preload(self, known: KnownMembers, members: Mapping[str, SerfMember]) -> None:
-        """Add alive members before the start, without gossip or events; both arguments hold the same members."""
+        """Add alive members before the start, without gossip or events.
+
+        The arguments list them for SWIM and for Serf.
+        """
         self.swim.preload(known)
         self._roster.preload(members)
 
@@ -242,7 +245,7 @@ class Serf:
         return 0.0 if one == other else self.coordinates.rtt_s(one, other)
 
     def coordinate(self, name: str) -> Coordinate | None:
-        """Return the coordinate of a member, its last one if it has failed; None if it is unknown."""
+        """Return a member's last known coordinate, even if the member has failed; None if no coordinate is known."""
         return None if self._roster.get(name) is None else self.coordinates.of(name)
 
     def member(self, name: str) -> SerfMember | None:
@@ -287,12 +290,12 @@ class Serf:
         """Gossip a new user event, and return its message. This node itself gets no event for it.
 
         Args:
-            name: of the event.
+            name: the event's name.
             payload: any bytes.
             coalesce: receivers may deliver only the newest event of this name.
             is_urgent: the event replaces the previous urgent event, and is sent before all other gossip.
             direct: addresses to which the event is sent at once.
-            now: seconds.
+            now: the current time in seconds.
 
         Raises:
             LocalProtocolError: the event is longer than user_event_size_max; nothing changed.
@@ -344,7 +347,7 @@ class Serf:
         return request_id
 
     def end_query(self, request_id: int) -> None:
-        """End a query sent by this node early; a QueryDone event follows unless it has ended already."""
+        """End one of this node's queries early, and emit QueryDone. Do nothing if the query has already ended."""
         self._queries.end(request_id)
 
     def respond(self, received: ReceivedQuery, payload: bytes, now: float) -> None:
@@ -366,7 +369,7 @@ class Serf:
     def force_leave(self, name: str, *, prune: bool, now: float) -> None:
         """Mark a failed member as left in the whole cluster; with `prune` forget it, too.
 
-        A member that is still alive refutes this. The name need not be known here: other members may know it.
+        A member that is still alive refutes this. This node need not know the name, since other members may.
 
         Raises:
             LocalProtocolError: the name is that of this node, which must use `leave`; nothing changed.

@@ -14,7 +14,7 @@ from onevalue.gossip.wire.serf_messages import Query
 
 @dataclass(frozen=True, slots=True)
 class MemberJoin:
-    """A new, failed or departed member is now alive. `failed_s` is the time since it failed; None if it had not."""
+    """A new, failed or departed member is now alive. `failed_s` is the time since it failed, if it had failed."""
 
     member: SerfMember
     failed_s: float | None = None
@@ -134,8 +134,8 @@ class KeyOutcome:
         answers: how many responded.
         errors: how many refused.
         messages: the members' messages, by name.
-        keys: how many members have each key, by its base64; empty unless keys were listed.
-        primary_keys: how many have each as their primary key.
+        keys: how many members have each key, indexed by the base64 key; empty unless keys were listed.
+        primary_keys: how many members use each key as their primary key.
     """
 
     nodes: int

@@ -1,8 +1,8 @@
 """Filters of queries: a query concerns only the nodes whose name and tags match (gossip-wire.md 5.9).
 
 Expressions come from other nodes, and a hostile one can stall Python's `re` for years. RE2 matches in time linear in
-the length of the tag. It may still take long to compile an expression, so there are bounds: the slowest expression
-within them that a random search found takes 11 ms for a tag of 512 bytes.
+the length of the tag. Compiling can still be slow, so expressions are limited in size. Within those limits, the slowest
+expression found by a random search takes 11 ms on a tag of 512 bytes.
 """
 
 import re
@@ -22,10 +22,10 @@ DEPARTURE (filters): Serf has none of the four limits in this module.
 """
 
 UNICODE_CLASSES_MAX: Final = 8
-"""Uses of \\p or \\P in an expression; each takes 0.2 ms to compile."""
+"""The maximum number of Unicode classes (\\p or \\P) in an expression. Each takes 0.2 ms to compile."""
 
 EXPRESSION_MEMORY_MAX: Final = 32 << 10
-"""The maximum size of a compiled expression in bytes. Compile time is quadratic in it, and match time linear."""
+"""The maximum size of a compiled expression in bytes. Compile time grows quadratically, match time linearly."""
 
 
 def matches(filters: Sequence[bytes], name: str, tags: Mapping[str, str]) -> bool:
@@ -56,7 +56,8 @@ class Expression:
 
     Args:
         text: the expression.
-        whole: compile `^text$`. As in Serf, `a|b` then matches strings that start with a or end with b.
+        whole: whether to anchor the expression as `^text$`. As in Serf, `a|b` then matches strings that start with a or
+            end with b.
 
     Raises:
         ValueError: the expression is invalid or exceeds the bounds.

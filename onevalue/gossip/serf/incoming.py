@@ -63,7 +63,7 @@ class EventLog:
         if len(raw) > self._size_max:  # this includes Serf's bound of name and payload
             raise LocalProtocolError(
                 f"user event {name!r} has {len(payload)} bytes of payload and {len(raw)} bytes in all; "
-                f"at most {self._size_max} bytes fit: make the payload shorter"
+                f"at most {self._size_max} bytes are allowed: make the payload shorter"
             )
         self._ring.offer(message.ltime, (name, payload), _size(message))  # this also advances the clock
         return raw
@@ -137,7 +137,8 @@ class Intake:
         """Gossip the leave intent about another member whose status is leaving.
 
         DEPARTURE (leave-notice): Serf does not gossip an intent that was buffered or came by push/pull. But a member
-        that was force-left while unreachable must receive the intent to refute it, or it stays "leaving" here.
+        that was force-left while unreachable must receive the intent to refute it, or this node keeps listing the
+        member as "leaving".
         """
         if member is not None and member.status is Status.LEAVING and member.name != self._common.name:
             self._common.broadcasts.add_intent(encode_serf(LeaveIntent(member.status_ltime, member.name)))
@@ -222,7 +223,7 @@ class Intake:
     def _receive_relay(self, relay: Relay) -> Relay:
         """Return the relay if it contains a query response.
 
-        DEPARTURE (relay): Serf relays any message, so anyone could make it send arbitrary ones.
+        DEPARTURE (relay): Serf relays any message, so anyone could make a Serf agent send arbitrary messages.
         """
         if relay.dest_port == 0 or not isinstance(decode_serf(relay.inner), QueryResponse):
             raise RemoteProtocolError("a relay carries something other than a query response")
@@ -261,7 +262,7 @@ class Intake:
                 clock.witness(LamportTime(time - 1))
 
     def _merge_intents(self, state: SerfState, now: float) -> Work:
-        """Merge a push/pull's intents, leaves first. It has no leave times, so each is taken as status time + 1."""
+        """Merge a push/pull's intents, leave intents first. Their times are not sent, so use each status time + 1."""
         left = dict.fromkeys(state.left_members)
         for name in left:
             ltime = min(state.status_ltimes.get(name, 0) + 1, LAMPORT_TIME_MAX)

@@ -9,12 +9,12 @@ A satisfied DNS name is refreshed every `join_retry_max_s`: it is resolved again
 to no member are dialled. Otherwise two groups that formed during a partition would never meet. In a large cluster only
 a random sample of the nodes refreshes in each interval, so the total load does not grow with the cluster.
 
-This node never dials itself. A name that leads only to this node is still looked up again: a name for many nodes may at
-first have the address of one.
+This node never dials itself. A DNS name that resolves only to this node is still looked up again, since other nodes may
+be added to it later.
 
-A peer is a member of the last run, as `NAME/HOST:PORT`: the node there must have that name. Peers bring a restarted
-node back quickly. A peer is given up once it was alive, once any other member is alive, or when its pauses are longest;
-after that reconnect.py dials the lost members at its own pace.
+A peer is a member remembered from the last run, written `NAME/HOST:PORT`. The node at that address must have that name.
+Peers bring a restarted node back quickly. Dialling a peer stops once that peer or any other member has been seen alive,
+or when the backoff reaches its maximum. After that, reconnect.py dials the lost members at its own pace.
 
 DEPARTURE (dial-for-ever): Serf tries its join addresses once, at start (gossip-wire.md 4.9).
 """
@@ -73,9 +73,9 @@ class Tried:
     """The outcome of dialling a join address that does not lead only to this node.
 
     Attributes:
-        text: as configured.
-        addresses: those it last resolved to; empty if it never did.
-        answered: whether one of them responded to the last attempt.
+        text: the join address, as configured.
+        addresses: the addresses that it last resolved to; empty if it has never resolved.
+        answered: whether any of those addresses responded to the last attempt.
     """
 
     text: str
@@ -86,8 +86,9 @@ class Tried:
 class Dialler:
     """Decides which targets (join addresses and old peers) to dial. `own` holds this node's addresses.
 
-    For each target that `due` returns, the caller looks up its addresses, passes them to `resolved`, dials those that
-    it returns, and calls `over` at the end, whatever the result. A target has at most one attempt at a time.
+    For each target that `due` returns, the caller looks up the addresses, passes them to `resolved`, dials the
+    addresses that `resolved` returns, and calls `over` at the end, whatever the result. A target has at most one
+    attempt at a time.
     """
 
     def __init__(
@@ -103,9 +104,9 @@ class Dialler:
 
         Args:
             targets: join addresses.
-            settings: of Serf.
-            own: addresses of this node, first the one that it advertises.
-            peers: members of the last run with their addresses; those above TARGETS_MAX are left out.
+            settings: Serf's settings.
+            own: this node's addresses, the advertised address first.
+            peers: members of the last run with their addresses; any beyond TARGETS_MAX are ignored.
             rng: samples addresses, and decides whether this node refreshes a name.
 
         Raises:
@@ -197,7 +198,7 @@ class Dialler:
         self._set_deadline()
 
     def observe(self, alive: Sequence[Address], now: float) -> None:
-        """Record the addresses of all other alive members. A join target that no longer has one is redialled soon."""
+        """Record the addresses of all other alive members. A join target without an alive member is redialled soon."""
         self._alive = frozenset(alive)
         for target in self._targets.values():
             was_satisfied = target.is_satisfied
@@ -222,7 +223,7 @@ class Dialler:
         self._set_deadline()
 
     def forget(self, address: Address) -> None:
-        """Stop expecting a member at this address, since it was removed on purpose, until one returns there."""
+        """Stop expecting a deliberately removed member at this address, until a member appears there again."""
         for target in self._targets.values():
             target.is_forgotten |= address in target.addresses
 
@@ -250,7 +251,7 @@ class Dialler:
                 target.next_at = now + self._settings.join_retry_max_s
 
     def _sample(self, addresses: list[Address], count: int) -> list[Address]:
-        """Return at most `count` random addresses. A fixed choice could keep selecting only dead ones."""
+        """Return at most `count` random addresses. A fixed choice could keep selecting only dead hosts."""
         return addresses if len(addresses) <= count else self._rng.sample(addresses, count)
 
     @staticmethod

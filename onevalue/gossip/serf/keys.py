@@ -1,8 +1,8 @@
 """Key rotation in a running cluster (gossip-wire.md 5.10; Serf's keymanager.go).
 
-`KeyRequests` serves the queries that install, use, remove or list keys. The caller saves a changed keyring before the
-node uses it and responds. `add_answer` collects the members' responses to this node's own key queries. No message
-contains a key, except the response to `_serf_list-keys`.
+`KeyRequests` serves the queries that install, use, remove or list keys. The caller must save a changed keyring; only
+then does the node use the new keys and respond. `add_answer` collects the members' responses to this node's own key
+queries. No message contains a key, except the response to `_serf_list-keys`.
 """
 
 from collections import deque

@@ -25,7 +25,7 @@ class LamportClock:
     """A monotonic logical clock that exceeds every time it has witnessed, up to LAMPORT_TIME_MAX.
 
     Args:
-        saved: its time before a restart; 0 for a new clock.
+        saved: the clock's time before a restart; 0 for a new clock.
     """
 
     def __init__(self, saved: int = 0) -> None:
@@ -37,7 +37,7 @@ class LamportClock:
         return LamportTime(self._time)
 
     def witness(self, time: LamportTime) -> None:
-        """Advance the clock past `time`. If that exceeds LAMPORT_TIME_MAX, raise RemoteProtocolError instead."""
+        """Advance the clock past `time`. If `time` exceeds LAMPORT_TIME_MAX, raise RemoteProtocolError instead."""
         if time > LAMPORT_TIME_MAX:
             raise RemoteProtocolError(f"a Lamport time is at most {LAMPORT_TIME_MAX}, not {time}")
         if time >= self._time:
@@ -65,7 +65,8 @@ DEPARTURE (slot-entries): Serf has no bound.
 RING_SIZE_MAX: Final = 2 * 1024 * 1024
 """The maximum total size of a ring's entries in bytes, which keeps a push/pull far below 8 MiB.
 
-DEPARTURE (ring-size): Serf has no bound. The oldest slots are emptied, and entries of their times are then too old.
+DEPARTURE (ring-size): Serf has no bound. Here the oldest slots are emptied, and entries with those times are then
+rejected as too old.
 """
 
 
@@ -106,8 +107,8 @@ class LamportRing(Generic[_Key]):
         """Record an entry if it is new, and return the verdict. The clock witnesses the time in any case.
 
         Args:
-            ltime: of the entry.
-            key: distinguishes the entries of one time.
+            ltime: the entry's Lamport time.
+            key: distinguishes entries that have the same Lamport time.
             size: bytes that count towards RING_SIZE_MAX.
 
         Raises:

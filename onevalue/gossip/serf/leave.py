@@ -39,7 +39,7 @@ class Leaving:
     Args:
         common: the node's shared state.
         intake: gossips the leave intent, and stops refuting leave intents about this node.
-        healing: stopped by the leave.
+        healing: redials failed members. Leaving stops it.
 
     Attributes:
         stage: the current stage.

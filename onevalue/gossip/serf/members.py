@@ -1,8 +1,8 @@
 """Serf's table of members, and the rules by which their status changes (gossip-wire.md 5.4, 5.5 and 5.12; serf.go).
 
-memberlist reports a member as gone. Serf distinguishes two cases: the member has *left* if a leave intent about it came
-before, else it has *failed* (`status_after_departure`). Serf also remembers members longer than memberlist, and dials
-the failed ones again (reconnect.py).
+memberlist reports a member as gone. Serf distinguishes two cases: the member has *left* if its leave intent arrived
+first, and otherwise it has *failed* (`status_after_departure`). Serf also remembers members longer than memberlist, and
+dials the failed ones again (reconnect.py).
 
 DEPARTURE (lost): Serf forgets a failed member after a day. After a long partition both sides have forgotten each other,
 and nothing joins them again. Here the name and address of a forgotten failed member are kept as "lost", and
@@ -138,8 +138,8 @@ class Roster:
     def status_ltimes(self) -> Mapping[str, LamportTime]:
         """Return the times of the newest intents for a push/pull, without those of leaving members.
 
-        DEPARTURE (leaving-times): Serf sends the times of leaving members, too. The receiver reads each as the time of
-        a join intent. When the leave intent comes, it is then stale, and the member ends as failed instead of left.
+        DEPARTURE (leaving-times): Serf sends the times of leaving members, too. The receiver mistakes each for the time
+        of a join intent. The later leave intent then looks stale, and the member ends up as failed instead of left.
         """
         leaving = Status.LEAVING  # a look-up for each of thousands of members doubles the time
         return {member.name: member.status_ltime for member in self._members.values() if member.status is not leaving}
@@ -202,12 +202,12 @@ class Roster:
     def leave_intent(
         self, name: str, ltime: LamportTime, now: float, *, disputed: bool = False, prune: bool = False
     ) -> IntentOutcome:
-        """Apply a leave intent: the member is leaving, or left if it had failed. Keep it if the member is unknown.
+        """Mark a member as leaving, or as left if it had failed. If the member is unknown, buffer the leave intent.
 
         Args:
-            name: of the member that leaves.
-            ltime: of the intent.
-            now: seconds.
+            name: the name of the leaving member.
+            ltime: the intent's Lamport time.
+            now: the current time in seconds.
             disputed: the intent is about this node, which is not leaving; then nothing changes.
             prune: forget the member as soon as it is gone.
         """
@@ -234,7 +234,7 @@ class Roster:
         """Forget members that have been gone for long, and old intents; return the forgotten members.
 
         Args:
-            now: seconds.
+            now: the current time in seconds.
             keep_failed: keep all failed members, because this node may have to dial them.
         """
         cutoff = now - self._settings.recent_intent_timeout_s
@@ -250,10 +250,11 @@ class Roster:
         return [self._lose(name) for name in over]
 
     def prune(self, name: str) -> SerfMember | None:
-        """Forget the member if it is gone and a leave intent asked for that; return it, or None if nothing changed.
+        """Forget and return a departed member whose leave intent asked for pruning. Otherwise return None.
 
-        DEPARTURE (prune): Serf forgets an alive member, too, a few seconds later, even if it refutes. memberlist would
-        still know it as alive and not report it as joined again, so the member would be missing here.
+        DEPARTURE (prune): after a few seconds Serf forgets even an alive member that refutes the intent. memberlist
+        would still list that member as alive and never report a new join, so the member would stay missing from this
+        table.
         """
         member = self._members.get(name)
         if member is None or member.is_present or name not in self._to_prune:
@@ -343,12 +344,11 @@ _AFTER_LEAVE_INTENT: Final = MappingProxyType({Status.ALIVE: Status.LEAVING, Sta
 
 
 def leave_rule(member: SerfMember, ltime: LamportTime, *, disputed: bool) -> LeaveRule:
-    """Return the effect of a leave intent (gossip-wire.md 5.4). `disputed` means that it falsely names this node.
+    """Return the effect of a leave intent (gossip-wire.md 5.4). `disputed`: the intent falsely names this node.
 
     DEPARTURE (equal-times): in Serf a leave intent with the same time as the node's own join intent is stale, and the
     node does not refute it. But members that got the leave intent first ignore the join intent as stale, and list the
-    node as leaving from then on. A node that is killed while it leaves, before its clock is on disk, makes two such
-    intents.
+    node as leaving from then on. Equal times occur when a node is killed while leaving, before it has saved its clock.
     """
     if ltime < member.status_ltime or (ltime == member.status_ltime and not disputed):
         return LeaveRule.STALE

@@ -1,12 +1,12 @@
 """Name conflicts: a node at another address uses a member's name (gossip-wire.md 5.13).
 
-If it is this node's name, this node keeps gossiping its own address, so that members accept it soon after the other
-node is gone. If it is another member's, that member may have moved: its old address is probed soon, and after a failure
-this node joins it at the new one. To distinguish a move from a duplicate, this node also checks the name at the other
-address, and `namesakes` returns the confirmed duplicates.
+If the disputed name is this node's, this node keeps gossiping its own address, so that members accept it soon after the
+other node is gone. If the name is another member's, that member may have moved. Its old address is probed soon, and if
+the member is then declared failed, this node joins the new address. To distinguish a move from a duplicate, this node
+also checks the name at the other address, and `namesakes` returns the confirmed duplicates.
 
-DEPARTURE (name-conflict): in Serf the members vote and the loser shuts down, or both if nobody responds. Here both
-nodes keep running and never call a vote, though they take part in those of agents (queries.py).
+DEPARTURE (name-conflict): in Serf the members vote and the loser shuts down; both nodes do if nobody votes. Here both
+nodes keep running and never call a vote, though they take part in votes that Serf agents call (queries.py).
 """
 
 from dataclasses import dataclass
@@ -32,7 +32,7 @@ INSIST_LATER_S: Final = 30.0
 """The interval for re-gossiping this node's address once a name conflict has lasted INSIST_SOON_S."""
 
 QUIET_S: Final = 180.0
-"""A name conflict ends after this long without a sign of the other node, which several push/pulls would have revealed.
+"""A name conflict ends after this long without a sign of the other node. The time spans several push/pulls.
 """
 
 REPORT_AGAIN_S: Final = 300.0
@@ -48,7 +48,7 @@ ASK_AGAIN_S: Final = 60.0
 """The interval for rechecking the same address."""
 
 ASKED_PER_S: Final = 50.0
-"""How many members check the same address per second, after all have noticed the conflict together."""
+"""The target rate of name checks at one address, per second, when all members notice a conflict at once."""
 
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
@@ -127,7 +127,7 @@ class Names:
     def namesakes(self, now: float) -> dict[str, list[Address]]:
         """Return the names that several machines use now, each with all their addresses, sorted.
 
-        Leave out a member under suspicion, which may have moved, and a node that has another name by now.
+        Omit suspected members, which may simply have moved, and nodes that have since been renamed.
         """
         true = [key for key, claim in self._claims.items() if claim.is_true and now - claim.seen <= QUIET_S]
         if not true:
@@ -149,7 +149,7 @@ class Names:
             self._common.timers.set("names", now + delay_s, self._ask_next)
 
     def _ask_next(self, now: float) -> None:
-        """Check the name at the least recently checked address, and continue while there are conflicts."""
+        """Ask the least recently checked address for its node name, and repeat while name conflicts remain."""
         current = [(key, claim) for key, claim in self._claims.items() if now - claim.seen <= QUIET_S]
         self._is_asking = bool(current)
         if not current:

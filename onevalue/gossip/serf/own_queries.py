@@ -50,11 +50,12 @@ class OutgoingQuery:
     """A query to send.
 
     Attributes:
-        filters: only members that match all of them respond.
+        filters: the filters that a member must all match in order to respond.
         ack: whether matching members send an ack.
         relay_factor: how many members relay a copy of each response.
         timeout_s: None for a timeout that suits the cluster's size.
-        expected: end after this many responses. None waits for all matching members, if they are cheap to count.
+        expected: the number of responses that ends the query. With None, it ends when all matching members have
+            responded, provided that counting those members is cheap.
     """
 
     name: str
@@ -100,7 +101,7 @@ class Asking:
             question: the query to ask.
             expected: number of members that will respond; the query ends when they have.
             timeout_s: used if the question has no timeout.
-            now: seconds.
+            now: the current time in seconds.
 
         Raises:
             LocalProtocolError: the query is too long, a number is out of range or an expression is invalid.
@@ -111,7 +112,7 @@ class Asking:
         if len(raw) > self._common.settings.query_size_max:
             raise LocalProtocolError(
                 f"query {question.name!r} has {len(raw)} bytes with its payload and filters; "
-                f"at most {self._common.settings.query_size_max} fit"
+                f"at most {self._common.settings.query_size_max} bytes are allowed"
             )
         limit = INTERNAL_QUERIES_MAX if is_internal(question.name) else QUERIES_MAX
         alike = [own for own in self._queries.values() if is_internal(own.query.name) == is_internal(question.name)]

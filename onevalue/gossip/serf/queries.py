@@ -57,7 +57,10 @@ CONCERNED_MAX: Final = 1000
 """In a cluster larger than this, a query never ends early, since counting the matching members would be too slow."""
 
 MATCHES_MAX: Final = 8
-"""A query never ends early if members times tag filters exceeds this, since one match may take 11 ms."""
+"""The limit on (members x tag filters) for counting matches, at up to 11 ms each.
+
+Above it, a query never ends early.
+"""
 
 
 class Queries:
@@ -97,7 +100,8 @@ class Queries:
         """Start a query, and return the id that its events carry: QueryAcked, QueryAnswered and finally QueryDone.
 
         Raises:
-            LocalProtocolError: the name is that of an internal query, or as for `Asking.ask`; nothing changed.
+            LocalProtocolError: the name is reserved for internal queries, or `Asking.ask` rejects the query. Nothing
+                changed.
         """
         if is_internal(question.name) or (question.name == PING and question.payload):
             raise LocalProtocolError(
@@ -112,7 +116,7 @@ class Queries:
         `keys.add_answer` reads the answers.
 
         Raises:
-            LocalProtocolError: as for `Asking.ask`.
+            LocalProtocolError: `Asking.ask` rejects the query.
         """
         payload = encode_key_request(KeyRequest(key))
         return self._begin(OutgoingQuery(action.value, payload, relay_factor=relay_factor), self.present, now)
@@ -138,7 +142,7 @@ class Queries:
         return others if len(others) <= DIRECT_MAX else self._common.rng.sample(others, DIRECT_MAX)
 
     def end(self, request_id: int) -> None:
-        """End a query sent by this node early; do nothing if it has ended already."""
+        """End one of this node's queries early. Do nothing if the query has already ended."""
         self._asking.end(request_id)
 
     def timeout_s(self) -> float:
@@ -150,8 +154,8 @@ class Queries:
     def receive(self, query: Query, raw: bytes, now: float) -> bool:
         """Handle a query; return False if it is not new.
 
-        A new query is re-gossiped, even if its filters do not match this node. Filters may be slow, so a
-        query with filters may have to wait for others.
+        A new query is re-gossiped, even if its filters do not match this node. Filters may be slow, so a query with
+        filters may be queued behind earlier queries.
         """
         if self._ring.offer(query.ltime, query.query_id, _QUERY_SIZE) is not RingVerdict.NEW:
             return False
@@ -201,7 +205,10 @@ class Queries:
             self._common.emit(events.QueryReceived(received))
 
     def _vote(self, received: ReceivedQuery, now: float) -> None:
-        """Vote on a name conflict by responding with the member known by that name, unless it is this node's name."""
+        """Vote on a name conflict by responding with the member that has the name.
+
+        Abstain if the name is this node's.
+        """
         name = received.payload.decode("utf-8", "surrogateescape")
         if name == self._common.name:
             return

@@ -44,7 +44,8 @@ class Answering:
         if not self.fits(received, payload):
             size_max = self._common.settings.query_response_size_max
             raise LocalProtocolError(
-                f"the response to {received.name!r} has {len(payload)} bytes of payload; at most {size_max} fit in all"
+                f"the response to {received.name!r} has {len(payload)} bytes of payload; "
+                f"the whole response may have at most {size_max} bytes"
             )
         if now <= received.deadline:
             self._send_back(received.query, encode_serf(self._response(received.query, payload, 0)), now)

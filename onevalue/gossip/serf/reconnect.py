@@ -1,6 +1,6 @@
 """Reconnect to failed members, and run the joins that the caller requests (gossip-wire.md 5.12).
 
-`Healing` has two periodic tasks. `_reconnect` dials a random failed or lost member, and a push/pull with it heals a
+`Healing` has two periodic tasks. `_reconnect` dials a random failed or lost member; the resulting push/pull heals a
 partition. `_reap` forgets long-departed members, and resends failure notices that a member did not receive. `Joins`
 tracks requested joins, and emits a JoinDone for each.
 """
@@ -23,7 +23,7 @@ ACCUSED_MAX: Final = 256
 """The maximum number of failed members that are told again, in one `_reap`, that they are suspected."""
 
 ACCUSED_TIME_S: Final = 60.0
-"""For how long after its failure a member is repeatedly told that it is suspected, so that it can refute."""
+"""How long this node keeps resending the suspect message to a failed member, so that the member can refute it."""
 
 
 class Healing:
@@ -60,7 +60,7 @@ class Healing:
     def _reap(self, now: float) -> None:
         """Forget members that have been gone for long.
 
-        DEPARTURE (keep-failed): a node that sees no other alive member forgets no failed one, because it must dial
+        DEPARTURE (keep-failed): a node that sees no other alive member keeps all failed members, because it must dial
         them.
         """
         self._common.timers.set("reap", now + self._common.settings.reap_interval_s, self._reap)
@@ -70,7 +70,7 @@ class Healing:
         self._accuse_again(now)
 
     def _remind(self, now: float) -> None:
-        """Send each member that was already leaving at the last `_reap` its own leave intent, so that it can refute it.
+        """Resend the leave intent to each member that has been leaving since the last `_reap`, so that it can refute.
 
         DEPARTURE (leave-notice): in Serf, a member that missed the intent is listed as leaving until it fails.
         """
@@ -92,8 +92,8 @@ class Healing:
         """Dial a random failed or lost member, with probability (missing members) / (present members).
 
         For example, with 100 members present and 5 failed, each node dials with a probability of 5%, so that all nodes
-        together dial about 5 times in each interval. If there are failed and lost members, they take turns at twice the
-        probability: a member that failed just now does not wait behind hundreds that may never come back.
+        together dial about 5 times in each interval. If there are failed and lost members, the two groups take turns,
+        at twice the probability: a member that failed just now does not wait behind hundreds that may never come back.
 
         DEPARTURE (reconnect-alone): a node that sees no other alive member always dials; no other node would.
         """
@@ -124,7 +124,7 @@ class Healing:
         """Start a push/pull with the node at `address`, and call `begun` with its id.
 
         With a `name`, first verify that the node has that name, since a long-departed member's address may have been
-        reused. If it does not, `begun` is called with None.
+        reused. If the name differs, `begun` is called with None.
         """
 
         def answered(is_there: bool, then: float) -> None:

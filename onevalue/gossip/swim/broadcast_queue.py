@@ -51,7 +51,8 @@ class BroadcastQueue:
 
         Args:
             message: the encoded message.
-            slot: the message replaces the older one of the same slot; None replaces nothing.
+            slot: a key for replacement. The message replaces any queued message with the same slot, unless the slot is
+                None.
             token: returned by `take_finished` once the message has left the queue.
         """
         if slot is not None and slot in self._slots:

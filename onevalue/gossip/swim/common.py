@@ -80,15 +80,15 @@ class SwimShared:
     """The settings, timers and counters that all components of one SWIM member share.
 
     Attributes:
-        settings: of memberlist.
+        settings: memberlist's settings.
         rng: the random source.
-        emit: append an event for the caller.
+        emit: appends an event for the caller.
         envelope: label and encryption of packets and streams.
         timers: deadlines; each component uses keys of its own.
-        counters: counts by COUNTER_NAMES.
+        counters: event counts, keyed by the names in COUNTER_NAMES.
         unreadable: the addresses whose messages this node cannot read.
         screening: refuses the members of other clusters.
-        received, sent: packets by kind.
+        received, sent: packet counts, by kind.
         round_trips: seconds from a direct ping to its ack.
     """
 
@@ -118,7 +118,7 @@ class Delegate(Protocol):
         ...
 
     def urgent_broadcasts(self, overhead: int, space: int) -> list[bytes]:
-        """Return bodies that go before memberlist's own messages, such as the newest value event.
+        """Return urgent user messages, such as the newest value event, which precede memberlist's own messages.
 
         DEPARTURE (value-first): memberlist offers the delegate only the space that its own messages leave.
         """

@@ -80,7 +80,7 @@ class Swim:
         unreadable: the addresses whose messages this node cannot read.
         screening: refuses the members of other clusters.
         moving: changes this node's address.
-        refuted_before: the number of refutations when a peer last reached this node's address.
+        refuted_before: the value of the refutation counter when a peer last pinged this node.
     """
 
     def __init__(
@@ -223,7 +223,7 @@ class Swim:
         self.unreadable.note(unmapped((host, ANY_PORT)), error, self.advance(now))
 
     def _count_refused(self, error: RemoteProtocolError) -> None:
-        """Count a refused stream, or a packet with a wrong label or key, under the counter for its error."""
+        """Increment the counter for the error of a refused stream, or of a packet with a wrong label or key."""
         if isinstance(error, MislabelledError):
             self.counters["mislabelled"] += 1
         elif isinstance(error, UndecipherableError):
@@ -278,7 +278,7 @@ class Swim:
         self._states.repeat_alive()
 
     def accuse(self, name: str, address: Address, now: float) -> None:
-        """Send a member the suspect message about itself, so that it can refute if it is alive."""
+        """Tell a member that it is suspected, so that it can refute the suspicion if it is alive."""
         self.advance(now)
         record = self.member(name)
         incarnation = Incarnation(0) if record is None else record.incarnation
@@ -312,7 +312,7 @@ class Swim:
     def local(self) -> MemberRecord:
         """This node's member record.
 
-        It is dead with incarnation 0 before `start`, and has status left after `leave`.
+        Before `start`, the record has status dead and incarnation 0. After `leave`, it has status left.
         """
         return self._states.local
 
@@ -410,8 +410,8 @@ class Swim:
     def _accuses(self, message: PacketMessage) -> bool:
         """Return whether the message declares this node suspect or dead while it is not leaving.
 
-        DEPARTURE (defence): memberlist only gossips its refutation, which reaches the accuser by chance, and hardly
-        ever among thousands of forged members.
+        DEPARTURE (defence): memberlist only gossips its refutation, which reaches the accuser only by chance. With
+        thousands of forged members, that hardly ever happens.
         """
         if not isinstance(message, Suspect | Dead) or self._states.leaving:
             return False
@@ -453,4 +453,4 @@ def _first_id(packet: Packet) -> int | None:
 
 def _check_meta(meta: bytes) -> None:
     if len(meta) > META_SIZE_MAX:
-        raise LocalProtocolError(f"the meta of a member has {len(meta)} bytes; at most {META_SIZE_MAX} fit")
+        raise LocalProtocolError(f"a member's meta has {len(meta)} bytes; at most {META_SIZE_MAX} are allowed")

@@ -6,10 +6,10 @@
 `StallDetector` compares the gossip timer with the clock. A process that was paused, swapped out or busy wakes with
 overdue timers, and with unread acks and refutations.
 
-DEPARTURE (self-doubt): memberlist runs the overdue timers at once, so it declares members dead that refuted long ago,
-and suspects the one it was probing. Here the messages are read first: suspicions are postponed, the current probe is
-dropped, and the health score rises by the number of missed probes, which gives others more time until this node's
-probes succeed again.
+DEPARTURE (self-doubt): memberlist runs the overdue timers at once, so it declares members dead although their
+refutations have arrived, and suspects the member that it was probing. Here the messages are read first: suspicions are
+postponed, the current probe is dropped, and the health score rises by the number of missed probes, which gives others
+more time until this node's probes succeed again.
 """
 
 import math
@@ -37,7 +37,7 @@ class StallDetector:
 
     @property
     def matter(self) -> bool:
-        """Whether this node awaits an ack or a refutation, so that a stall would make it accuse a member."""
+        """Whether a stall could cause a false accusation, because this node is awaiting an ack or a refutation."""
         return self._prober.probe is not None or self._states.suspicions > 0
 
     def expect(self, due: float) -> None:
@@ -90,7 +90,8 @@ class Gossip:
     def urgently(self, now: float) -> None:
         """Run URGENT_ROUNDS gossip rounds now, unless urgent rounds ran within the last URGENT_ROUND_PAUSE_S.
 
-        DEPARTURE (urgent-gossip): memberlist gossips at intervals only. Here a message is sent as often, but sooner.
+        DEPARTURE (urgent-gossip): memberlist gossips at intervals only. Here an urgent message is sent the same number
+        of times, but sooner.
         """
         if now - self._urgent_at >= URGENT_ROUND_PAUSE_S:
             self._urgent_at = now

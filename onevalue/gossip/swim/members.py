@@ -3,8 +3,8 @@
 Follows gossip-wire.md 4.3 (probe order) and memberlist's state.go.
 
 A record keeps the address as the raw bytes in which it came, because members compare addresses byte by byte
-(gossip-wire.md 2.6). Sockets need text: `to_address` makes it, and gives an IPv4 address in its 16-byte mapped form as
-IPv4.
+(gossip-wire.md 2.6). `to_address` converts the bytes to a string for sockets, and turns an IPv4-mapped IPv6 address
+into plain IPv4.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -62,12 +62,12 @@ class MemberRecord:
     """An immutable record of what this node knows about one member.
 
     Attributes:
-        name: unique in the cluster.
-        addr: 4 or 16 raw bytes, in the form in which they came.
+        name: the member's name, unique in the cluster.
+        addr: the IP address as 4 or 16 raw bytes, exactly as received.
         port: the gossip port.
         meta: Serf's encoded tags.
         vsn: six bytes of protocol versions, or b"" if unknown.
-        incarnation: the largest that was accepted.
+        incarnation: the highest incarnation number accepted for this member.
         status: memberlist's state: alive, suspect, dead or left.
         changed: when `status` last changed, in the seconds of `now`.
     """

@@ -1,8 +1,9 @@
 """Announce a change of this node's address (gossip-wire.md 4.10).
 
-Members accept a new address only from a node that has left. So this node leaves at its old address, and is alive at the
-new one a moment later. That takes two packets, because agents process alive messages before dead ones. They are sent
-directly, since a member that got only the second by gossip would see a name conflict.
+Members accept a new address only from a node that has left. So this node announces a leave at its old address, and a
+moment later announces that it is alive at the new address. That takes two packets, because agents process alive
+messages before dead ones. The packets are sent directly, since a member that received only the alive message by gossip
+would see a name conflict.
 """
 
 from collections.abc import Sequence
@@ -61,13 +62,16 @@ class Moving:
         self._common.timers.set(f"{_TIMER} {at}", now + AWAY_S, lambda _: self._outbox.send_alone([self._alive()], at))
 
     def _leave(self, before: Sequence[bytes], pauses_s: Sequence[float], now: float) -> None:
-        """Announce that this node has left, after the `before` messages, which revive it where it is listed as dead."""
+        """Announce that this node has left.
+
+        First send `before`, which revives this node on members that list it as dead.
+        """
         if not self._states.leaving:
             self._tell([*before, self._dead()], now)
             self._common.timers.set(_TIMER, now + AWAY_S, partial(self._return, pauses_s))
 
     def _return(self, pauses_s: Sequence[float], now: float) -> None:
-        """Announce that this node is alive at its new address, and repeat leave and return after each delay."""
+        """Announce that this node is alive at its new address, and repeat both announcements after each delay."""
         if self._states.leaving:
             return
         self._tell([self._alive()], now)

@@ -48,8 +48,8 @@ _VERDICT: Final = "probe verdict"
 class Probe:
     """The current probe.
 
-    `target` is the member's record when the probe started, so a failure accuses that incarnation and cannot override a
-    refutation that arrived meanwhile.
+    `target` is the member's record as of the start of the probe. A failed probe accuses that record's incarnation, so
+    it cannot override a refutation that arrived during the probe.
     """
 
     target: MemberRecord
@@ -92,7 +92,7 @@ class Prober:
         self._common.timers.set(_TICK, now + delay_s, self._tick)
 
     def ack(self, message: Ack, now: float) -> bool:
-        """Complete the current probe successfully. Return False if the ack is not for it."""
+        """Complete the current probe successfully. Return False if the ack belongs to another probe."""
         probe = self.probe
         if probe is None or probe.seq_no != message.seq_no:
             return False
@@ -105,7 +105,7 @@ class Prober:
         return True
 
     def nack(self, seq_no: SequenceNumber) -> None:
-        """Count a helper's nack: it could not reach the target, but did receive this node's request."""
+        """Count a nack: a member received this node's indirect ping request, but could not reach the target."""
         if self.probe is not None and self.probe.seq_no == seq_no:
             self.probe.nacks_received += 1
 
@@ -232,7 +232,7 @@ class _Relay:
 
 
 class Relays:
-    """The indirect pings that this node sends for other members, tracked by its own sequence numbers until acked."""
+    """Sends indirect pings for other members, and tracks each by a local sequence number until it is acked."""
 
     def __init__(self, states: MemberStates, outbox: Outbox, sequencer: Sequencer, common: SwimShared) -> None:
         self._states = states

@@ -23,17 +23,17 @@ from onevalue.gossip.wire.memberlist_messages import Alive, Dead, Err, NodeState
 from onevalue.gossip.wire.streams import Outgoing
 
 MANY_NODES: Final = 64
-"""Above this many members, near-simultaneous requests share one response, since it is slow to encode."""
+"""Above this many members, near-simultaneous requests share one response, because encoding is slow."""
 
 NEWS_MAX: Final = 64
-"""The most members that a new node re-gossips after its first push/pull. A larger cluster knows them already.
+"""The most members that a new node re-gossips after its first push/pull. Larger clusters know them already.
 
 DEPARTURE (first-list): memberlist gossips all. With 1000 members that fills every packet for a minute, and delays the
 new node's queries.
 """
 
 ANSWER_AGE_MAX_S: Final = 0.2
-"""How long a cached push/pull response is reused. It lacks members that join meanwhile, but gossip covers those."""
+"""How long a cached push/pull response is reused. Members that join in the meantime are spread by gossip."""
 
 CHECK_COST: Final = 0.05
 """Cost of checking the versions of one member, relative to merging one."""
@@ -55,8 +55,8 @@ def interval_s(base_s: float, nodes: int) -> float:
 def version_fault(remote: Sequence[NodeState], local: Sequence[MemberRecord]) -> Generator[float, float, str | None]:
     """Return why the two sides' protocol versions are incompatible, or None. Yield the cost of the work done.
 
-    All alive members together determine a range of protocol versions and one of delegate versions. Every member, in any
-    state, must speak a version within these ranges.
+    All alive members together determine the supported ranges of protocol versions and delegate versions. Every member,
+    in any state, must speak a version within these ranges.
     """
     alive = chain(
         (node.vsn for node in remote if node.status is NodeStatus.ALIVE and node.vsn),
@@ -192,7 +192,7 @@ class PushPulls:
             self._refuse("too many push/pulls are waiting to be merged", merged)
 
     def _merging(self, message: PushPull, merged: _Merged, joined: int, now: float) -> Work:
-        """Merge all entries, unless the versions or cluster differ. `joined` is the join count when they arrived."""
+        """Merge all entries, unless the versions or cluster differ. `joined` counts the joins before their arrival."""
         fault = yield from version_fault(message.nodes, self._states.table.records())
         fault = fault or self._common.screening.refusal(message.nodes)
         if fault is not None:

@@ -22,7 +22,7 @@ class Screening:
     """Applies a MemberFilter to alive messages and push/pulls.
 
     Attributes:
-        filter: None accepts every member.
+        filter: decides which members to accept. With None, all are accepted.
     """
 
     def __init__(self) -> None:

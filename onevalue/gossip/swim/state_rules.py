@@ -45,7 +45,7 @@ def transition_for_alive(
         known: the current record of the name, or None.
         update: the message; its port is not 0.
         local: the message is about this node.
-        own: this node made the message itself, at its start or with new meta.
+        own: this node created the message itself, at startup or when its metadata changed.
         leaving: this node is leaving or has left.
         reclaim: another address may take over the name (`may_reclaim`).
     """
@@ -100,7 +100,7 @@ def transition_for_suspect(known: MemberRecord | None, update: Suspect, *, local
 
 
 def transition_for_dead(known: MemberRecord | None, update: Dead, *, local: bool, leaving: bool) -> Transition:
-    """Return the transition for a dead message. `local` means that it is about this node, which may be `leaving`."""
+    """Return the transition for a dead message. `local`: it is about this node. `leaving`: this node is leaving."""
     if known is None or not known.incarnation <= update.incarnation <= INCARNATION_MAX or known.is_gone:
         return Transition.IGNORE
     return Transition.REFUTE if local and not leaving else Transition.ACCEPT
@@ -109,8 +109,8 @@ def transition_for_dead(known: MemberRecord | None, update: Dead, *, local: bool
 def next_incarnation(own: Incarnation, accused: Incarnation) -> Incarnation:
     """Return an incarnation above both ours and that of the refuted message, or 1 if that would exceed INCARNATION_MAX.
 
-    Only a forged update leads to 1. The other members then ignore this node until they have forgotten it as dead, which
-    takes `gossip_to_the_dead_s`; after that they accept it again.
+    The result is 1 only after a forged update. The other members then ignore this node until they have forgotten it as
+    dead, which takes `gossip_to_the_dead_s`; after that they accept it again.
     """
     above = max(own, accused) + 1
     return Incarnation(above if above <= INCARNATION_MAX else 1)

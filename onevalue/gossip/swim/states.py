@@ -43,7 +43,10 @@ DEPARTURE (queue-max): memberlist's own queue has no bound.
 """
 
 FORMER_MAX: Final = 8
-"""The number of its own former addresses that this node remembers. An update with an older one is a name conflict."""
+"""How many of its former addresses this node remembers.
+
+An update with a forgotten address counts as a name conflict.
+"""
 
 _REFUTATION_SLOT: Final = "refutation"
 _OWN_LEAVE: Final = "own leave"
@@ -88,9 +91,9 @@ class MemberStates:
 
         Args:
             update: the message.
-            now: seconds.
-            own: this node created the message itself, at its start or with new meta.
-            is_old: the other members know it already, so it is not re-gossiped.
+            now: the current time in seconds.
+            own: this node created the message itself, at startup or when its metadata changed.
+            is_old: the other members already know this update, so it is not re-gossiped.
         """
         if not update.node or not is_addr(update.addr):
             self._common.counters["malformed"] += 1
@@ -265,7 +268,10 @@ class MemberStates:
         return encode_message(Alive(incarnation or own.incarnation, own.name, addr, port, own.meta, own.vsn))
 
     def was_at(self, addr: bytes, port: int) -> bool:
-        """Return whether this is an old address of this node, so that an update with it is stale, not a conflict."""
+        """Return whether this node once had the given address.
+
+        An update with such an address is stale, not a conflict.
+        """
         return (addr, port) in self._former
 
     def move(self, addr: bytes, port: int, meta: bytes) -> Incarnation:
@@ -295,9 +301,9 @@ class MemberStates:
         self._common.emit(Refuted(by))
 
     def check_own_address(self, addr: bytes, port: int) -> None:
-        """Report a name conflict if another member knows this node's name at another address, as suspect or dead.
+        """Report a name conflict if a suspect or dead push/pull entry has this node's name but a different address.
 
-        A push/pull entry carries that address, but loses it when it is converted to a suspect message.
+        This needs a separate check: the entry is merged as a suspect message, and suspect messages have no address.
         """
         port = port or self.local.port
         is_here = (addr, port) == (self.local.addr, self.local.port)

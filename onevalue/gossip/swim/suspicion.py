@@ -1,15 +1,16 @@
 """How long a suspicion lasts, and the health score of this node (gossip-wire.md 4.3 and 4.4).
 
-`Suspicion` belongs to one suspect. Without confirmations it lasts the longest time; each other member that confirms it
-shortens it, and after k confirmations it lasts the shortest time (Lifeguard; memberlist's suspicion.go). states.py
-keeps the timer and declares the member dead at `Suspicion.deadline`.
+`Suspicion` belongs to one suspect. Its timeout starts at the maximum. Each confirmation by another member shortens the
+timeout, which reaches the minimum after k confirmations (Lifeguard; memberlist's suspicion.go). states.py keeps the
+timer and declares the member dead at `Suspicion.deadline`.
 
-`Awareness` is the health score (Lifeguard; memberlist's awareness.go): 0 is healthy. Failed probes and accusations that
-this node had to refute raise it, successful probes lower it. A node with a high score waits longer before it suspects.
+`Awareness` is the health score (Lifeguard; memberlist's awareness.go): 0 is healthy. The score rises with each failed
+probe and each accusation that this node must refute, and falls with each successful probe. A node with a high score
+waits longer before it suspects.
 
 DEPARTURE (refused): memberlist does not look at why a stream ping failed. If the suspect's host refuses the connection,
 no process listens there: the suspect is gone, not slow, and no confirmation is needed. The suspicion then lasts half of
-the shortest time, in which a restarted process can still refute.
+the minimum timeout, during which a restarted process can still refute.
 """
 
 import math
@@ -83,7 +84,10 @@ class Suspicion:
         self._refused = True
 
     def put_off(self, until: float) -> bool:
-        """Postpone the deadline to `until`. Return False if it is no earlier, or was postponed PUT_OFFS_MAX times."""
+        """Postpone the deadline to `until`.
+
+        Return False if the deadline is already that late, or has been postponed PUT_OFFS_MAX times.
+        """
         if self.deadline >= until or self._put_offs >= PUT_OFFS_MAX:
             return False
         self._not_before = until

@@ -115,8 +115,8 @@ class WorkBacklog:
         If the backlog is empty, the first slice runs before this method returns, which completes a short job.
 
         Args:
-            entries: its size, for BACKLOG_ENTRIES_MAX.
-            begin: called with the time when its turn comes, and returns the job.
+            entries: the job's size, which counts towards BACKLOG_ENTRIES_MAX.
+            begin: returns the job. It is called with the current time when the job reaches the front of the queue.
             now: the current time.
         """
         if not self.has_room(entries):

@@ -59,8 +59,8 @@ class Envelope:
 
     Attributes:
         label: label of the cluster. Packets and streams with another label, or with none, are refused.
-        keyring: None for a node without keys, which refuses what is encrypted.
-        verify_incoming: with keys, refuse input that no key decrypts. If False, read it as plaintext.
+        keyring: the encryption keys. A node without keys has None, and refuses encrypted input.
+        verify_incoming: with keys, refuse input that no key decrypts. If False, read such input as plaintext.
         verify_outgoing: with keys, encrypt the output.
 
     Raises:
@@ -195,8 +195,8 @@ class Keyring:
     """The keys of a cluster, the primary first. A keyring is immutable: each change returns a new one.
 
     Args:
-        keys: of 16, 24 or 32 bytes each.
-        entropy: returns as many bytes as asked for, which must never repeat.
+        keys: the keys, each 16, 24 or 32 bytes long.
+        entropy: returns the requested number of random bytes. Its results must never repeat.
 
     Raises:
         ConfigError: there is no key, there are more than KEYS_MAX, or one has a wrong size.
@@ -220,7 +220,7 @@ class Keyring:
     # Changes
 
     def installed(self, key: bytes) -> "Keyring":
-        """Return a keyring with this key at its end, or this keyring if it has the key.
+        """Return a keyring with the key appended, or the same keyring if it already contains the key.
 
         Raises:
             KeyChangeError: the key has a wrong size, or the keyring is full.
@@ -244,7 +244,7 @@ class Keyring:
             KeyChangeError: the key is the primary.
         """
         if key == self.keys[0]:
-            raise KeyChangeError("the key is the primary one: use another first")
+            raise KeyChangeError("the key is the primary one: make another key primary first")
         return self._changed([other for other in self.keys if other != key])
 
     def _changed(self, keys: Sequence[bytes]) -> "Keyring":
@@ -262,7 +262,7 @@ class Keyring:
     def encrypt(self, plain: bytes, aad: bytes) -> bytes:
         """Return version, nonce, ciphertext and tag: OVERHEAD bytes more than `plain`.
 
-        The tag authenticates `aad` too, which for a packet is the label.
+        The tag also authenticates the associated data `aad`. For a packet, that is the cluster's label.
         """
         nonce = self._entropy(NONCE_SIZE)
         if len(nonce) != NONCE_SIZE:

@@ -47,7 +47,7 @@ class KeyResponse:
 
 @dataclass(frozen=True, slots=True)
 class ConflictMember:
-    """A vote on a name conflict: the member that a node knows by that name. `status` is as in gossip-wire.md 5.5."""
+    """A vote on a name conflict: the voter's record of the disputed name. `status` is as in gossip-wire.md 5.5."""
 
     name: Name
     addr: Annotated[bytes, schema.ADDRESS]

@@ -5,9 +5,9 @@ which is a sequence of objects in the modern dialect (gossip-wire.md 6).
 
 The msgpack package does the work, but it cannot bound what a message costs; this module does:
 
-- The package reserves room for the entries that an array claims, on each of 1024 levels, before they come: 5 KiB cost
-  80 MiB (1 GiB in older versions). So `Reader` reads the heads of arrays and maps by themselves, builds a value only if
-  its first byte says that nothing is nested in it, and skips what no schema asks for.
+- The package preallocates each array at its declared length, on up to 1024 levels, so 5 KiB of input can cost 80 MiB (1
+  GiB in older versions). So `Reader` reads array and map headers separately, builds a value only if its first
+  byte says that nothing is nested in it, and skips what no schema asks for.
 - The package has no bound for the entries of all maps and arrays together, so `Reader` counts them.
 - `Reader` needs the whole object. `streams` limits the size of incomplete input.
 """
@@ -104,7 +104,7 @@ class Reader:
         return self._size("a map", _MAPS, self._unpacker.read_map_header)
 
     def fields_size(self) -> tuple[int, bool]:
-        """Read the header of a struct and return how many fields follow, and whether each has its key before it.
+        """Read the header of a struct. Return the number of fields, and whether each field is preceded by its key.
 
         A struct without keys comes as an array. Nil gives (0, True).
         """
@@ -144,7 +144,7 @@ class Reader:
             size = self._entries_left + 1
         self._entries_left -= size
         if self._entries_left < 0:
-            raise RemoteProtocolError("has more entries than a message of its kind can need")
+            raise RemoteProtocolError("has more entries than this kind of message allows")
         return size
 
     def _lead(self) -> int:
@@ -162,8 +162,8 @@ def _unlike(wanted: str, lead: int) -> RemoteProtocolError:
 def pack(value: Any) -> bytes:
     """Encode a value in the old msgpack dialect that gossip uses.
 
-    The value consists of None, booleans, integers of 64 bits, floats, bytes, sequences and dicts, whose order stays.
-    Each takes its shortest form, but floats always eight bytes.
+    The value may contain None, booleans, 64-bit integers, floats, bytes, sequences and dicts. Dict order is preserved.
+    Each item uses its shortest encoding, except that floats always take eight bytes.
     """
     data: bytes = msgpack.packb(value, use_bin_type=False)
     return data
@@ -235,7 +235,7 @@ class Splitter:
         try:
             self._unpacker.feed(data)
         except msgpack.BufferFull:
-            raise RemoteProtocolError(f"an object of more than {self._size_max} bytes") from None
+            raise RemoteProtocolError(f"an object has more than {self._size_max} bytes") from None
         begin = 0
         while True:
             try:

@@ -2,7 +2,7 @@
 
 A packet is built from the inside out: one message or a compound of several, compressed if that makes it smaller, then a
 checksum. `encryption` puts encryption and label around that. Reading goes the opposite way. Compounds and compressed
-parts may be nested in each other; a checksum comes only outermost.
+parts may be nested in each other; a checksum is allowed only as the outermost layer.
 """
 
 import zlib
@@ -108,7 +108,7 @@ def encode_packet(parts: Sequence[bytes], *, compress: bool, crc: bool) -> bytes
         crc: put a checksum in front, which adds CRC_HEADER_SIZE bytes.
 
     Raises:
-        LocalProtocolError: there is no part or too many, or one is empty or too long for a compound.
+        LocalProtocolError: there are no parts or too many, or a part is empty or too long for a compound message.
     """
     packet = parts[0] if len(parts) == 1 else _encode_compound(parts)
     if not packet:
@@ -179,9 +179,9 @@ class _PacketDecoding:
         self._parts_left = PACKET_PARTS_MAX
 
     def decode(self, data: bytes, depth: int) -> None:
-        """Append the messages of one part to the packet. An error keeps the parts read before it."""
+        """Append the messages of one part to the packet. On an error, earlier messages are kept."""
         if not data:
-            raise RemoteProtocolError("a message of no bytes")
+            raise RemoteProtocolError("a message is empty")
         if depth > PACKET_DEPTH_MAX:
             raise RemoteProtocolError(f"messages are nested deeper than {PACKET_DEPTH_MAX}")
         message_id = data[0]
@@ -200,10 +200,10 @@ class _PacketDecoding:
         if len(data) < pos:
             raise RemoteProtocolError("the table of a compound ends early")
         if count == 0:
-            raise RemoteProtocolError("a compound of no messages")
+            raise RemoteProtocolError("a compound message has no parts")
         self._parts_left -= count
         if self._parts_left < 0:
-            raise RemoteProtocolError(f"a packet of more than {PACKET_PARTS_MAX} messages")
+            raise RemoteProtocolError(f"a packet has more than {PACKET_PARTS_MAX} messages")
         for index in range(count):
             size = int.from_bytes(data[2 + 2 * index : 4 + 2 * index], "big")
             if pos + size > len(data):

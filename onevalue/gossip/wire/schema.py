@@ -5,7 +5,8 @@ A field's type defines its encoding. For example, `Struct(Nack)` reads and write
 
     seq_no: Annotated[int, U32]
 
-The key on the wire is the field's name in Go's case, unless the type names another: `Annotated[int, U32, "SeqNo"]`.
+The key on the wire is the field's name in Go's case, unless the annotation specifies a key: `Annotated[int, U32,
+"SeqNo"]`.
 
 Maps are written with their keys in byte order, and read in any order. Unknown keys are skipped. A missing key or nil
 gives the zero value of its kind, as in Go.
@@ -43,11 +44,10 @@ class Kind(Generic[_T]):
 
     Attributes:
         read: reads a value. Raises RemoteProtocolError for one that is not of this kind.
-        plain: returns the value as `msgpack_dialect.pack` takes it. Raises LocalProtocolError for one that the wire
-            cannot carry.
-        zero: stands for a missing value.
-        omit: see `omitted`.
-        required: see `required`.
+        plain: converts a value for `msgpack_dialect.pack`. Raises LocalProtocolError if the value cannot be encoded.
+        zero: the default for a missing value.
+        omit: whether the field is left out of the map when it is zero.
+        required: whether the field must be present and not zero.
     """
 
     read: Callable[[Reader], _T]
@@ -86,8 +86,8 @@ class Struct(Generic[_T]):
         """Decode the next value as an instance of the dataclass.
 
         Raises:
-            RemoteProtocolError: the next value is no such object, a field is wrong, or a required one is missing. The
-                text names the field.
+            RemoteProtocolError: the next value is not such a struct, or a field is invalid or missing. The message
+                names the field.
         """
         values = self._zeros.copy()
         size, keyed = reader.fields_size()
@@ -150,7 +150,7 @@ def text(size_max: int) -> Kind[str]:
 def octets(size_max: int, *, empty: bytes | None = None) -> Kind[bytes]:
     """Return the codec for byte strings of at most `size_max` bytes.
 
-    Go writes an empty one as nil for some fields and as b"" for others; `empty` says which.
+    Go encodes an empty byte string as nil in some fields and as b"" in others. `empty` selects the encoding.
     """
 
     def read(reader: Reader) -> bytes:
@@ -179,7 +179,7 @@ def integer(low: int, high: int) -> Kind[int]:
 def array(kind: Kind[_T], *, empty: tuple[()] | None = None) -> Kind[tuple[_T, ...]]:
     """Return the codec for arrays whose items all use the same codec.
 
-    Go writes an empty one as nil for some fields and as an empty array for others; `empty` says which.
+    Go encodes an empty array as nil in some fields and as [] in others. `empty` selects the encoding.
     """
 
     def read(reader: Reader) -> tuple[_T, ...]:

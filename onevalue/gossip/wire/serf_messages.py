@@ -25,7 +25,7 @@ BODY_SIZE_MAX = 1 << 16
 STATE_ENTRIES_MAX = 1 << 17
 """The maximum total number of map and array entries in Serf's push/pull state: names, times, slots and events.
 
-DEPARTURE (state-entries): Serf has no bound but that of the stream.
+DEPARTURE (state-entries): Serf limits only the size of the stream.
 """
 
 KNOWN_MAX = 128
@@ -200,8 +200,8 @@ def encode_serf(message: SerfMessage) -> bytes:
 def decode_serf(body: bytes) -> SerfMessage:
     """Decode the Serf message in a user message or a push/pull's user state. Trailing bytes are ignored.
 
-    A query is refused too if it would crash an old agent, should this node send it on: one with an empty filter, or one
-    about keys without a payload (gossip-wire.md 8).
+    Queries that would crash an old Serf agent if forwarded are refused too: queries with an empty filter, and key
+    queries without a payload (gossip-wire.md 8).
 
     Raises:
         RemoteProtocolError: the bytes are not a valid message, or a field is wrong; the message names the field.
@@ -216,7 +216,7 @@ def _decode_known(body: bytes) -> SerfMessage:
 
 def _decode(body: bytes) -> SerfMessage:
     if not body:
-        raise RemoteProtocolError("a Serf message of no bytes")
+        raise RemoteProtocolError("a Serf message is empty")
     read = _READERS.get(body[0])
     if read is None:
         raise RemoteProtocolError(f"{serf_message_name(body[0])} does not travel by itself")
@@ -344,7 +344,7 @@ def decode_coordinate(payload: bytes) -> Coordinate:
         raise RemoteProtocolError(f"a coordinate must have {DIMENSIONS} dimensions, not {len(coordinate.vec)}")
     numbers = (*coordinate.vec, coordinate.error, coordinate.adjustment, coordinate.height)
     if not all(map(math.isfinite, numbers)):
-        raise RemoteProtocolError("a coordinate must be of finite numbers")
+        raise RemoteProtocolError("a coordinate must contain only finite numbers")
     return coordinate
 
 

@@ -77,12 +77,12 @@ _NODE_STATE = Struct(NodeState)
 class Outgoing:
     """A stream message that has not been encoded yet. It is immutable, so any thread can encode it.
 
-    It may go to several nodes, and is then encoded once, but encrypted separately for each.
+    A message for several nodes is encoded once, but encrypted separately for each node.
 
     Attributes:
         make: returns the message.
         seal: encrypts and labels the bytes.
-        compress: see `encode_stream`.
+        compress: whether to compress the message; see `encode_stream`.
         is_long: encoding takes long, so a thread should do it.
     """
 
@@ -130,9 +130,9 @@ def _encode_push_pull(message: PushPull) -> bytes:
 class StreamDecoder:
     """Decodes a stream's request or reply incrementally, as its bytes arrive.
 
-    It holds at most `size_max` bytes and their envelope, and twice those of an object whose end has not come. Any
-    thread may call it, one at a time; the call that completes a long message takes long. It must not be used after an
-    error.
+    The decoder buffers at most `size_max` bytes plus label and encryption overhead; an incomplete object is held twice.
+    It may be called from any thread, but not concurrently. The call that completes a long message is slow. Do not use
+    the decoder after an error.
 
     Args:
         envelope: label and keys that the stream must have.

@@ -22,7 +22,10 @@ CREDIT = ("author", "message")
 
 
 def _line(size_max: int) -> Part:
-    """Return the schema of a single-line string. The real limit counts UTF-8 bytes, so it is stricter than this."""
+    """Return the schema of a single-line string.
+
+    The real limit counts UTF-8 bytes, so it is stricter than the schema.
+    """
     return {**TEXT, "maxLength": size_max, "pattern": r"^[^\x00-\x1f\x7f-\x9f\u2028\u2029]*$"}
 
 
@@ -107,7 +110,10 @@ ANYWHERE = (400, 408, 413, 414, 421, 431, 500)
 
 
 def errors() -> Part:
-    """Return the components for errors: for status 400, Problem400 under /v1 and Text400 elsewhere."""
+    """Return the OpenAPI components for errors.
+
+    Each status has two, such as Problem400 (/v1) and Text400 (elsewhere).
+    """
     headers: dict[int, Part] = {
         401: {"headers": {"WWW-Authenticate": {"required": True, "schema": TEXT}}},
         503: {"headers": {"Retry-After": {"description": "seconds", "schema": COUNT}}},
@@ -122,10 +128,10 @@ def errors() -> Part:
 
 
 def answer(text: str, schema: Part, media_type: str = "application/json") -> Part:
-    """Return a response."""
+    """Return the OpenAPI description of a response."""
     return {"description": text, "content": {media_type: {"schema": schema}}}
 
 
 def text_answer(text: str, media_type: str = "text/plain") -> Part:
-    """Return a response that is not JSON."""
+    """Return the OpenAPI description of a response that is not JSON."""
     return answer(text, TEXT, media_type)

@@ -18,7 +18,7 @@ Part: TypeAlias = dict[str, Any]
 """A piece of the description, as JSON."""
 
 Operation: TypeAlias = tuple[str, str, Part]
-"""Method, path and description."""
+"""An API operation: its method, path and OpenAPI description."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,22 +41,22 @@ def number(low: float, high: float | None = None, kind: str = "integer", **more:
 
 
 def words(found: Iterable[str]) -> Part:
-    """Return a string enumeration."""
+    """Return the schema of a string enumeration."""
     return {"type": "string", "enum": list(found)}
 
 
 def listed(items: Part, **more: object) -> Part:
-    """Return an array."""
+    """Return the schema of an array."""
     return {"type": "array", "items": items, **more}
 
 
 def mapped(values: Part, **more: object) -> Part:
-    """Return an object with arbitrary keys."""
+    """Return the schema of an object with arbitrary keys."""
     return {"type": "object", "additionalProperties": values, **more}
 
 
 def record(properties: Part, optional: Part | None = None, **more: object) -> Part:
-    """Return an object with required and optional properties."""
+    """Return the schema of an object with required and optional properties."""
     every = {**properties, **(optional or {})}
     return {"type": "object", "required": list(properties), "properties": every, **more}
 
@@ -108,14 +108,14 @@ HEALTH: Part = record(
 
 
 def schemas(value_size_max: int, features: Sequence[Description]) -> Part:
-    """Return all schemas by name; `value_size_max` is the bound of this node."""
+    """Return all schemas by name; `value_size_max` is this node's limit on the value's size."""
     status = {name: schema for feature in features for name, schema in feature.status.items()}
     found = {**_value(value_size_max), **_errors(), **_cluster(status), **_bodies(), **_between_nodes(), **_fleet()}
     return found | {name: schema for feature in features for name, schema in feature.schemas.items()}
 
 
 def naming() -> Part:
-    """Return a state's metadata properties."""
+    """Return the schema properties of a state's metadata."""
     return {
         "generation": GENERATION,
         "origin": {**TEXT, "maxLength": ORIGIN_LENGTH_MAX, "description": "the node where it was written"},
@@ -124,7 +124,7 @@ def naming() -> Part:
 
 
 def credit() -> Part:
-    """Return a state's optional author and message."""
+    """Return the schema properties of a state's optional author and message."""
     return {
         "author": {**TEXT, "maxLength": AUTHOR_SIZE_MAX, "description": "who wrote it"},
         "message": {**TEXT, "maxLength": MESSAGE_SIZE_MAX, "description": "the reason for the change"},
@@ -190,7 +190,7 @@ def temporary(value: Part) -> Part:
 
 
 def left_off() -> Part:
-    """Return the schema of the stale switches."""
+    """Return the schema of the stale switches: booleans that were turned off days ago."""
     return listed(
         record(
             {

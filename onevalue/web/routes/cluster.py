@@ -150,7 +150,7 @@ class ClusterRoutes:
         return _respond_keys(request, result)
 
     def _require_no_failed_members(self) -> None:
-        """Raise ProblemError (409) if a member has failed: it may have no other key to rejoin with."""
+        """Raise ProblemError (409) if a member has failed, since that member might need the key to rejoin."""
         membership = self._membership
         missing = [m.name for m in [*membership.members(), *membership.lost()] if m.status is Status.FAILED]
         if missing:

@@ -43,7 +43,7 @@ class ConflictRoutes:
 
 
 def _affected(state: State, path: Path) -> dict[str, object]:
-    """Return what a dismissal of `path` removes from a state, in the fields of /v1/status."""
+    """Return the conflicts that dismissing `path` would remove from a state, formatted as in /v1/status."""
     causal = context_of(state)
     after = causal.dismissed(path)
     removed = {path_text(each.path) for each in causal.conflicts - after.conflicts}

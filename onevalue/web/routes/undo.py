@@ -37,7 +37,7 @@ class UndoRoutes:
         app.route("/v1/undo", methods=["POST"])(self.undo)
 
     async def propose(self, request: IRequest) -> bytes:
-        """Respond with the value after the undo, its effect on TTLs, and the states that it comes from."""
+        """Preview an undo: respond with the resulting value, the effect on TTLs, and the states involved."""
         found = await self._reversal(text(request.args, "tag"))
         fields = {"current": found.current, "undoes": found.undoes, "before": found.before, "value": found.value}
         if found.layers is None:
@@ -48,7 +48,7 @@ class UndoRoutes:
         return respond_json_bytes(request, object_text({**fields, "timers": timers}))
 
     async def undo(self, request: IRequest) -> bytes:
-        """Write the undo, and respond as to any other write."""
+        """Perform the undo, and send the usual response to a write."""
         tag, condition = Body(request, ("tag",)).optional("tag", (str,), None), condition_of(request)
         _require(condition, self._store.current)  # first, as after another write there may be nothing to undo
         found = await self._reversal(tag)

@@ -118,7 +118,8 @@ class ValueRoutes:
     def _require_contact(self, stale_max_s: float | None) -> None:
         """Raise ProblemError (503) if this node's last contact with another member is older than `stale_max_s`.
 
-        Also raise if it has been unable to fetch a newer state for that long. A single-node cluster always passes.
+        Also raise if the node has been unable to fetch a newer state for that long. A single-node cluster always
+        passes.
         """
         if stale_max_s is None:
             return
@@ -214,8 +215,8 @@ HISTORY_LIMIT_DEFAULT = 100
 HISTORY_RESPONSE_SIZE_MAX = HISTORY_READ_SIZE_MAX
 """The size limit of a response's entries. Older entries that do not fit are omitted, and `truncated` is set.
 
-This must not exceed what the journal reads at once. An entry is at least as long in the response as in the journal, so
-whenever the journal stops reading early, the response is marked as truncated too.
+This limit must not exceed the amount that the journal reads at once. An entry is at least as long in the response as in
+the journal, so whenever the journal stops reading early, the response is marked as truncated too.
 """
 
 HISTORY_RESPONSES_MAX = 3

@@ -20,8 +20,8 @@ _IDLE = Phase.IDLE  # a global is faster to look up than a member of an enum
 class CachingChannel(LimitedChannel):
     """A connection that splits its input at blank lines and looks up each piece.
 
-    Misses and requests with a body go to `LimitedChannel`. A response is added to the cache if its request arrived in
-    one piece and was answered synchronously.
+    Cache misses and requests with a body go to `LimitedChannel`. A response is added to the cache if its request
+    arrived in one piece and was answered synchronously.
     """
 
     _host: str  # the local IP address; empty for a Unix socket
@@ -72,7 +72,7 @@ class CachingChannel(LimitedChannel):
             self._parse(rest)
 
     def _split(self, data: bytes) -> None:
-        """Handle pipelined reads while each is answered synchronously, the client reads, and the turn has time left."""
+        """Handle pipelined read requests until one must wait, the client stops reading, or the turn's time is up."""
         turn, start, end = self.site.turn, 0, data.find(_BLANK_LINE)
         while (
             (end >= 0 and data.startswith(_READS, start))

@@ -28,19 +28,19 @@ from onevalue.web.server.factory import LimitedSite
 from onevalue.web.server.request import ANY_PATH, BODY_SIZE_MAX, TOO_LARGE, LimitedRequest
 
 HEADER_LINE_SIZE_MAX = 8192
-"""Bytes of the request line (more is 414), or of one header (more is 431)."""
+"""The maximum size in bytes of the request line (status 414 if exceeded) or of one header (status 431)."""
 
 HEADERS_SIZE_MAX = 16384
-"""Bytes of the request line and all headers; more is 431."""
+"""The maximum total size in bytes of the request line and all headers. A larger request gets status 431."""
 
 HEADERS_MAX = 100
-"""Headers of a request; more is 431."""
+"""The maximum number of headers in a request. A request with more gets status 431."""
 
 REQUEST_TIME_MAX_S = 10.0
-"""Time from the first byte of a request to its last; more is 408."""
+"""The maximum time from a request's first byte to its last. A slower request gets status 408."""
 
 RESPONSE_TIME_MAX_S = 30.0
-"""Time to respond, and for the client to read the last response. Long polls and streams get more."""
+"""The time limit for responding, and for the client to read the last response. Long polls and streams get more."""
 
 IDLE_TIME_MAX_S = 90.0
 """Idle time after which a connection is closed.
@@ -51,7 +51,7 @@ Load balancers keep idle connections for 60 s. If the node closed first, a write
 HELD_SIZE_MAX = 16384
 """Bytes of pipelined requests that are buffered while the client does not read; then reading pauses.
 
-Twisted has the same limit while the client does read.
+Twisted applies the same limit, but only while the client is reading.
 """
 
 LINGER_TIME_MAX_S = 2.0
@@ -79,7 +79,7 @@ class LimitedChannel(HTTPChannel):
     """The server side of one connection.
 
     Attributes:
-        site: set by the site.
+        site: the server that accepted this connection. The server sets this attribute.
         deadline: when the site calls `expire`, in reactor time.
     """
 
@@ -193,7 +193,7 @@ class LimitedChannel(HTTPChannel):
         super().loseConnection()
 
     def expire(self) -> None:
-        """End the phase whose deadline has passed."""
+        """Handle a timeout in the connection's current phase."""
         if self.phase is Phase.RECEIVING:
             self.site.traffic.requests_expired += 1
             self.refuse(408, f"a request must be complete within {REQUEST_TIME_MAX_S:g} seconds")

@@ -20,23 +20,23 @@ from onevalue.web.responses import ErrorLog
 from onevalue.web.server.response_cache import ResponseCache
 
 CONNECTIONS_MAX = 10_000
-"""Open client connections, if the file limit allows as many. Further ones are closed immediately."""
+"""The maximum number of client connections, if the open-file limit permits. Further ones are closed immediately."""
 
 CALLERS_MAX = 256
-"""Open connections for calls from other nodes. Further ones are closed immediately."""
+"""The maximum number of connections for calls from other nodes. Further ones are closed immediately."""
 
 CALLERS_SHARE = 8
 """Under a low file limit, one in this many connections is reserved for calls from other nodes."""
 
 FILES_RESERVED = 224
-"""File descriptors for everything else: gossip, outgoing calls, journal and log."""
+"""File descriptors reserved for uses other than HTTP connections: gossip, outgoing calls, journal and log."""
 
 SWEEP_INTERVAL_S = 1.0
 """Interval at which deadlines are checked."""
 
 
 class Channel(Protocol):
-    """What the site and requests use of a connection. `connection.LimitedChannel` documents the members."""
+    """The interface of a connection, as the site and requests use it. See `connection.LimitedChannel` for details."""
 
     site: "LimitedSite"
     deadline: float
@@ -65,7 +65,7 @@ class LimitedSite(Site):
         headers_for_sites: returns the CORS headers for an `Origin`.
 
     Attributes:
-        stopping: if true, new connections are refused, and each one is closed after its current request.
+        stopping: if true, new connections are refused, and each open connection is closed after its current request.
         turn: shares the reactor's time among the connections.
         large_requests: limits large requests to half of the reactor's time.
         bodies_size: total bytes of the bodies of unanswered requests, at most `request.BODIES_SIZE_MAX`.
@@ -126,7 +126,7 @@ class LimitedSite(Site):
             self._sweep_call = self.reactor.callLater(SWEEP_INTERVAL_S, self._sweep)
 
     def channel_closed(self, channel: Channel) -> None:
-        """Forget the connection. The last one completes `stop`."""
+        """Unregister a closed connection. During shutdown, closing the last connection completes `stop`."""
         self._hosts.remove(self._channels.pop(channel, None))
         self.traffic.connections = len(self._channels)
         if not self._channels:
@@ -146,7 +146,7 @@ class LimitedSite(Site):
                 channel.expire()
 
     def stop(self, grace_s: float) -> Deferred[None]:
-        """Close idle connections, streams and long polls now, and the others after their request or after `grace_s`.
+        """Close idle connections, streams and long polls now. Close the rest after their request, within `grace_s`.
 
         The Deferred fires when no connection is left.
         """
@@ -186,5 +186,8 @@ def connections_admitted(files_max: int) -> int:
 
 
 def callers_admitted(connections_max: int) -> int:
-    """Return the limit on connections from other nodes that goes with a limit on client connections; at least 1."""
+    """Derive the limit on connections from other nodes from the limit on client connections.
+
+    The result is at least 1.
+    """
     return max(1, min(CALLERS_MAX, connections_max // (CALLERS_SHARE - 1)))

@@ -13,7 +13,7 @@ from onevalue.web.responses import respond_problem
 from onevalue.web.server.factory import Channel
 
 BODY_SIZE_MAX = TEXT_SIZE_MAX
-"""Bytes of a request body; more is 413. Individual routes have lower limits."""
+"""The maximum size of a request body in bytes; a larger one gets status 413. Individual routes have lower limits."""
 
 TOO_LARGE = f"a body may have at most {BODY_SIZE_MAX} bytes, and a value {VALUE_SIZE_MAX} bytes of canonical JSON"
 
@@ -21,7 +21,7 @@ LARGE_BODY_SIZE = 16 * 1024
 """A request with a body of this size is queued in `site.large_requests`, because parsing it may take 50 ms."""
 
 BODIES_SIZE_MAX = 64 * 1024 * 1024
-"""Total bytes of the bodies of unanswered requests, on all connections; more is 503."""
+"""The limit on the total body bytes of all unanswered requests. A request that exceeds it gets status 503."""
 
 ANY_PATH = b"*"
 """The target of a server-wide OPTIONS request (RFC 9112, 3.2.4)."""

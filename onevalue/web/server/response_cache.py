@@ -16,7 +16,7 @@ CACHE_SIZE_MAX = 4 * 1024 * 1024
 """Total bytes of cached requests and responses. The oldest entries are evicted first."""
 
 ENTRY_OVERHEAD_SIZE = 256
-"""Bytes that each entry counts for in addition: Python's object headers and the slot in the table."""
+"""The overhead charged for each cache entry, in bytes: Python's object headers and the slot in the table."""
 
 
 class ResponseCache:
@@ -64,7 +64,8 @@ def mark_cacheable(request: IRequest, *parameters: bytes) -> None:
     """Allow the response to be cached if it is synchronous and its status is 200 or 304.
 
     The response may depend only on the request, the local address, and state whose change clears the cache. A request
-    with query parameters other than `parameters` is not cached: they may ask to wait, or be a cache buster.
+    with query parameters other than `parameters` is not cached, since an unlisted parameter may request a long poll or
+    be a cache buster.
     """
     if all(name in parameters for name in request.args):
         request.cacheable = True  # type: ignore[attr-defined]  # an attribute of LimitedRequest
@@ -76,7 +77,7 @@ class ContactSample:
     The exact time grows continuously, so a response that included it could not be cached.
 
     Args:
-        membership: has the exact time.
+        membership: provides the exact time since the last contact.
         wall_clock: seconds since the epoch.
         on_change: called when the sample changes.
     """
@@ -98,6 +99,6 @@ class ContactSample:
         return self._sample_s
 
     def _invalidate(self) -> None:
-        """Discard the sample when the members change: None is wrong once another member has joined."""
+        """Discard the sample when the members change. A sample of None (no other member) is wrong after a join."""
         self._second = None
         self._on_change()

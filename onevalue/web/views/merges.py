@@ -17,8 +17,9 @@ def serialize_changes(changes: Mapping[Path, Stamp]) -> list[dict[str, object]]:
 def serialize_conflicts(state: State, *, as_strings: bool = False) -> list[dict[str, object]]:
     """Return the changes that concurrent writes overwrote, newest first.
 
-    `value` is omitted if the change was a deletion or the value is too long, and `stands` if the key no longer exists.
-    With `as_strings` both are JSON-encoded strings, because a browser would round large integers.
+    `value` is omitted if the change was a deletion or the value is too long, and `stands` (the current value) is
+    omitted if the key no longer exists. With `as_strings` both are JSON-encoded strings, because a browser would round
+    large integers.
     """
 
     def decoded(text: bytes | None) -> object:

@@ -12,13 +12,14 @@ from onevalue.store.state import State, context_of
 from onevalue.store.timer_changes import TimerChange
 
 TIMER_CHANGES_MAX = 64
-"""Keys that a response lists in `timers`."""
+"""The maximum number of keys that a response lists in its `timers` field."""
 
 
 def serialize_overrides(state: State, countdown: Countdown, *, as_strings: bool = False) -> list[dict[str, object]]:
     """Return the pending overrides, the next to expire first.
 
-    `back` is missing if the key will be removed. With `as_strings` it is a string: a browser rounds large integers.
+    The field `back` is the value after expiry, and is omitted if the key will be removed. With `as_strings`, `back` is
+    a JSON-encoded string, because a browser would round large integers.
     """
     if not context_of(state).timers:
         return []
@@ -37,7 +38,7 @@ def serialize_overrides(state: State, countdown: Countdown, *, as_strings: bool 
 
 
 def serialize_timer_changes(changes: Sequence[TimerChange], countdown: Countdown) -> list[dict[str, object]]:
-    """Return the field `timers` of a response."""
+    """Return a response's `timers` field, which lists the TTLs that a write changes."""
     return [
         {
             "path": path_text(each.path),

@@ -15,7 +15,7 @@ from onevalue.store.store import Store
 from onevalue.web.views.merges import serialize_stamp
 
 WRITES_READ_MAX = 32
-"""Writes looked up per batch. Batches are small because commits wait for the same thread."""
+"""The number of writes read from the history per batch. Batches are small because commits wait for the same thread."""
 
 READ_TIME_MAX_S = 1.0
 """The timeout for reading the history, so that the rest of the status is available while the disk hangs."""
@@ -25,7 +25,7 @@ REPORTED_MAX = 100
 
 
 class StaleSwitches:
-    """Caches which keys each looked-up write turned from true to false.
+    """Finds the keys that past writes turned from true to false, and caches the result for each write.
 
     Args:
         clock: the reactor.

@@ -211,7 +211,7 @@ class WrapperTests(SynchronousTestCase):
         """Return one error: no part can be found."""
         for data in (b"\x07", b"\x07\x02\x00\x01\x00", b"\x07\xff" + bytes(100)):
             assert "table" in error_of(data)
-        assert error_of(b"\x07\x00") == "a compound of no messages"
+        assert error_of(b"\x07\x00") == "a compound message has no parts"
 
     def test_a_malformed_message_does_not_spoil_others_in_its_compound(self) -> None:
         """Return the parts before and after it."""
@@ -222,7 +222,7 @@ class WrapperTests(SynchronousTestCase):
 
     def test_an_empty_message_in_a_wrapper_is_refused(self) -> None:
         """Refuse both, which crash old agents."""
-        assert error_of(b"\x07\x01\x00\x00") == "a message of no bytes"
+        assert error_of(b"\x07\x01\x00\x00") == "a message is empty"
         assert "empty message" in error_of(encode_compressed(b""))
 
     def test_a_compression_other_than_lzw_is_refused(self) -> None:

@@ -100,7 +100,7 @@ class SerfMessageTests(SynchronousTestCase):
     def test_bytes_that_are_not_a_message_are_rejected(self) -> None:
         """Refuse no bytes, an unknown id, a payload's id, bytes cut short, and a wrong field."""
         for data, words in [
-            (b"", "no bytes"),
+            (b"", "is empty"),
             (b"\x0a\x80", "message 10 does not travel"),
             (b"\x07\x80", "key_request"),
             (b"\x01", "end early"),
