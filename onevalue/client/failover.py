@@ -79,7 +79,7 @@ def write(
     proposed: State | None = None,
     *,
     confirmed: bool = False,
-    action: str = "the value was written",
+    deed: str = "the value was written",
 ) -> Plan:
     """Try each node in turn until one applies or rejects the write.
 
@@ -88,7 +88,7 @@ def write(
         proposed: the state that the write produces on any node (see `proposed_state`); None if that depends on the
             node.
         confirmed: whether the write also waits for other nodes to store it (`?ack=`).
-        action: the clause that completes "it is unknown whether ..." in OutcomeOpenError.
+        deed: the clause that completes "it is unknown whether ..." in OutcomeOpenError.
 
     Raises:
         UnreachableError: no node accepted the write. Nothing was written.
@@ -118,7 +118,7 @@ def write(
             if proposed is None:
                 break
     if is_uncertain:
-        raise OutcomeOpenError(f"it is unknown whether {action}: " + "; ".join(tried))
+        raise OutcomeOpenError(f"it is unknown whether {deed}: " + "; ".join(tried))
     raise UnreachableError("; ".join(tried))
 
 

@@ -169,7 +169,7 @@ class Nodes:
         more_s: float = 0.0,
         *,
         confirmed: bool = False,
-        action: str = "the value was written",
+        deed: str = "the value was written",
     ) -> Response:
         """Send a request that changes something, and return the response. See `failover.write` for the arguments.
 
@@ -177,12 +177,12 @@ class Nodes:
             UnreachableError: no node accepted the request. Nothing changed.
             OutcomeOpenError: the request may have been applied.
         """
-        plan = failover.write(self.urls, proposed, confirmed=confirmed, action=action)
+        plan = failover.write(self.urls, proposed, confirmed=confirmed, deed=deed)
         return self._execute(plan, request, more_s)[1]
 
-    def post(self, path: str, document: Mapping[str, Any], action: str, more_s: float = 0.0) -> Response:
+    def post(self, path: str, document: Mapping[str, Any], deed: str, more_s: float = 0.0) -> Response:
         """Send a POST that is unsafe to repeat, omitting fields that are None. Raises the errors of `write`."""
-        return self.write(_post_request(path, document), more_s=more_s, action=action)
+        return self.write(_post_request(path, document), more_s=more_s, deed=deed)
 
     def ask(self, path: str, document: Mapping[str, Any], more_s: float = 0.0) -> Response:
         """Send a POST that is safe to repeat, omitting fields that are None. Raises the errors of `read`."""

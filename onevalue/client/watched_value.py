@@ -37,7 +37,7 @@ class Watched:
         urls: one or more nodes, used in turn when a connection fails.
         open_stream: opens a URL's event stream with the given headers, and returns a 200 response.
         rng: jitters the delay between attempts.
-        identity: the host whose view of the value the program reads.
+        place: the host whose view of the value the program reads.
 
     Attributes:
         value: the value; None until the first state arrives (see `ready`).
@@ -55,7 +55,7 @@ class Watched:
         urls: Sequence[str],
         open_stream: Callable[[str, dict[str, str]], Awaitable[IResponse]],
         rng: Rng,
-        identity: HostIdentity,
+        place: HostIdentity,
     ) -> None:
         self.value: Value = None
         self.generation: int | None = None
@@ -65,7 +65,7 @@ class Watched:
         self._reactor = reactor
         self._urls = urls
         self._open_stream = open_stream
-        self._identity = identity
+        self._identity = place
         self._backoff = JitteredBackoff(rng)
         self._follower = StateFollower()
         self._observers: Signal[[Reading]] = Signal(lambda _: self._log.failure("an observer of the value failed"))

@@ -12,7 +12,7 @@ from onevalue.common.errors import ConfigError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SwimSettings:
-    """memberlist's settings (gossip-wire.md 4.1). The defaults are its LAN profile, except where marked DEPARTURE."""
+    """memberlist's settings (gossip-wire.md 4.1). The defaults are its LAN profile, except where noted."""
 
     probe_interval_s: float = 1.0
     """Seconds between two probes. Each probe pings one member. ProbeInterval.

@@ -77,7 +77,7 @@ class WriteTests(SynchronousTestCase):
             check_wording(raised.value)
             assert "http://b" in str(raised.value)
         with pytest.raises(OutcomeOpenError, match="whether the event was sent: http://a: reset"):
-            run_plan(write(URLS, action="the event was sent"), [GONE])
+            run_plan(write(URLS, deed="the event was sent"), [GONE])
 
     def test_a_rejection_is_final(self) -> None:
         """Return yes and no, and status 504 only if it says what was done."""
