@@ -53,7 +53,7 @@ def _reject_split_arguments(arguments: Sequence[str]) -> None:
             pieces[-1] += f" {text}"
         else:
             raise UsageError(
-                f"{printable(shortened(text))} is not an assignment such as .percent=25, and cannot be mixed with them"
+                f"{printable(shortened(text))} is not an assignment such as .percent=25, but another argument is"
             )
     if len(pieces) == len(arguments):
         return

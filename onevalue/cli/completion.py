@@ -23,7 +23,7 @@ Print a script that adds Tab completion of commands and options to your shell.
 
 
 def completion(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
-    """Print the script for a shell."""
+    """Print the completion script for the given shell."""
     import shtab  # noqa: PLC0415  # only needed here
 
     command = argparse.ArgumentParser("onevalue", add_help=False)

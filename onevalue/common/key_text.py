@@ -23,7 +23,7 @@ _FINGERPRINT_SALT = b"onevalue key"
 
 
 def decode_key(text: str) -> bytes:
-    """Decode a key from padded standard base64. Raise ValueError, without the input, if it is invalid."""
+    """Decode a key from padded standard base64. If it is invalid, raise a ValueError that omits the input."""
     try:
         key = b64decode(text, validate=True)
     except ValueError:

@@ -270,7 +270,7 @@ class Connections:
         self._in_flight.add(under_way).addBoth(lambda result: self._receiver.stream_ended(request.request_id, result))
 
     def close(self) -> Deferred[Any]:
-        """Abort all connections and accept no more. Fire when none is left."""
+        """Abort all connections and accept no more. The Deferred fires once all are closed."""
         self._closed = True
         streams = self._inbound + self._outbound
         gone = [stream.gone for stream in streams]

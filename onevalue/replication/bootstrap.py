@@ -84,7 +84,7 @@ class Learning:
         )
 
     def answered(self, contact: Contact, *, learning: bool, now: float) -> None:
-        """Record that a member responded with its state. `learning` means that it is in its own initial sync."""
+        """Record that a member responded with its state. `learning` means that it is still starting up too."""
         self._silent.pop(contact.name, None)
         if not self.active:
             return

@@ -72,7 +72,7 @@ class Vote:
     """A voter's persistent acceptor state, which must be on disk before the voter replies.
 
     Attributes:
-        era: the latest epoch that the voter knows.
+        era: the latest consensus epoch (*era* on the wire and on disk) that the voter knows.
         promised: the highest ballot that the voter has promised.
         ballot: the ballot of `proposal`.
         proposal: the last proposal that the voter accepted in this epoch, if any.

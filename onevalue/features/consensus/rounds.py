@@ -83,7 +83,7 @@ class Chosen:
     Attributes:
         state: the latest state.
         outcomes: the results of the completed operations.
-        era: the next epoch, if this round starts one.
+        era: the new consensus epoch (*era* on the wire and on disk), if this round starts one.
     """
 
     state: State

@@ -277,7 +277,7 @@ class Keyring:
                 another `aad`.
         """
         if len(data) < OVERHEAD:
-            raise UndecipherableError(f"encrypted data has at least {OVERHEAD} bytes, not {len(data)}")
+            raise UndecipherableError(f"encrypted data must have at least {OVERHEAD} bytes, not {len(data)}")
         if data[0] not in {_VERSION, _VERSION_PADDED}:
             raise UndecipherableError(f"encryption version {data[0]} is unknown")
         nonce = data[1 : 1 + NONCE_SIZE]
@@ -325,7 +325,7 @@ def split_label(data: bytes) -> tuple[bytes, bytes]:
         raise TruncatedError
     end = 2 + data[1]
     if end == 2:
-        raise RemoteProtocolError("a label has at least one byte")
+        raise RemoteProtocolError("a label must not be empty")
     if len(data) < end:
         raise TruncatedError
     return data[2:end], data[end:]

@@ -112,7 +112,7 @@ def encode_packet(parts: Sequence[bytes], *, compress: bool, crc: bool) -> bytes
     """
     packet = parts[0] if len(parts) == 1 else _encode_compound(parts)
     if not packet:
-        raise LocalProtocolError("a packet has at least one message, and a message at least one byte")
+        raise LocalProtocolError("a packet must contain at least one message, and no empty message")
     if compress:
         packet = min(packet, _compress_again(packet), key=len)
     if crc:
@@ -150,7 +150,7 @@ def decompress_message(reader: Reader, size_max: int) -> bytes:
 
 def _encode_compound(parts: Sequence[bytes]) -> bytes:
     if not 1 < len(parts) <= COMPOUND_PARTS_MAX:
-        raise LocalProtocolError(f"a packet has from 1 to {COMPOUND_PARTS_MAX} messages, not {len(parts)}")
+        raise LocalProtocolError(f"a packet must contain 1 to {COMPOUND_PARTS_MAX} messages, not {len(parts)}")
     for part in parts:
         if not 0 < len(part) <= COMPOUND_PART_SIZE_MAX:
             raise LocalProtocolError(
@@ -198,7 +198,7 @@ class _PacketDecoding:
         count = data[1] if len(data) > 1 else 0
         pos = 2 + 2 * count
         if len(data) < pos:
-            raise RemoteProtocolError("the table of a compound ends early")
+            raise RemoteProtocolError("a compound message is truncated in its list of lengths")
         if count == 0:
             raise RemoteProtocolError("a compound message has no parts")
         self._parts_left -= count

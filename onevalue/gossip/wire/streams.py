@@ -116,7 +116,7 @@ def encode_stream(message: StreamMessage, *, compress: bool) -> bytes:
     else:
         plain = encode_message(message)
     if len(plain) > STREAM_SIZE_MAX:
-        raise LocalProtocolError(f"a stream has at most {STREAM_SIZE_MAX} bytes, not {len(plain)}")
+        raise LocalProtocolError(f"a stream may have at most {STREAM_SIZE_MAX} bytes, not {len(plain)}")
     return encode_compressed(plain) if compress and len(plain) <= COMPRESSED_MAX else plain
 
 

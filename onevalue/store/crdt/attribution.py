@@ -108,7 +108,7 @@ def credited_to(state: State, stamp: Stamp) -> State:
 
 
 def credited_to_newest(merged: State, *sides: State) -> State:
-    """Return a merged state with the origin, time, author and, if known, the message of its newest write."""
+    """Attribute a merged state to its newest write: copy that write's origin, time, author and any message."""
     newest = context_of(merged).newest or NO_STAMP
     for side in sides:
         if is_credited_to(side, newest):

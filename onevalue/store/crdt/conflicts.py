@@ -87,7 +87,7 @@ def _conflict(path: Path, text: bytes, stamp: Stamp) -> Conflict:
 
 
 def _replaced_object(side: State, merged: State, path: Path) -> Path:
-    """Return the path of a key's outermost ancestor that is not a map in both documents; else the key's own path."""
+    """Return the outermost ancestor of `path` that is missing or not a map in either document, or else `path`."""
     above = (path[:end] for end in range(len(path)))
     maps = OBJECT, OBJECT
     return next(

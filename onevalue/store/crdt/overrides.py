@@ -165,7 +165,7 @@ def _prefixes(path: Path) -> list[Path]:
 
 
 def _root_of_change(old: Value, new: Value, leaf: Path) -> Path:
-    """Return the path of a leaf's outermost ancestor that is not an object in both documents; else the leaf's path."""
+    """Return the outermost ancestor of `leaf` that is missing or a non-object in either document, or else `leaf`."""
     return next((path for path in _prefixes(leaf) if not (_is_object(old, path) and _is_object(new, path))), leaf)
 
 

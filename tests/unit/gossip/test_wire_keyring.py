@@ -164,7 +164,7 @@ class LabelTests(SynchronousTestCase):
 
     def test_an_empty_or_incomplete_label_is_refused(self) -> None:
         """Refuse a label of no bytes, and one that is not all there."""
-        with pytest.raises(RemoteProtocolError, match="at least one byte"):
+        with pytest.raises(RemoteProtocolError, match="must not be empty"):
             split_label(b"\xf4\x00data")
         for size in (1, 2, 5):
             with pytest.raises(TruncatedError):
