@@ -163,7 +163,7 @@ class ClusterName:
         return (problem for problem, _ in [*self._refused.values()][-NAMED_MAX:])
 
     def unenforced(self) -> list[str]:
-        """Return a warning if the members disagree on the cluster name, so that it is not enforced; else an empty list."""
+        """Return a warning if the members disagree on the cluster name, which disables the check; else []."""
         names = sorted({_name_in(token) for token in (self.tag, *self._tokens) if token})
         if len(names) < 2 or (self.token and not self.is_lenient):  # several
             return []

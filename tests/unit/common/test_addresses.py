@@ -47,7 +47,7 @@ class SplitTests(SynchronousTestCase):
             *("", ":80", "n1:", "n1:0", "n1:65536", "n1:-1", "n1:x", "n1:\u0663", "n 1"),
             *("10.0.0.1:80:90", "[::1", "[::1]80", "[]:80", "http://n1", "n1/x"),
         ]:
-            with pytest.raises(ValueError, match=r"has no|is n"):
+            with pytest.raises(ValueError, match=r"has no|is n|invalid port"):
                 split_host_port(text, 7946)
 
 
