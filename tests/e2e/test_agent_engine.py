@@ -10,7 +10,7 @@ from onevalue import __version__
 from onevalue.common.members import CLUSTER_TAG, KEYS_TAG, VERSION_TAG
 from tests.support.every_option import BESIDE_AGENT, OF_AGENTS
 from tests.support.harness import HTTP_PORT, Node, Sandbox, SerfAgent
-from tests.support.waiting import at_once, ensure_deferred, eventually, pause
+from tests.support.waiting import at_once, ensure_deferred, eventually
 
 pytestmark = pytest.mark.interop
 
@@ -228,21 +228,18 @@ async def test_a_missing_rpc_key_and_a_wrong_name_are_reported_clearly(sandbox: 
         sandbox.nodes.append(made)
         return made
 
-    async def problem(made: Beside) -> str:
-        async def check() -> str:
-            return str((await made.engine())["trouble"] or "")
+    async def reports(made: Beside, problem: str) -> None:
+        async def check() -> bool:
+            return problem in str((await made.engine())["trouble"])
 
         await made.start(ready=False)
-        return await eventually(check, 10, "it says what is wrong")
+        await eventually(check, 10, f"it reports {problem!r}")
+        await made.stop()
 
     without = node("a1")
-    assert "Authentication required" in await problem(without)
-    await without.stop()
+    await reports(without, "Authentication required")
     other = node("other", "--agent-auth-file", str(key))
-    await other.start(ready=False)
-    await pause(1.0)
-    assert "start this node with --name a1" in str((await other.engine())["trouble"])
-    await other.stop()
+    await reports(other, "start this node with --name a1")
     right = node("a1", "--agent-auth-file", str(key))
     await right.start()
     assert (await right.engine())["connected"] is True

@@ -212,7 +212,7 @@ class PartitionTests(SynchronousTestCase):
 
     def test_an_unknown_node_at_the_address_of_a_peer_is_not_joined(self) -> None:
         """Ask for the name after a restart, too, and emit the reason; join a peer that has its name."""
-        for name, error in [("n9", "no node there answers to the name n9"), ("n2", None)]:
+        for name, error in [("n9", "no node named n9 responds there"), ("n2", None)]:
             net = SerfNet(2, settings=SHORT)
             net.call("n1", partial(serf_joins, net.serfs["n1"], net.nodes["n2"].address, name))
             net.run(1.0)

@@ -210,7 +210,7 @@ class WrapperTests(SynchronousTestCase):
     def test_a_compound_with_an_incomplete_table_gives_no_message(self) -> None:
         """Return one error: no part can be found."""
         for data in (b"\x07", b"\x07\x02\x00\x01\x00", b"\x07\xff" + bytes(100)):
-            assert "table" in error_of(data)
+            assert "list of lengths" in error_of(data)
         assert error_of(b"\x07\x00") == "a compound message has no parts"
 
     def test_a_malformed_message_does_not_spoil_others_in_its_compound(self) -> None:
