@@ -57,9 +57,9 @@ class IMembership(Interface):
     def absent() -> Mapping[str, str]:
         """Return the expected hosts that are missing, each with the reason: `{"web-3": "has not joined"}`.
 
-        A `--join` host is listed as configured, without the default port. A member that has left is listed by its name.
+        A `--join` host appears under the given address, minus the default port; a departed member, under its name.
         A failed or lost member is included only if its messages are unreadable, for example because it has another key.
-        An engine that does not join by itself returns nothing.
+        The result is empty if an external Serf agent handles the joins.
         """
 
     def namesakes() -> Mapping[str, Sequence[str]]:

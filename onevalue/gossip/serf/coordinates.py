@@ -57,7 +57,7 @@ Vector = tuple[float, ...]
 
 
 def distance_s(a: Coordinate, b: Coordinate) -> float:
-    """Return the estimated round trip between two coordinates, in whole nanoseconds; infinite if it overflows."""
+    """Estimate the round trip between two coordinates in seconds, at nanosecond precision; infinite on overflow."""
     raw = _raw_s(a, b)
     adjusted = raw + a.adjustment + b.adjustment
     distance_ns = (adjusted if adjusted > 0 else raw) * _NS
