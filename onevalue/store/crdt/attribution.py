@@ -51,7 +51,11 @@ def last_write(state: State, path: Path) -> Stamp:
     context = context_of(state)
     overrides = [each.stamp for each in context.overrides if is_within(path, {each.path})]
     register = register_of(overlay(state.value, context.hidden), path, deep=context.is_deep)
-    return _newest(overrides) if overrides else context.stamp(register)
+    if overrides:
+        return _newest(overrides)
+    # Removing a flag stamps only the flag, so a field that it had gets the stamp of the nearest ancestor.
+    paths = [register] if json_at(state.value, path) else [register[:end] for end in range(len(register), -1, -1)]
+    return next(filter(None, map(context.recorded, paths)), context.stamp(register))
 
 
 def credits_between(old: State, new: State) -> dict[Path, Stamp]:

@@ -259,3 +259,8 @@ def test_an_injected_bug_is_found(bug):
 def test_rare_legal_schedules_are_not_violations(seed):
     """An override equal to the permanent value, and an expiry that reverts a document with a rollout to a scalar."""
     assert play(seed) is None
+
+
+def test_a_field_that_went_with_its_flag_has_an_author():
+    """An override showed the flag as a plain object when another node removed it."""
+    assert play(17393894) is None
