@@ -53,6 +53,7 @@ setup(
         "cryptography>=42",
         "prometheus-client>=0.20",
         "google-re2>=1.1",  # tag filters of queries: with Python's re, one pattern could stall the node indefinitely
+        "ruamel-yaml>=0.19.1",  # YAML 1.2 files; earlier versions depend on a C extension
         "shtab>=1.14",  # `onevalue completion`; a single file without dependencies, imported only by that command
     ],
     extras_require={

@@ -18,10 +18,10 @@ def add_check_options(parser: argparse.ArgumentParser) -> None:
     parser.description = """\
 Check that a node would accept the value in a file, for example in CI. No node is contacted.
 
-  onevalue check value.json                         valid JSON, within the size limit
+  onevalue check value.json                         well-formed, and within the size limit
   onevalue check value.json --schema schema.json    also valid against a schema, as in `onevalue run --schema`
   jq .flags all.json | onevalue check -             from standard input"""
-    parser.add_argument("file", metavar="FILE", help="the value as JSON; - reads standard input")
+    parser.add_argument("file", metavar="FILE", help="a JSON, YAML or TOML file; - reads JSON from standard input")
     parser.add_argument("--schema", metavar="FILE", help="a JSON Schema that the value must match")
 
 

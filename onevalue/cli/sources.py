@@ -1,4 +1,4 @@
-"""Read a value from a file, or from standard input (`-`)."""
+"""Read a value from a file, or from standard input (`-`). The extension selects JSON, YAML or TOML."""
 
 import sys
 from typing import TextIO
@@ -6,6 +6,7 @@ from typing import TextIO
 from onevalue.cli.subcommand import path_in
 from onevalue.common.errors import NoJsonError, RemoteProtocolError, TooLargeError
 from onevalue.common.text_files import text_of
+from onevalue.document.formats.conversion import json_of
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 
 STANDARD_INPUT = "-"
@@ -24,7 +25,7 @@ def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err:
         err: receives warnings about numbers that lose digits.
 
     Raises:
-        RemoteProtocolError: the JSON is invalid or too large. The message names the source and the line.
+        RemoteProtocolError: the content is invalid or too large. The message names the source and the line.
         OSError: the file cannot be read.
     """
     name = name or ("standard input" if source == STANDARD_INPUT else source)
@@ -33,6 +34,7 @@ def value_from(source: str, size_max: int = VALUE_SIZE_MAX, name: str = "", err:
         bound = f"a value is limited to {size_max} bytes of canonical JSON"
         raise TooLargeError(f"{name} exceeds {SOURCE_SIZE_MAX} bytes, and {bound}")
     try:
+        text = json_of(text, source)
         value = parse_value(text, size_max)
     except NoJsonError as error:
         raise RemoteProtocolError(error.in_file(name)) from None

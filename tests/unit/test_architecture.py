@@ -72,6 +72,7 @@ STANDARD = (
 LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
+    "document.formats": ("decimal", "ruamel", "tomllib"),
     "store.schema": ("jsonschema_rs",),
     "common.packages": ("sys",),  # the name of the Python that runs
 }

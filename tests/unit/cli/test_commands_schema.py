@@ -60,13 +60,13 @@ class CheckTests(SchemaTestCase):
             assert said == (1, "", f"onevalue: {told}")
 
     def test_a_syntax_error_names_the_file_and_line(self) -> None:
-        path = self.file("value.json", '{\n  "percent": 25,\n}\n')
+        path = self.file("value.json", '{\n  "percent": 25\n  "sale": true\n}\n')
         status, out, err = self.run_("check", path)
         assert (status, out, path in err) == (1, "", True)
         check_wording(err)
         check_wording(self.usage("check", "[1,]"))
         assert "nothing.json: No such file" in self.run_("check", "nothing.json")[2]
-        check_wording(self.run_("check", "-", stdin=b"[1,]")[2])
+        check_wording(self.run_("check", "-", stdin=b"[1 2]")[2])
 
     def test_an_invalid_schema_is_a_usage_error(self) -> None:
         value, schema = self.file("value.json", "1"), self.file("broken.json", "[]")

@@ -9,7 +9,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.cli.sources import SOURCE_SIZE_MAX, value_from
-from onevalue.common.errors import TooLargeError
+from onevalue.common.errors import RemoteProtocolError, TooLargeError
 from onevalue.document.values import VALUE_SIZE_MAX, canonical
 
 
@@ -47,3 +47,13 @@ class SourceTests(SynchronousTestCase):
             file.write(text)
             file.flush()
             assert value_from(file.name, VALUE_SIZE_MAX + 20) == {"a": {"b": numbers}}
+
+    def test_yaml_is_measured_as_json_and_errors_name_the_file(self) -> None:
+        with NamedTemporaryFile("w", suffix=".yaml") as file:
+            print("# a comment\n" * 100 + "sale: off", file=file, flush=True)
+            assert value_from(file.name, 20) == {"sale": "off"}
+            with pytest.raises(TooLargeError):
+                value_from(file.name, 10)
+            print("release: 1.10", file=file, flush=True)
+            with pytest.raises(RemoteProtocolError, match=f"{file.name}, line 102: "):
+                value_from(file.name)

@@ -1,0 +1,1 @@
+"""Convert settings files to JSON: JSON with comments, YAML and TOML."""

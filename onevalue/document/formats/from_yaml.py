@@ -1,0 +1,196 @@
+"""Convert YAML 1.2 to JSON.
+
+ruamel.yaml parses the syntax. The value is built here from its events, because the library's own loader drops the
+spelling and position of scalars, and does not bound aliases. Unquoted scalars follow the core schema (YAML 1.2.2,
+section 10.3), so `on`, `no` and `12:30` are strings. Merge keys (`<<`) work as in YAML 1.1.
+"""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+from ruamel.yaml import YAML, events
+from ruamel.yaml.error import MarkedYAMLError
+from ruamel.yaml.reader import ReaderError
+
+from onevalue.common.errors import NoJsonError
+from onevalue.common.escaping import escape_controls
+from onevalue.document.excerpts import located
+from onevalue.document.formats.literals import EMPTY, InexactError, float_of, integer_of, needs_quotes, shown
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, is_deeper
+
+ALIASED_SIZE_MAX = 8 * VALUE_SIZE_MAX
+"""Maximum bytes of JSON that all aliases of a file expand to. Nested aliases grow exponentially."""
+
+NODES_MAX = VALUE_SIZE_MAX // 2
+"""Maximum number of keys and values in a file. No value has more, and parsing is slow."""
+
+_CONSTANTS: dict[str, Value] = {
+    **dict.fromkeys(("", "~", "null", "Null", "NULL")),
+    **dict.fromkeys(("true", "True", "TRUE"), True),
+    **dict.fromkeys(("false", "False", "FALSE"), False),
+}
+_INTEGER = re.compile("-?[0-9]+|0o[0-7]+|0x[0-9a-fA-F]+")
+_FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
+_INEXACT = {
+    re.compile(r"[-+]?\.(?:inf|Inf|INF|nan|NaN|NAN)"): "is not in the range of JSON numbers",
+    re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}(?:(?:[Tt]| +)[0-9]{1,2}:[0-9]{2}:[0-9]{2}[-+0-9.:Z ]*)?"): (
+        "is a date, which JSON does not have"
+    ),
+    re.compile(r"[-+]?[0-9]{1,3}(?:_[0-9]{3})+(?:\.[0-9]+)?"): "is a number only in YAML 1.1. For that, remove each _",
+    re.compile(r"\+[0-9]+"): "would lose its sign. For a number, remove the +",
+}
+"""Unquoted scalars that are refused, and why."""
+
+_ODD_SPACE = re.compile(r"(?:^|(?<=:)|(?<=^-))[^\S \t\n]|[^\S \t\n]$|[\u200b\u2060\ufeff]")
+"""Unicode whitespace where it looks like indentation or a separator. YAML would make it part of a string."""
+
+_TOO_DEEP = f"the value is nested more than {VALUE_DEPTH_MAX} levels deep"
+
+
+def json_of_yaml(text: str) -> bytes:
+    """Convert a YAML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
+    if found := re.search(r"^%YAML +(?!1\.2\b)", text, re.MULTILINE):
+        raise located(text, found.start(), "only YAML 1.2 is supported, where yes and on are strings: remove this line")
+    try:
+        return canonical(_Builder(text).document())
+    except MarkedYAMLError as error:
+        raise _syntax_error(text, error) from None
+    except ReaderError as error:
+        raise located(text, error.position, "invalid YAML: remove this control character") from None
+    except (ValueError, OverflowError):  # from `chr`, in the library's scanner
+        raise NoJsonError("invalid YAML: a \\U escape is beyond the range of Unicode") from None
+
+
+class _Builder:
+    """Builds the value of one document from the parser's events."""
+
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._events: Iterator[Any] = YAML(typ="safe", pure=True).parse(text)
+        self._anchors: dict[str, Value] = {}
+        self._aliased_size = 0
+        self._nodes = 0
+
+    def document(self) -> Value:
+        """Return the value of the file's only document."""
+        next(self._events)  # the start of the stream
+        if isinstance(next(self._events), events.StreamEndEvent):
+            raise NoJsonError(EMPTY)
+        root = next(self._events)
+        if _is_unquoted(root) and not root.value:
+            raise NoJsonError(EMPTY)
+        value = self._value(root, 0)
+        next(self._events)  # the end of the document
+        if isinstance(following := next(self._events), events.DocumentStartEvent):
+            raise self._error(following, "a second document starts here, but only one is allowed")
+        if _is_unquoted(root) and isinstance(value, str):  # such as checkout=false, which would replace all keys
+            raise self._error(root, "expected `key: value`. If the whole value is a string, put it in quotes")
+        return value
+
+    def _value(self, event: Any, depth: int) -> Value:
+        """Return the value that starts with `event`, inside `depth` lists and objects."""
+        self._nodes += 1
+        if self._nodes > NODES_MAX:
+            raise self._error(event, f"the file has more than {NODES_MAX} keys and values")
+        if isinstance(event, events.AliasEvent):
+            return self._aliased(event, depth)
+        if event.tag is not None:
+            tag = shown(event.tag.replace("tag:yaml.org,2002:", "!!"))
+            raise self._error(event, f"JSON has no tags: remove {tag}. For a string, use quotes")
+        self._anchors.pop(event.anchor, None)
+        value: Value
+        if isinstance(event, events.ScalarEvent):
+            value = self._scalar(event)
+        elif depth == VALUE_DEPTH_MAX:
+            raise self._error(event, _TOO_DEEP)
+        elif isinstance(event, events.SequenceStartEvent):
+            value = [self._value(each, depth + 1) for each in self._children()]
+        else:
+            value = self._object(depth + 1)
+        if event.anchor is not None:
+            self._anchors[event.anchor] = value
+        return value
+
+    def _children(self) -> Iterator[Any]:
+        while not isinstance(event := next(self._events), events.CollectionEndEvent):
+            yield event
+
+    def _object(self, depth: int) -> Value:
+        fields: dict[str, Value] = {}
+        merged: dict[str, Value] | None = None
+        for event in self._children():
+            name = self._value(event, depth)
+            if not isinstance(name, str):
+                raise self._error(event, "a key must be a string: put it in quotes")
+            is_merge = name == "<<" and _is_unquoted(event)
+            if merged is not None if is_merge else name in fields:
+                raise self._error(event, f'duplicate key "{shown(name)}"')
+            value = self._value(next(self._events), depth)
+            if is_merge:
+                merged = self._merged(event, value)
+            else:
+                fields[name] = value
+        return {**(merged or {}), **fields}
+
+    def _merged(self, event: Any, value: Value) -> dict[str, Value]:
+        """Return the fields that a merge key adds. Of several objects, the first takes precedence."""
+        fields: dict[str, Value] = {}
+        for each in reversed(value) if isinstance(value, list) else [value]:
+            if not isinstance(each, dict):
+                raise self._error(event, "<< needs a mapping or a list of mappings, as in `<<: *defaults`")
+            fields |= each
+        return fields
+
+    def _aliased(self, event: Any, depth: int) -> Value:
+        if event.anchor not in self._anchors:
+            name = shown(event.anchor)
+            raise self._error(event, f"no value with the anchor &{name} ends before *{name}. For a string, use quotes")
+        text = canonical(self._anchors[event.anchor])
+        self._aliased_size += len(text)
+        if self._aliased_size > ALIASED_SIZE_MAX:
+            raise self._error(event, f"aliases expand to more than {ALIASED_SIZE_MAX} bytes")
+        if is_deeper(text, VALUE_DEPTH_MAX - depth):
+            raise self._error(event, _TOO_DEEP)
+        return self._anchors[event.anchor]
+
+    def _scalar(self, event: Any) -> Value:
+        try:
+            if _is_unquoted(event):
+                return _unquoted_value(event.value)
+            return str(event.value).encode("utf-16", "surrogatepass").decode("utf-16")  # joins "\ud83d\ude00"
+        except InexactError as error:
+            raise self._error(event, str(error)) from None
+        except UnicodeDecodeError:
+            raise self._error(event, "a string contains a lone surrogate") from None
+
+    def _error(self, event: Any, what: str) -> NoJsonError:
+        return located(self._text, event.start_mark.index, what)
+
+
+def _is_unquoted(event: Any) -> bool:
+    return isinstance(event, events.ScalarEvent) and event.style is None
+
+
+def _unquoted_value(word: str) -> Value:
+    if word in _CONSTANTS:
+        return _CONSTANTS[word]
+    for pattern, why in _INEXACT.items():
+        if pattern.fullmatch(word):
+            raise needs_quotes(word, why)
+    if _INTEGER.fullmatch(word):
+        return integer_of(word)
+    if _FLOAT.fullmatch(word):
+        return float_of(word)
+    if found := _ODD_SPACE.search(word):
+        raise InexactError(f"invisible character U+{ord(found[0]):04X}: use a plain space, or put the string in quotes")
+    return word
+
+
+def _syntax_error(text: str, error: Any) -> NoJsonError:
+    """Describe a parser error. If the input ends too early, point to the construct that is still open."""
+    at = error.problem_mark.index
+    if error.context_mark is not None and (not text[at:].strip() or "simple key" in error.context):
+        at = error.context_mark.index
+    what = "indent with spaces, not tabs" if text[at : at + 1] == "\t" else escape_controls(error.problem)
+    return located(text, at, f"invalid YAML: {what}")

@@ -1,0 +1,55 @@
+"""Rules that YAML and TOML share: which unquoted literals have an exact JSON form.
+
+A number is refused if storing it would drop digits, because it is then often a version or a commit hash.
+"""
+
+import re
+from decimal import Decimal
+from math import isfinite
+
+from onevalue.common.escaping import ellipsized, escape_controls
+from onevalue.document.values import NAME_SHOWN_MAX, VALUE_MAX, VALUE_MIN
+
+EMPTY = "the file is empty"
+
+_LENGTH_MAX = 100  # `int` refuses very long input
+_DROPS_DIGITS = re.compile(
+    r"""[-+]?0[0-9].*          # 007
+      | [^.]*\.[0-9]+0         # 1.10
+      | [0-9]+[eE][0-9]+       # 8316e20
+    """,
+    re.VERBOSE,
+)
+
+
+class InexactError(Exception):
+    """A literal has no exact JSON form. The message says what to write instead."""
+
+
+def needs_quotes(word: str, why: str) -> InexactError:
+    """Return the error for a literal that can only be stored as a string."""
+    return InexactError(f'{shown(word)} {why}. For a string, write "{shown(word)}"')
+
+
+def integer_of(word: str) -> int:
+    """Parse a decimal integer, or one with a prefix such as 0x. Raise InexactError unless it fits in 64 bits."""
+    if re.match("[-+]?0[0-9]", word):
+        raise needs_quotes(word, "has a leading zero, which a number would lose")
+    if len(word) > _LENGTH_MAX or not VALUE_MIN <= (number := int(word, 0)) <= VALUE_MAX:
+        raise needs_quotes(word, "does not fit in a 64-bit integer")
+    return number
+
+
+def float_of(word: str) -> float:
+    """Parse a float. Raise InexactError if it is not finite, or if JSON would have other digits."""
+    number = float(word)
+    if not isfinite(number) or (number == 0 and re.match("[-+0._]*[1-9]", word)):
+        raise needs_quotes(word, "is not in the range of JSON numbers")
+    if _DROPS_DIGITS.fullmatch(word.replace("_", "")) or (number and Decimal(word) != Decimal(repr(number))):
+        raise needs_quotes(word, f"would be stored as {number!r}. For that number, write {number!r}")
+    return number
+
+
+def shown(word: str) -> str:
+    """Shorten and escape a word of the file for a message."""
+    return escape_controls(ellipsized(word, NAME_SHOWN_MAX))
