@@ -1,27 +1,25 @@
 """Parse assignments such as `.flags.checkout=true`, and turn them into a merge patch."""
 
 import re
-import shlex
-from collections.abc import Sequence
-from itertools import combinations
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from typing import NamedTuple, TextIO
 
-from onevalue.cli.subcommand import IN_BRACKETS, CommandError, UsageError, json_text, printable, shortened
-from onevalue.cli.value_arguments import json_meant, set_line, typed_value
-from onevalue.document.paths import Path, patch_at, path_text, take_path
-from onevalue.document.values import Value
+from onevalue.cli.subcommand import CommandError, UsageError, printable, shortened
+from onevalue.cli.value_arguments import key_name, require_text, type_name, typed_value
+from onevalue.document.paths import ABSENT, Path, find, patched, take_path
+from onevalue.document.values import VALUE_DEPTH_MAX, Value
+
+_ASSIGNMENT = re.compile(r"""\.(?!\.?/|[0-9]+$)|[^\s"{}\[\]=]+(?:["\[][^=]*|\s*)=""")
+_INDEX = re.compile(r"\[[0-9]+\]")
 
 
 class Assignment(NamedTuple):
-    """A key's path, its new value (None removes the key), and that value as typed."""
+    """An argument `.PATH=VALUE`: the parsed path, and both sides as typed."""
 
     path: Path
-    new: Value
-    typed: str
-
-
-_ASSIGNMENT = re.compile(r"\.(?!\.?/|[0-9]+$)|[^\s\"{}\[\]=]+\s*=")
-_NEXT_ASSIGNMENT = re.compile(r"[,;&]\s*(?=\.[A-Za-z_][\w.-]*=)")
+    target: str
+    text: str
 
 
 def is_assignment(text: str) -> bool:
@@ -29,106 +27,83 @@ def is_assignment(text: str) -> bool:
     return _ASSIGNMENT.match(text) is not None
 
 
-def assignments_in(arguments: Sequence[str], err: TextIO | None = None) -> list[Assignment]:
-    """Parse assignments. Warnings about numbers that lose digits go to `err`.
+def assignments_in(arguments: Sequence[str]) -> list[Assignment]:
+    """Parse the arguments of `set` or `rollout`. Return no assignments if the only argument is a whole value.
 
     Raises:
-        UsageError: an argument is not an assignment, a value is invalid JSON, or two assignments overlap.
+        UsageError: an argument is malformed, or two assignments overlap.
     """
-    _reject_split_arguments(arguments)
-    assignments = [_assignment(text, err) for text in arguments]
-    for (one, *_), (other, *_) in combinations(assignments, 2):
-        if one[: len(other)] == other[: len(one)]:
-            raise UsageError(f"cannot set both {path_text(one)} and {path_text(other)}: they overlap")
+    if len(arguments) == 1 and not is_assignment(arguments[0]):
+        require_text(arguments[0])
+        return []
+    assignments = [_assignment(text) for text in arguments]
+    for one, other in pairwise(sorted(each.path for each in assignments)):
+        if other[: len(one)] == one:
+            raise UsageError(f"cannot set both {key_name(one)} and {key_name(other)}: they overlap")
     return assignments
 
 
-def _reject_split_arguments(arguments: Sequence[str]) -> None:
-    """Raise UsageError if the shell split an assignment at a space, as in `.notice=Back at 10` or `.percent 25`."""
-    pieces: list[str] = []
-    for text in arguments:
-        if is_assignment(text):
-            pieces.append(text)
-        elif pieces:
-            pieces[-1] += f" {text}"
-        else:
-            raise UsageError(
-                f"{printable(shortened(text))} is not an assignment such as .percent=25, but another argument is"
-            )
-    if len(pieces) == len(arguments):
-        return
-    meant = [_guess_assignment(piece) for piece in pieces]
-    line = ", as in .percent=25" if None in meant else f": {set_line(*filter(None, meant))}"
-    raise UsageError(f"a key and its value must be one argument{line}")
+def _assignment(argument: str) -> Assignment:
+    dotted = argument if argument.startswith(".") else f".{argument}"
+    path, rest = take_path(dotted)
+    if not (is_assignment(argument) and path and rest.lstrip().startswith("=")):
+        raise UsageError(
+            f"{printable(shortened(argument))!r} is not of the form .PATH=VALUE. Put a value with spaces in quotes, and"
+            """ a reason after -m. A name with a dot or a space needs double quotes: '."a.b"=true'"""
+        )
+    if len(path) > VALUE_DEPTH_MAX:
+        raise UsageError(f"a path may have at most {VALUE_DEPTH_MAX} names, not {len(path)}")
+    text = rest.lstrip()[1:]
+    require_text(text, path)
+    return Assignment(path, dotted.removesuffix(rest), text.lstrip() if rest[0].isspace() else text)
 
 
-def _guess_assignment(piece: str) -> str | None:
-    """Guess the assignment meant by `.percent = 25` or `.notice=Back at 10`. Return None if it is ambiguous."""
-    path, rest = take_path(piece if piece.startswith(".") else f".{piece}")
-    typed = rest.strip(" =:,;")
-    json = json_meant(typed) if path else None
-    is_odd = json is None or (json == "null" and typed != json)  # "None" may mean false
-    return None if is_odd else f"{path_text(path)}={json}"
+def new_values(assignments: Sequence[Assignment], value: Value, err: TextIO) -> dict[Path, Value]:
+    """Interpret assignments against the stored value. Return the new value of each key; None removes the key.
+
+    Raises the errors of `typed_value`, and CommandError for an index into something that is not a list.
+    """
+    for path, target, _ in assignments:
+        bare = (*path[:-1], path[-1][:-1])
+        if target.endswith(("+", "-", ":")) and find(value, path) is ABSENT and find(value, bare) is not ABSENT:
+            raise CommandError(f"{target[-1]}= is not supported: give the whole new value of {key_name(bare)} after =")
+        for index in _INDEX.finditer(target):
+            parent, inside_quotes = take_path(target[: index.start()])
+            if not inside_quotes and not isinstance(find(value, parent), list):
+                raise CommandError(f"cannot set {printable(target)}: {key_name(parent)} is not a list")
+    return {path: typed_value(text, find(value, path), path, err) for path, _, text in assignments}
 
 
-def _assignment(text: str, err: TextIO | None) -> Assignment:
-    path, rest = take_path(text if text.startswith(".") else f".{text}")
-    typed = rest.lstrip()
-    if not path or not typed.startswith("="):
-        raise UsageError(f"{printable(text)!r} is not a valid assignment. {_remedy(text, path, rest)}")
-    typed = typed[1:].strip()
-    if typed.startswith("="):
-        raise UsageError(f"use a single =: {_argument(path, typed.strip('= '))}")
-    pieces = _NEXT_ASSIGNMENT.split(text)
-    if (
-        len(pieces) > 1
-        and typed[0] not in '"{[@'
-        and None not in (meant := [_guess_assignment(piece) for piece in pieces])
-    ):
-        raise UsageError(f"separate assignments with spaces: {set_line(*filter(None, meant))}")
-    return Assignment(path, typed_value(typed, lambda json: f"{path_text(path)}={json}", err=err), typed)
+def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
+    """Return the merge patch (RFC 7396) that sets `keys` in `old`, which is the value at the path `at`.
 
-
-def _argument(path: Path, json: str) -> str:
-    return shlex.quote(f"{path_text(path)}={json}")
-
-
-def _remedy(text: str, path: Path, rest: str) -> str:
-    """Return advice on how to fix an invalid assignment."""
-    if (plain := IN_BRACKETS.sub(r".\1", rest)) != rest:
-        return f"Use dots: {path_text(path) if path else ''}{plain}"
-    name, _, new = text.removeprefix(".").partition("=")
-    if new and " " in name.strip() and '"' not in name:  # .new checkout=true
-        return f"A name with a space needs quotes: {_argument(tuple(name.split('.')), new)}"
-    name, _, new = text.partition(":")
-    if new and not rest:  # .checkout:true
-        return f"Use =: {name}={new.strip()}"
-    return "Use .flags.checkout=true, and quote names with a dot or a space: '.flags.\"a.b\"=true'"
-
-
-def patch_of(assignments: Sequence[Assignment], value: Value) -> Value:
-    """Return the merge patch (RFC 7396) that applies the assignments to `value`.
+    A merge patch cannot address an element, so it contains the whole of each list that changes.
 
     Raises:
-        CommandError: a key's parent is not an object.
+        CommandError: a key's parent is not an object, or a list has no such element.
     """
-    patch: Value = {}
-    for path, new, _ in assignments:
-        patch = _combine(patch, patch_at(path, _replacing(_old(value, path), new)))
-    return patch
+    if at in keys:
+        return _replacing(old, keys[at])
+    children: dict[str, dict[Path, Value]] = {}
+    for path, new in keys.items():
+        children.setdefault(path[len(at)], {})[path] = new
+    patch: dict[str, Value] = {}
+    for name, inner in children.items():
+        if not isinstance(old, dict) and find(old, (name,)) is ABSENT:
+            kind = f"a list of length {len(old)}" if isinstance(old, list) else f"{type_name(old)}, not an object"
+            raise CommandError(f"cannot set {key_name(next(iter(inner)))}: {key_name(at)} is {kind}")
+        child = find(old, (name,))
+        if child is not ABSENT or any(new is not None or path == (*at, name) for path, new in inner.items()):
+            patch[name] = patch_of(inner, {} if child is ABSENT else child, (*at, name))  # a removal creates no parent
+    if not isinstance(old, list):
+        return patch
+    elements = ((item, patch.get(str(index), ABSENT)) for index, item in enumerate(old))
+    return [item if change is ABSENT else patched(item, change) for item, change in elements if change is not None]
 
 
-def _old(value: Value, path: Path) -> Value:
-    """Return the value that an assignment replaces, or an empty object if the key is new."""
-    for count, name in enumerate(path):
-        if not isinstance(value, dict):
-            parent = path_text(path[:count]) if count else "the value"
-            text = shortened(json_text(value))
-            raise CommandError(
-                f"cannot set {path_text(path)}: {parent} is not an object ({text}). Replace {parent} as a whole"
-            )
-        value = value.get(name, {})
-    return value
+def sets_list_element(keys: Mapping[Path, Value], value: Value) -> bool:
+    """Return whether one of the keys is inside a list."""
+    return any(isinstance(find(value, path[:end]), list) for path in keys for end in range(len(path)))
 
 
 def _replacing(old: Value, new: Value) -> Value:
@@ -137,10 +112,3 @@ def _replacing(old: Value, new: Value) -> Value:
         return new
     removed = dict.fromkeys(name for name in old if name not in new)
     return {**removed, **{name: _replacing(old.get(name), each) for name, each in new.items()}}
-
-
-def _combine(one: Value, other: Value) -> Value:
-    """Combine two merge patches that change different keys."""
-    if not (isinstance(one, dict) and isinstance(other, dict)):
-        return other
-    return {**one, **{name: _combine(one[name], each) if name in one else each for name, each in other.items()}}

@@ -3,15 +3,13 @@
 Example: `onevalue: written, but programs cannot use flag sale: state must be ENABLED or DISABLED`.
 """
 
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import TextIO
 
-from onevalue.cli.assignments import Assignment
 from onevalue.cli.subcommand import json_text, printable, shortened
 from onevalue.client.responses import Document
-from onevalue.document.paths import Path, path_text
+from onevalue.document.paths import Path, command_for, path_text
 from onevalue.document.values import Value
 
 WARNING_LENGTH_MAX = 500
@@ -67,21 +65,18 @@ def _replaced(before: Mapping[str, Value], plain: Mapping[str, Value]) -> Iterat
         yield f"{what}, and keep their old flags. To fix it: {_set_command(right)}"
 
 
-def warn_about_missed_flags(assignments: Sequence[Assignment], before: Value, err: TextIO) -> Sequence[Assignment]:
-    """Warn about assignments such as `.sale=false` that were probably meant for `.flags.sale`, and return them.
+def warn_about_missed_flags(keys: Mapping[Path, Value], before: Value, err: TextIO, for_s: float = 0.0) -> set[Path]:
+    """Warn about keys such as `.sale` that were set although the flag is `.flags.sale`, and return their paths.
 
-    `before` is the previous value.
+    `before` is the previous value, and `for_s` the write's TTL.
     """
     if not isinstance(before, dict) or not isinstance(flags := before.get("flags"), dict):
-        return ()
+        return set()
     from onevalue.document.flag_documents import is_flag  # noqa: PLC0415  # as above
     from onevalue.document.flag_switch import switch  # noqa: PLC0415  # as above
 
-    missed = []
-    for assignment in assignments:
-        path, new, _ = assignment
-        if not path:
-            continue
+    missed = set()
+    for path, new in keys.items():
         name, beside = path[0], before.get(path[0])
         has_settings = isinstance(beside, dict) and not is_flag(beside)  # settings named after the flag
         cleans_up = new is None and name in before  # undoing an earlier such mistake
@@ -89,13 +84,11 @@ def warn_about_missed_flags(assignments: Sequence[Assignment], before: Value, er
             right: dict[Path, Value] = {("flags", *path): new}
             if path == (name,) and new is not None and is_flag(flag := flags[name]) and not is_flag(new):
                 right = {("flags", name, field): setting for field, setting in switch(flag, new).items()}
-            what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {_set_command(right)}"
+            what = f"{path_text((name,))}, but flag {name} is unchanged. To change it: {_set_command(right, for_s)}"
             err.write(f"onevalue: written to {printable(what)}\n")
-            missed.append(assignment)
+            missed.add(path)
     return missed
 
 
-def _set_command(keys: Mapping[Path, Value]) -> str:
-    """Return the command that sets these keys."""
-    items = (shlex.quote(f"{path_text(path)}={json_text(new)}") for path, new in keys.items())
-    return " ".join(["onevalue set", *items])
+def _set_command(keys: Mapping[Path, Value], for_s: float = 0.0) -> str:
+    return command_for({path: json_text(new) for path, new in keys.items()}, for_s)

@@ -17,7 +17,7 @@ from onevalue.cli.subcommand import (
 from onevalue.cli.terminal import write_json
 from onevalue.client.responses import reading
 from onevalue.common.limits import STALE_MAX_S, WAIT_MAX_S
-from onevalue.document.paths import Path, PathError, path_text, value_at_path
+from onevalue.document.paths import Path, PathError, path_text, similar_path, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.state import GENERATION_MAX
 
@@ -30,6 +30,7 @@ Print the value, or one key.
 
   onevalue get                       as JSON: 43, or "v1.2" with its quotes
   onevalue get .flags.checkout       one key; quote names that contain a dot: '.flags."a.b"'
+  onevalue get '.hosts[0]'           one element of a list
   onevalue get --raw                 a string without quotes: v1.2
   onevalue get --json                with generation, tag, author and time
   onevalue get --max-stale 10        from a node that was in contact with a peer in the last 10 s
@@ -85,14 +86,12 @@ def get(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
 
 
 def key_in(value: Value, path: Path) -> Value:
-    """Return the value at `path`. Raise CommandError, with a suggestion, if there is none."""
+    """Return the value at `path`. Raise CommandError, naming a similar key, if there is none."""
     try:
         return value_at_path(value, path)
     except PathError as error:
-        from onevalue.cli.assignment_checks import key_meant  # noqa: PLC0415  # only for the error message
-
-        meant = key_meant(value, path)
-        hint = "" if meant is None else f". Did you mean {path_text(meant)}?"
+        similar = similar_path(value, path)
+        hint = "" if similar is None else f". A similar key is {path_text(similar)}"
         raise CommandError(printable(f"{error}{hint}")) from None
 
 

@@ -53,6 +53,17 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
 }
 """Module, attribute and summary of each subcommand. Only the chosen module is imported."""
 
+ABBREVIATIONS = {
+    ("set", "--fo"): "--force",
+    ("get", "--c"): "--ca-file",
+    ("status", "--c"): "--ca-file",
+    ("simulate", "--d"): "--duration",
+}
+"""Abbreviations that worked in a release, and that a later option would make ambiguous."""
+
+CONNECTION_OPTIONS = ("--url", "--token-file", "--ca-file", "--timeout")
+"""Options with a value that may also precede the subcommand, as `--json` may."""
+
 UNIX_MODULES = ("fcntl", "resource")
 """Standard modules that Windows lacks. Subcommands that import node code need them."""
 
@@ -80,7 +91,7 @@ exit status:
   0  success
   1  error: no node responded, the request was rejected, or the output could not be written;
      with status --check also: this host has a problem
-  2  usage error; no request was sent
+  2  usage error; nothing was written
   3  the condition (--if-match) failed, or a concurrent write won
   4  written, but too few members acknowledged it in time (--ack)
   5  outcome unknown: the connection broke after the request was sent;
@@ -120,7 +131,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")  # JSON is UTF-8, whatever the locale
-    match list(sys.argv[1:] if arguments is None else arguments):
+    match _subcommand_first(sys.argv[1:] if arguments is None else arguments):
         case [] | ["help" | "--help" | "-h"]:
             sys.stdout.write(HELP.format(verbs=_subcommand_list(), exits=EXITS))
             return Exit.DONE
@@ -133,13 +144,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
     raise AssertionError("unreachable")
 
 
+def _subcommand_first(words: Sequence[str]) -> list[str]:
+    """Move leading connection options behind the subcommand: `--url HOST get` becomes `get --url HOST`."""
+    at = 0
+    while at < len(words) and words[at].partition("=")[0] in {*CONNECTION_OPTIONS, "--json"}:
+        at += 2 if words[at] in CONNECTION_OPTIONS else 1
+    return [*words[at : at + 1], *words[:at], *words[at + 1 :]]
+
+
 def _dispatch(chosen: str, words: Sequence[str]) -> int:
     if chosen not in SUBCOMMANDS:
-        from onevalue.cli.suggestions import command_meant  # noqa: PLC0415  # only needed on errors
-
-        close = (f"onevalue {each}" for each in get_close_matches(chosen, SUBCOMMANDS, 1))
-        line = command_meant(chosen) or next(close, None)
-        meant = f" Did you mean `{line}`?" if line else ""
+        meant = "".join(f" A similar one is `{each}`." for each in get_close_matches(chosen, SUBCOMMANDS, 1))
         return _fail(f"unknown command {chosen!r}.{meant}\n`onevalue help` lists all commands.", Exit.USAGE)
     module, name, _ = SUBCOMMANDS[chosen]
     try:
@@ -164,11 +179,7 @@ def _dispatch(chosen: str, words: Sequence[str]) -> int:
 def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> int:
     """Parse the options, run the subcommand and print its errors. Raise OSError if writing to stdout fails."""
     parser = _parser(name, subcommand)
-    options, unknown = parser.parse_known_args(words)
-    if unknown:
-        from onevalue.cli.suggestions import option_meant  # noqa: PLC0415  # only needed on errors
-
-        parser.error(f"unrecognized arguments: {' '.join(unknown)}{option_meant(name, unknown, words)}")
+    options = parser.parse_args([_unabbreviated(name, word) for word in words])
     try:
         return subcommand.run(options, sys.stdout, sys.stderr)
     except (UsageError, ConfigError) as error:
@@ -179,6 +190,11 @@ def _run_subcommand(name: str, subcommand: Subcommand, words: Sequence[str]) -> 
         return _fail(f"{error}{_hint_for(error, options)}", _exit_status(error))
     except (CommandError, RemoteProtocolError) as error:
         return _fail(error, Exit.ERROR)
+
+
+def _unabbreviated(subcommand: str, word: str) -> str:
+    option, equals, value = word.partition("=")
+    return ABBREVIATIONS.get((subcommand, option), option) + equals + value
 
 
 def _parser(name: str, subcommand: Subcommand) -> Parser:

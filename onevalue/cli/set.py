@@ -1,13 +1,12 @@
 """The `set` subcommand: write the value, or some of its keys."""
 
 import argparse
-from collections.abc import Sequence
+import shlex
 from contextlib import suppress
 from dataclasses import replace
 from typing import TextIO
 
-from onevalue.cli.assignment_checks import mistakes_in, reject_mistakes
-from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
+from onevalue.cli.assignments import assignments_in, new_values, patch_of, sets_list_element
 from onevalue.cli.flag_warnings import plain_flags, warn_about_missed_flags
 from onevalue.cli.history import find_in_history
 from onevalue.cli.nodes import add_node_options, nodes_of
@@ -17,20 +16,22 @@ from onevalue.cli.subcommand import (
     Subcommand,
     UsageError,
     acks,
+    json_text,
+    printable,
     seconds,
     tag_or_any,
     tag_or_generation,
     within,
 )
 from onevalue.cli.ttl import add_for_option
-from onevalue.cli.value_arguments import FILE_MARK, typed_value, whole_value
+from onevalue.cli.value_arguments import FILE_MARK, depends_on_stored_type, require_utf8, typed_value
+from onevalue.cli.write_warnings import add_yes_option, confirm_removals, key_warnings
 from onevalue.cli.writing import Write, add_message_option, confirm_rollout_end, replacement, send_and_report
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.limits import ACK_TIMEOUT_MAX_S, ACK_TIMEOUT_MIN_S, ACK_TIMEOUT_S
-from onevalue.document.non_json_literals import as_written
-from onevalue.document.paths import patched
+from onevalue.document.paths import Path, patched, path_text, take_path
 from onevalue.document.values import Value
 
 
@@ -46,6 +47,8 @@ terminal, show what changed and how many hosts are in sync.
   onevalue set --string v1.2         a string; the same as '"v1.2"'
   onevalue set @value.json           the contents of a file; - reads standard input
   onevalue set .percent=25 .a=true   change only these keys
+  onevalue set .release=v1.3         a string needs no quotes where a string is stored or the key is new
+  onevalue set '.hosts[0]=web1'      change one element of a list
   onevalue set .percent=null         remove this key
   onevalue set .debug=true --for 1h  for an hour, then it reverts; repeat to extend, or without --for to keep it
   onevalue set 44 --ack all          wait until all alive members have stored it on disk
@@ -92,6 +95,7 @@ terminal, show what changed and how many hosts are in sync.
         help="write even if the node's schema rejects the value or, with --from-history, even if someone else"
         " writes concurrently",
     )
+    add_yes_option(parser)
     add_node_options(parser)
 
 
@@ -101,25 +105,23 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         raise UsageError("--ack-timeout requires --ack")
     if not (options.value or options.stdin) and options.string is None and options.from_history is None:
         raise UsageError("the value is missing. Pass JSON, @FILE for a file, or - for standard input")
+    assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
-    before: Reading | None = None
-    assignments: list[Assignment] = []
-    if any(map(is_assignment, options.value)):
-        assignments = assignments_in(options.value, err)
-        write, before = _patch_write(nodes, assignments)
+    is_shown = out.isatty() and not options.json  # only a terminal shows the previous value and a diff
+    before: Reading | None
+    keys: dict[Path, Value] = {}
+    if assignments:
+        before = nodes.whole()
+        keys = new_values(assignments, before.value, err)
+        write = _patch_write(keys, before)
     elif options.from_history is not None:
         write, before = _restoring_write(nodes, options.from_history, force=options.force)
     else:
-        value = _value_of(options, err)
-        write = Write(value, value)
-        if as_written(number := "".join(options.value).strip()):
-            assignments, before = [Assignment((), value, number)], nodes.whole()
-            reject_mistakes(assignments, before.value)
-        elif out.isatty() and not options.json:
-            before = nodes.whole()  # only a terminal shows the previous value
-        elif plain_flags(value):
-            with suppress(ClientError, RemoteProtocolError):  # a warning must not block the write
-                before = nodes.whole()
+        write, before = _whole_write(options, nodes, err)
+    if before is not None and not options.yes:
+        confirm_removals(before.value, write.makes, out, err)
+    if not (is_shown or keys or options.from_history or plain_flags(write.makes)):
+        before = None  # the write does not depend on it, so a script need not wait for the fleet
     write = replace(
         write,
         if_match=options.if_match or write.if_match,
@@ -134,21 +136,19 @@ def set_(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         confirm_rollout_end(write, before, err)
     send_and_report(write, before, nodes, out, err, as_json=options.json)
     if before is not None:
-        missed = warn_about_missed_flags(assignments, before.value, err)
-        others = [each for each in assignments if each not in missed]
-        new_keys = not out.isatty() or options.json  # a terminal already shows the diff
-        err.writelines(
-            f"onevalue: written, and {each}\n" for each in mistakes_in(others, before.value, new_keys=new_keys)
-        )
+        missed = warn_about_missed_flags(keys, before.value, err, options.for_s or 0.0)
+        others = {path: new for path, new in keys.items() if path not in missed}
+        warnings = key_warnings(others, before.value, new_keys=not is_shown)
+        err.writelines(f"onevalue: written, and {each}\n" for each in warnings)
     return Exit.DONE
 
 
-def _patch_write(nodes: Nodes, assignments: Sequence[Assignment]) -> tuple[Write, Reading]:
-    """Return the write for assignments such as `.percent=25`, and the current state."""
-    before = nodes.whole()
-    reject_mistakes(assignments, before.value)
-    patch = patch_of(assignments, before.value)
-    return Write(patch, patched(before.value, patch), method="PATCH"), before
+def _patch_write(keys: dict[Path, Value], before: Reading) -> Write:
+    """Return the write that sets these keys. A list is sent whole, so it must not have changed since it was read."""
+    patch = patch_of(keys, before.value)
+    condition = before.tag if sets_list_element(keys, before.value) else None
+    method = "PATCH" if isinstance(patch, dict) else "PUT"  # the whole value is a list
+    return Write(patch, patched(before.value, patch), method=method, if_match=condition)
 
 
 def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, Reading]:
@@ -158,17 +158,32 @@ def _restoring_write(nodes: Nodes, wanted: str, *, force: bool) -> tuple[Write, 
     return replace(write, if_match=None) if force else write, before
 
 
-def _value_of(options: argparse.Namespace, err: TextIO) -> Value:
-    """Return the value to write. Warnings about numbers that lose digits go to `err`."""
+def _whole_write(options: argparse.Namespace, nodes: Nodes, err: TextIO) -> tuple[Write, Reading | None]:
+    """Return the write that replaces the whole value, and the current state if it can be read."""
+    value: Value = options.string
+    text = FILE_MARK + STANDARD_INPUT if options.stdin or options.value == [STANDARD_INPUT] else "".join(options.value)
     if options.string is not None:
-        try:
-            options.string.encode()
-        except UnicodeEncodeError:  # Python turns invalid bytes of the command line into surrogates
-            raise UsageError("the value is not valid UTF-8") from None
-        return str(options.string)
-    if options.stdin or options.value == [STANDARD_INPUT]:
-        return typed_value(FILE_MARK + STANDARD_INPUT, err=err)
-    return whole_value(options.value, err)
+        require_utf8(options.string)
+    elif depends_on_stored_type(text):
+        current = nodes.whole()
+        value = typed_value(text, current.value, err=err)
+        return Write(value, value), current
+    else:
+        value = typed_value(text, err=err)
+    before = None
+    with suppress(ClientError, RemoteProtocolError):  # only warnings need it, and they must not block the write
+        before = nodes.whole()
+    if options.string is not None and before is not None and isinstance(before.value, dict):
+        _reject_assignment(options.string)
+    return Write(value, value), before
+
+
+def _reject_assignment(text: str) -> None:
+    """Raise UsageError for `--string .notice=Back`, which would replace all keys with that text."""
+    path, rest = take_path(text)
+    if text.startswith(".") and path and rest.startswith("="):
+        argument = shlex.quote(printable(f"{path_text(path)}={json_text(rest[1:])}"))
+        raise UsageError(f"--string replaces the whole value. To set one key, omit it and pass {argument}")
 
 
 SET = Subcommand(add_set_options, set_)

@@ -42,7 +42,7 @@ class Exit(IntEnum):
 
 
 class UsageError(Exception):
-    """A usage error that argparse cannot detect. No request was sent."""
+    """A usage error that argparse cannot detect. Nothing was written."""
 
 
 class CommandError(Exception):
@@ -139,11 +139,13 @@ def utc(seconds: float) -> str:
 
 
 def seconds(text: str) -> float:
-    """Parse a positive duration, in seconds or with a unit: 10s, 2m."""
+    """Parse a positive duration, in seconds or with units: 10s, 2m, 1h30m."""
+    if re.search(r"[0-9] ?M(?![A-Za-z])", text):
+        raise ArgumentTypeError(f"{text!r} is ambiguous: use m for minutes, or d for days")
     try:
         number = float(in_units(text.strip(), SECONDS))
     except ValueError:
-        raise ArgumentTypeError(f"invalid duration {text!r}: expected a form such as 30s, 2m or 1h") from None
+        raise ArgumentTypeError(f"invalid duration {text!r}: expected a form such as 30s, 2m or 1h30m") from None
     if not 0 < number < math.inf:
         raise ArgumentTypeError(f"must be more than 0 seconds, not {text}")
     return number
@@ -186,10 +188,6 @@ def tag_or_generation(text: str) -> str:
     return text if text.isascii() and text.isdigit() else tag(text)
 
 
-IN_BRACKETS = re.compile(r"""\[\s*['"]?([^]'"]+)['"]?\s*\]""")
-"""A path segment in JavaScript or Python syntax: `[0]`, `["checkout"]`."""
-
-
 def add_path(parser: ArgumentParser, what: str) -> None:
     """Add the optional PATH argument, with the given help text."""
     parser.add_argument("path", nargs="?", type=key_path, default=".", metavar="PATH", help=what)
@@ -201,9 +199,7 @@ def key_path(text: str) -> Path:
     try:
         return path_of(text)
     except PathError as error:
-        dotted = IN_BRACKETS.sub(r".\1", text)
-        hint = f"{text!r}: use dots: {dotted.replace('..', '.')}"
-        raise ArgumentTypeError(str(error) if dotted == text else hint) from None
+        raise ArgumentTypeError(str(error)) from None
 
 
 def tag_or_any(text: str) -> str:

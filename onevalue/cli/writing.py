@@ -3,6 +3,7 @@
 import argparse
 import getpass
 import os
+import re
 import socket
 import sys
 from argparse import ArgumentTypeError
@@ -50,7 +51,8 @@ def add_message_option(parser: argparse.ArgumentParser) -> None:
 
 
 def message(text: str) -> str:
-    """Validate a write's message."""
+    """Validate a write's message. Nodes accept only one line, so lines are joined."""
+    text = re.sub(r"\s*[\t\r\n]\s*", " ", text.strip("\r\n"))
     size = len(text.encode(errors="replace"))
     if size > MESSAGE_SIZE_MAX:
         raise ArgumentTypeError(f"must be at most {MESSAGE_SIZE_MAX} bytes, not {size}")

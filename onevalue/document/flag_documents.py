@@ -91,6 +91,8 @@ def _misplaced(value: dict[str, Value]) -> Iterator[str]:
     form = '{"flags": {"sale": ...}}'
     if _is_whole_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"
+    if any(isinstance(item, dict) and item.keys() >= {"variations", "defaultRule"} for item in value.values()):
+        yield f"programs cannot use flags in GO Feature Flag's format: use flagd's, as in {form}"
     inner = value.get("flags")
     twice = inner.get("flags") if isinstance(inner, dict) else None
     others = [item for name, item in value.items() if name != "flags" and name.lower() in ("flag", "flags")]

@@ -6,6 +6,7 @@ The dotted path `.flags.checkout` and the JSON pointer `/flags/checkout` both de
 import json
 import re
 from collections.abc import Iterator, Mapping
+from difflib import get_close_matches
 from math import ceil
 from shlex import quote
 from typing import Any, Final, TypeAlias
@@ -19,9 +20,13 @@ Path: TypeAlias = tuple[str, ...]
 ABSENT: Final[Any] = object()
 """Sentinel for a missing key, since null is a valid value."""
 
+SIMILARITY_MIN = 0.8
+"""Similarity, from 0 to 1, above which a name resembles another."""
+
 _Object: TypeAlias = dict[str, Value]
 
 _STEP = re.compile(r'\.(?:([^\s."=\[\]]+)|("(?:[^"\\]|\\.)*"))')
+_BRACKETS = re.compile(r'\.?\[(?:([0-9]+)|("(?:[^"\\]|\\.)*"))\]')
 _INDEX = re.compile(r"0|[1-9][0-9]{0,8}")
 
 
@@ -40,10 +45,11 @@ class MergeConflictError(OneValueError):
 def take_path(text: str) -> tuple[Path, str]:
     """Split a leading path from `text`: `.a.b=1` yields `("a", "b")` and `=1`.
 
-    A name with a dot or a space is quoted as in JSON: `.flags."new checkout"`. A lone dot is the whole value.
+    A name with a dot or a space is quoted as in JSON: `.flags."new checkout"`. A list element is `.hosts[0]` or
+    `.hosts.0`. A lone dot is the whole value.
     """
     names, end = [], 0
-    while found := _STEP.match(text, end):
+    while found := _STEP.match(text, end) or _BRACKETS.match(text, end):
         try:
             names.append(found[1] if found[2] is None else str(json.loads(found[2])))
         except json.JSONDecodeError:
@@ -56,7 +62,7 @@ def path_of(text: str) -> Path:
     """Parse a dotted path such as `.flags.checkout`. Raise PathError if it is malformed."""
     path, rest = take_path(text)
     if rest or not text.startswith("."):
-        raise PathError(f'invalid path {text!r}. Use .flags.checkout, and quote names with dots: .flags."a.b"')
+        raise PathError(f'invalid path {text!r}. Use a form such as .flags.checkout, .hosts[0] or .flags."a.b"')
     return path
 
 
@@ -103,6 +109,21 @@ def value_at_path(value: Value, path: Path) -> Value:
         end = next(end for end in range(1, len(path) + 1) if find(value, path[:end]) is ABSENT)
         raise PathError(f"the value has no {path_text(path[:end])}")
     return found
+
+
+def similar_path(value: Value, path: Path) -> Path | None:
+    """Return an existing path that resembles a missing one: a name is misspelt, or its dots are not quoted."""
+    for count, name in enumerate(path):
+        if not isinstance(value, dict):
+            break
+        if (dotted := ".".join(path[count:])) in value:
+            return (*path[:count], dotted)
+        if name not in value:
+            names = {each.lower(): each for each in value}
+            close = get_close_matches(name.lower(), names, 1, SIMILARITY_MIN)
+            return (*path[:count], names[close[0]]) if close else None
+        value = value[name]
+    return None
 
 
 def with_key(value: Value, path: Path, item: Value) -> Value:

@@ -65,8 +65,9 @@ class Options(usage.Options):
 
     def parseOptions(self, options: Sequence[str] | None = None) -> None:
         """Parse the command line. After a UsageError, `getUsage` returns only one line."""
-        try:
-            super().parseOptions(options)
+        words = sys.argv[1:] if options is None else options
+        try:  # --ta abbreviated --tag in a release without --task-voters
+            super().parseOptions([re.sub(r"^--ta(?==|$)", "--tag", word) for word in words])
         except usage.UsageError as error:
             self._refused = True
             raise usage.UsageError(f"{error}{self._suggestion(str(error))}") from None

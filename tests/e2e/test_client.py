@@ -55,12 +55,12 @@ async def test_whatever_a_node_holds_can_be_written_back(sandbox: Sandbox) -> No
     flags = {f"host{number:05}": {"on": True, "percent": number} for number in range(1500)}
     for value in ({"notice": "Обслуживание " * 2200}, flags):
         for text in (json.dumps(value, indent=4), json.dumps(value, ensure_ascii=False)):
-            assert (await run(node, sandbox, "set", "-", stdin=text.encode()))[::2] == (0, "")
+            assert (await run(node, sandbox, "set", "-", "--yes", stdin=text.encode()))[::2] == (0, "")
             assert (await run(node, sandbox, "set", ".percent=5"))[::2] == (
                 0,
                 "onevalue: written, and .percent is new\n",
             )
-            assert (await run(node, sandbox, "set", "5"))[::2] == (0, "")
+            assert (await run(node, sandbox, "set", "5", "--yes"))[::2] == (0, "")
             assert (await run(node, sandbox, "undo", "--yes"))[0] == 0
             assert (await node.value())["value"] == {**value, "percent": 5}
             answer = await node.call("PUT", "/v1/value", data=text.encode())

@@ -173,7 +173,7 @@ class RedisSession(Listener):
 
     def _write(self, text: bytes, expected: bytes | None) -> "Deferred[Reply]":
         database = self._database
-        draft = parse_text(text, database.writer.drafts)
+        draft = parse_text(text, database.writer.drafts, database.store.current.value)
         if expected is None:
             return database.writer.write(draft, author=self._author or self._name).addCallback(self._written)
         replacing = Deferred.fromCoroutine(self._replace(expected, draft.whole))
@@ -198,7 +198,7 @@ class RedisSession(Listener):
         if found == text:
             return True
         try:
-            return found == bare_text(parse_text(text, self._database.writer.drafts).whole)
+            return found == bare_text(parse_text(text, self._database.writer.drafts, value).whole)
         except OneValueError:  # unparsable, so it cannot be equal
             return False
 

@@ -5,22 +5,28 @@ from codecs import BOM_UTF8
 from typing import Final
 
 from onevalue.common.errors import RemoteProtocolError, TooLargeError
+from onevalue.document.values import Value
 from onevalue.features.redis.database import RefusalError
 from onevalue.store.drafts import Drafts
 from onevalue.store.state import State
 
 _BEFORE_JSON = rb"(?:\s|\xc2\xa0|(?://|#)[^\n]*\n|/\*.*?\*/)*+"  # whitespace, no-break spaces and comments
-_MEANT_AS_JSON = re.compile(_BEFORE_JSON + rb"""(?:'?[\[{]|"(?:[^"\\]|\\.)*+"\s*\Z)""", re.DOTALL)
+_OBJECT_OR_LIST = rb"""'?(?:\{|\[(?:\s*[-0-9"'\[{]|.*\]'?\s*\Z))"""  # but not `[INFO] back at ten`
+_MEANT_AS_JSON = re.compile(_BEFORE_JSON + rb"(?:" + _OBJECT_OR_LIST + rb"""|"(?:[^"\\]|\\.)*+"\s*\Z)""", re.DOTALL)
 
-_SPELLINGS: Final = {b"true": "true", b"false": "false", b"null": "null", b"none": "null", b"nil": "null"}
-"""How various languages spell the JSON literals, in lowercase."""
+_SPELLINGS: Final = {
+    **dict.fromkeys((b"True", b"TRUE"), "true"),
+    **dict.fromkeys((b"False", b"FALSE"), "false"),
+    **dict.fromkeys((b"None", b"NULL"), "null"),
+}
+"""How other languages print the JSON literals. As strings, most programs would read all of them as true."""
 
 
-def parse_text(text: bytes, drafts: Drafts) -> State:
-    """Parse JSON or an unquoted string, and return a draft state.
+def parse_text(text: bytes, drafts: Drafts, stored: Value) -> State:
+    """Parse JSON or an unquoted string that replaces the value `stored`, and return a draft state.
 
     `42` is always a number. Versions such as `v1.2` and `1.10` are strings: as a number, `1.10` would read back as
-    `1.1`.
+    `1.1`. Where a string is stored, so is everything else that is not JSON.
 
     Raises:
         TooLargeError: as in `Drafts.of`.
@@ -34,11 +40,11 @@ def parse_text(text: bytes, drafts: Drafts) -> State:
     except TooLargeError:
         raise
     except RemoteProtocolError as error:
-        if _MEANT_AS_JSON.match(text):
+        if not isinstance(stored, str) and _MEANT_AS_JSON.match(text):
             hint = "To write a string, add JSON quotes, as in '\"[text]\"'"
             raise RefusalError(f"ERR {error}. Nothing was written. {hint}") from None
     word = text.strip()
-    if (meant := _SPELLINGS.get(word.lower())) is not None:
+    if not isinstance(stored, str) and (meant := _SPELLINGS.get(word)):
         shown = word.decode()
         raise RefusalError(f"ERR {shown} is not JSON: use {meant}, or '\"{shown}\"' for a string. Nothing was written")
     try:

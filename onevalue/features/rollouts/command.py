@@ -3,18 +3,18 @@
 import argparse
 import io
 import time
-from collections.abc import Sequence
 from contextlib import suppress
 from typing import TextIO
 
-from onevalue.cli.assignment_checks import mistakes_in, reject_mistakes
-from onevalue.cli.assignments import Assignment, assignments_in, is_assignment, patch_of
+from onevalue.cli.assignments import assignments_in, new_values, patch_of
 from onevalue.cli.changes import credit
 from onevalue.cli.flag_warnings import warn_about_flags, warn_about_missed_flags
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
+from onevalue.cli.sources import STANDARD_INPUT
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, seconds
-from onevalue.cli.value_arguments import SET, whole_value
+from onevalue.cli.value_arguments import FILE_MARK, typed_value
+from onevalue.cli.write_warnings import add_yes_option, confirm_removals, key_warnings
 from onevalue.cli.writing import add_message_option, author
 from onevalue.client.failover import proposed_state
 from onevalue.client.nodes import Nodes
@@ -27,7 +27,7 @@ from onevalue.common.errors import (
     RemoteProtocolError,
 )
 from onevalue.common.types import Generation
-from onevalue.document.paths import patched
+from onevalue.document.paths import Path, patched
 from onevalue.document.values import Value, is_same
 from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
@@ -50,7 +50,7 @@ def add_rollout_options(parser: argparse.ArgumentParser) -> None:
 Give a new value to some hosts first. After each stage, check that they work with it, then continue with more hosts or
 roll the change back.
 
-  onevalue rollout .release='"v1.3"' --stages canary=yes,10%,100% --every 2m --check ./healthy.sh
+  onevalue rollout .release=v1.3 --stages canary=yes,10%,100% --every 2m --check ./healthy.sh
   onevalue rollout --back            roll back an abandoned rollout
 
 Here the first stage is the hosts whose nodes run with `--tag canary=yes`, the second is a tenth of all hosts, and the
@@ -59,7 +59,9 @@ your own health check: it gets the stage's host names in ONEVALUE_HOSTS, and mus
 
 If a host fails, stops responding or does not report in time, or if you press Ctrl-C, the change is rolled back. Writes
 to other keys reach all hosts at once and leave the rollout running. A write to one of its own keys ends it."""
-    parser.add_argument("value", nargs="*", default=(), metavar="VALUE", help="an object, or keys as .PATH=VALUE")
+    parser.add_argument(
+        "value", nargs="*", default=(), metavar="VALUE", help="an object as JSON, @FILE or -; or keys as .PATH=VALUE"
+    )
     parser.add_argument(
         "--stages",
         action="append",
@@ -82,6 +84,7 @@ to other keys reach all hosts at once and leave the rollout running. A write to 
     )
     parser.add_argument("--force", action="store_true", help="start even if the node's schema rejects the value")
     parser.add_argument("--back", action="store_true", help="roll back the current rollout, and exit")
+    add_yes_option(parser)
     add_message_option(parser)
     add_node_options(parser)
 
@@ -91,6 +94,7 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if options.back == bool(options.value):
         raise UsageError("pass either a new value or --back")
     options.check = [split_command("--check", each, err) for each in options.check or ()]
+    assignments = assignments_in(options.value)
     nodes = nodes_of(options, writes=True)
     if options.back:
         roll_back(nodes, options.message)
@@ -100,20 +104,17 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     if before.state.stage is not None:
         raise CommandError(f"a rollout is in progress: {credit(before.state)}. Wait for it to end, or run: {BACK}")
     before = before.without_rollout()  # an older node may have left remnants of one
-    try:
-        assignments = assignments_in(options.value, err) if any(map(is_assignment, options.value)) else []
-        new = _new_value(options.value, assignments, before.value, err)
-    except (UsageError, CommandError) as error:
-        raise type(error)(_suggest_rollout(str(error))) from None
+    keys = new_values(assignments, before.value, err)
+    if keys:
+        new = patched(before.value, patch_of(keys, before.value))
+    else:
+        [text] = options.value
+        new = typed_value(FILE_MARK + text if text == STANDARD_INPUT else text, before.value, err=err)
+    new = _suitable(new, before.value)
+    if not options.yes:
+        confirm_removals(before.value, new, out, err)
     running = RunningRollout.prepare(nodes, before, new, options, err)
-    warnings = io.StringIO()
-    warn_about_flags(running.new, "rolling out", warnings, before=before.value)
-    missed = warn_about_missed_flags(assignments, before.value, warnings)
-    others = [each for each in assignments if each not in missed]
-    warnings.writelines(
-        f"onevalue: rolling out, and {each}\n" for each in mistakes_in(others, before.value, new_keys=False)
-    )
-    err.write(_suggest_rollout(warnings.getvalue()))
+    _warn(keys, before.value, running.new, err)
     return running.run()
 
 
@@ -151,20 +152,18 @@ def _is_rolled_back(before: State, after: State) -> bool:
     return before < after and after.stage is None and not is_promoted(before.stage, before.value, after.value)
 
 
-def _suggest_rollout(advice: str) -> str:
-    """Rewrite suggested `onevalue set` commands, which would reach all hosts at once, to `onevalue rollout`."""
-    return advice.replace(f"{SET} ", "onevalue rollout ")
+def _warn(keys: dict[Path, Value], old: Value, new: Value, err: TextIO) -> None:
+    """Print the warnings of `set`, but suggest no `onevalue set`, which would reach all hosts at once."""
+    flags = io.StringIO()
+    warn_about_flags(new, "rolling out", flags, before=old)
+    missed = warn_about_missed_flags(keys, old, flags)
+    err.write(flags.getvalue().replace(": onevalue set ", ", roll out "))
+    others = {path: value for path, value in keys.items() if path not in missed}
+    err.writelines(f"onevalue: rolling out, and {each}\n" for each in key_warnings(others, old, new_keys=False))
 
 
-def _new_value(
-    arguments: Sequence[str], assignments: Sequence[Assignment], old: Value, err: TextIO
-) -> dict[str, Value]:
-    """Return the value that the arguments describe. Raise UsageError if it cannot be rolled out."""
-    if assignments:
-        reject_mistakes(assignments, old)
-        new = patched(old, patch_of(assignments, old))
-    else:
-        new = whole_value(arguments, err)
+def _suitable(new: Value, old: Value) -> dict[str, Value]:
+    """Return the new value. Raise UsageError or CommandError if it cannot be rolled out."""
     if not isinstance(new, dict) or not isinstance(old, dict):
         raise UsageError("only an object can be rolled out in stages. Write the value with `onevalue set`")
     if is_same(new, old):

@@ -33,6 +33,14 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
         "2 hours": 7200,
         "1d": 86400,
         "2 days": 172800,
+        "1h30m": 5400,
+        "1m0.5s": 60.5,
+        ".5h": 1800,
+        "500\u00b5s": 0.0005,
+        "1w2d": 777600,
+        "1y": 31536000,
+        "1H": 3600,
+        "5MIN": 300,
     },
     tag: dict.fromkeys((TAG, f'"{TAG}"', f'W/"{TAG}"', TAG.upper(), f" {TAG}\n"), TAG),
     acks: {"all": "all", "All": "all", "MAJORITY": "majority", "3": "3", "03": "3"},
@@ -41,7 +49,7 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
         "": (),
         ".": (),
         '."a.b"': ("a.b",),
-        "a.0": ("a", "0"),
+        **dict.fromkeys(("a.0", ".a[0]", '.["a"][0]'), ("a", "0")),
     },
     lambda text: [url_of(node) for node in split(text)]: {
         "n1,n2": NODES,
@@ -57,20 +65,17 @@ TAKEN: dict[Callable[[str], object], dict[str, object]] = {
 """For each type: what people type, and the value that it has."""
 
 REFUSED: dict[Callable[[str], object], tuple[str, ...]] = {
-    seconds: ("ten", "1,5", "", "s", "1h30m", "5 parsecs", "1:30", "0", "-1", "inf", "nan", "0s"),
+    seconds: ("ten", "1,5", "", "s", "1M", "1h30", "5 parsecs", "1:30", "0", "-1", "inf", "nan", "0s"),
     tag: ("", "latest", "12", "12-", "HEAD~1", "-1", f"#{TAG}", "12-xyz"),
     acks: ("", "most", "0", "-1", "1.5", "10001", "half", "\u0662"),
     within(int, 1, 9): ("", "all", "5.5", "1k", TAG, "0", "10", "-1"),
-    key_path: (".list[0]", "list[0]", ".list['0']", '.["list"][0]', "a b", ".a..b", ".a.", "..", ".a=1", '."a'),
+    key_path: (".list[-1]", ".list[a]", "a b", ".a..b", ".a.", "..", ".a=1", '."a'),
 }
 """Invalid input for each type."""
 
 PARTS = {
     ".percnt": ".percent",
     "Percent": ".percent",
-    "$.percent": ".percent",
-    "/percent": ".percent",
-    "ratio/a": ".ratio.a",
     ".ratio.A": ".ratio.a",
     ".checkout.v2": '."checkout.v2"',
 }
@@ -95,9 +100,9 @@ class TypeTests(SynchronousTestCase):
 class KeyTests(CommandTestCase):
     """`onevalue get` of a part that is not there."""
 
-    def test_the_intended_key_is_suggested(self) -> None:
+    def test_a_similar_key_is_named(self) -> None:
         value = {"percent": 10, "ratio": {"a": 1}, "checkout.v2": True}
         self.node = WebNode(state=State(Generation(4), value))
         for typed, meant in PARTS.items():
-            assert self.run_("get", typed)[2].endswith(f". Did you mean {meant}?\n"), typed
+            assert self.run_("get", typed)[2].endswith(f". A similar key is {meant}\n"), typed
         assert self.run_("get", ".flags")[2] == "onevalue: the value has no .flags\n"

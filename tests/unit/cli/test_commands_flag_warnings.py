@@ -88,6 +88,16 @@ class FlagWarningTests(CommandTestCase):
         self.hold({"flags": {"sale": True}})
         assert self.run_("set", ".sale=false")[2].endswith("To change it: onevalue set .flags.sale=false\n")
 
+    def test_the_suggestion_keeps_the_ttl(self) -> None:
+        self.hold({"flags": {"sale": True}})
+        line = self.run_("set", ".sale=false", "--for", "1h")[2].partition("To change it: onevalue ")[2]
+        assert "TTL set for .flags.sale" in self.run_(*shlex.split(line))[2]
+        assert self.flag() is False
+
+    def test_the_format_of_go_feature_flag_gets_a_warning(self) -> None:
+        value = {"sale": {"variations": {"on": True}, "defaultRule": {"variation": "on"}}}
+        assert "GO Feature Flag" in self.run_("set", json.dumps(value))[2]
+
     def test_the_suggestion_removes_targeting_and_undo_restores_it(self) -> None:
         """Rules come before the default variant."""
         rules: Value = {"if": [True, "on"]}
@@ -109,13 +119,13 @@ class FlagWarningTests(CommandTestCase):
         plain = {"flags": {"sale": False, "limit": 2}}
         for arguments in ([".flags.sale=false"], [json.dumps(plain)], ["--json", json.dumps(plain)]):
             self.hold(before)
-            status, _, err = self.run_("set", *arguments)
+            status, _, err = self.run_("set", *arguments, "--yes")
             what = "programs that read the value file reject the whole file while flag sale is a plain false"
             assert (status, err.startswith(f"onevalue: written, but {what}"), err.count("\n")) == (0, True, 1)
             assert self.run_(*shlex.split(err.partition("To fix it: ")[2])[1:])[2] == ""
             assert self.flag() == {**ON, "defaultVariant": "off"}
         self.hold(before)
-        assert self.run_("set", ".flags.sale=null")[2] == ""
+        assert self.run_("set", ".flags.sale=null", "--yes")[2] == ""
         assert self.run_("set", ".flags.sale=false")[2] == "onevalue: written, and .flags.sale is new\n"
 
     def test_a_failed_read_for_warnings_does_not_block_the_write(self) -> None:

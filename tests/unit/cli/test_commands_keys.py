@@ -72,19 +72,17 @@ class SetTests(KeysTestCase):
 
     def test_a_scalar_is_not_turned_into_an_object(self) -> None:
         """Write nothing, since a list would be lost."""
-        for wrong, holder in [('.flags."a.b".0=1', '.flags."a.b"'), (".percent.a.b=1", ".percent")]:
+        for wrong, parent in [('.flags."a.b".x=1', '.flags."a.b" is a list'), (".percent.a.b=1", ".percent is a num")]:
             status, out, err = self.run_("set", wrong)
-            assert (status, out, f"Replace {holder} as a whole\n" in err) == (1, "", True)
+            assert (status, out, parent in err) == (1, "", True)
         self.node = WebNode()
         check_wording(self.run_("set", ".a=1")[2])
 
     def test_an_invalid_assignment_is_a_usage_error(self) -> None:
         """Say how to write it, and ask no node."""
         for words in [
-            [".name=v1.2"],
             [".percent", "25"],
             ["1", "2"],
-            [".a={b:1}"],
             [".a="],
             [".=5"],
             [".a=1", ".a.b=2"],
@@ -122,7 +120,7 @@ class SummaryTests(KeysTestCase):
         """Also in a pipe. A node that hears others is not asked for it, and one that should be alone says nothing."""
         warning = "onevalue: written, but no other host is reachable; it will spread when one reconnects\n"
         self.node.membership.set_members(make_member("n1", http="1"), make_member("n2", http="1", status=Status.FAILED))
-        for silence_s, asked, err in ((0.5, 1, ""), (60.0, 2, warning), (None, 2, warning)):
+        for silence_s, asked, err in ((0.5, 2, ""), (60.0, 3, warning), (None, 3, warning)):
             self.node.membership.contact_s = silence_s
             self.asked.clear()
             status, out, told = self.run_("set", "25")
@@ -152,9 +150,9 @@ class SummaryTests(KeysTestCase):
         assert self.at_terminal("set", ".percent=25")[1] == "written\n    no change\n"
 
     def test_programs_get_the_tag_or_the_whole_state(self) -> None:
-        """Ask the node only once, if it hears others."""
+        """Read and write, but do not wait for the fleet if the node is in contact with it."""
         self.node.membership.contact_s = 0.5
         status, out, _ = self.run_("set", "25")
-        assert (status, out, len(self.asked)) == (0, self.node.store.current.tag + "\n", 1)
+        assert (status, out, len(self.asked)) == (0, self.node.store.current.tag + "\n", 2)
         assert json.loads(self.at_terminal("set", "26", "--json")[1])["value"] == 26
-        assert len(self.asked) == 2
+        assert len(self.asked) == 4

@@ -1,218 +1,261 @@
-"""Test what `onevalue set` makes of what people type: the right value, or a message with the line to type instead."""
+"""Test the input rules of `onevalue set` (docs/command.md)."""
 
+import json
 import shlex
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from time import process_time
+from typing import Any
 
-from onevalue.cli.subcommand import json_text
+from onevalue.cli.sources import SOURCE_SIZE_MAX
+from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation
-from onevalue.document.values import Value
+from onevalue.document.values import Value, canonical
 from onevalue.store.state import State
-from tests.support.command_in_memory import CommandTestCase
+from tests.support.command_in_memory import URL, CommandTestCase
 from tests.support.golden import check_wording
 from tests.support.web_node import WebNode
 
-BEFORE: dict[str, Value] = {
+BEFORE: dict[str, Any] = {
     "checkout": True,
-    "checkout.v2": True,
+    "sale.v2": True,
     "release": "1.9",
     "percent": 10.5,
     "ratio": {"a": 1},
-    "deep": {"a.b": {"c": 1}},
-    "hosts": [1, 2],
+    "hosts": ["a", "b"],
+    "servers": [{"name": "x", "port": 1}],
+}
+SETTINGS: Value = {f"key{number}": number for number in range(60)}
+
+SILENT: dict[str, dict[str, Value]] = {
+    ".percent=25": {"percent": 25},
+    "'.percent = 25'": {"percent": 25},
+    "percent=9.90": {"percent": 9.9},
+    ".percent=1e3": {"percent": 1000.0},
+    "'.release=\"v1.3\"'": {"release": "v1.3"},
+    **{
+        shlex.quote(f".release={text}"): {"release": text}
+        for text in ("v1.3", "1.10", "8316e20", "1e999", "007", "off", "False", "[INFO] back", "a=b, c", "日本")
+    },
+    "'.\"sale.v2\"=false'": {"sale.v2": False},
+    "'.[\"sale.v2\"]=false'": {"sale.v2": False},
+    ".hosts[0]=c": {"hosts": ["c", "b"]},
+    "hosts[1]=1.10 .hosts.0='\"c\"'": {"hosts": ["c", "1.10"]},
+    ".hosts[0]=null .hosts[1]=c": {"hosts": ["c"]},
+    ".servers[0].name=y": {"servers": [{"name": "y", "port": 1}]},
+    ".ratio=@~/notepad.json": {"ratio": {"notice": "Café"}},
+    ".ratio=@~/powershell.json": {"ratio": {"notice": "Café"}},
+}
+"""Arguments, and the keys that they change."""
+
+WARNED: dict[str, dict[str, Value]] = {
+    ".price=9.90": {"price": 9.9},
+    ".t=1700000000.123456780": {"t": 1700000000.12345678},
+    ".color=blue": {"color": "blue"},
+    "'.\"a:\"=1'": {"a:": 1},
+    "'.\"percent+\"=1'": {"percent+": 1},
+    "'.\"a[0]\"=1'": {"a[0]": 1},
+    ".release=2.0": {"release": 2.0},
+    ".checkout=0": {"checkout": 0},
+    "'.checkout=\"off\"'": {"checkout": "off"},
+    ".ratio=5": {"ratio": 5},
+    '\'.ratio={"a": {"b": null, "c": 1}}\'': {"ratio": {"a": {"c": 1}}},
+    ".chekout=false": {"chekout": False},
+    ".sale.v2=false": {"sale": {"v2": False}},
+    ".chekout=null": {},
+    ".ratoi.a=null": {},
 }
 
 REFUSED = """
 .checkout=False
 .checkout=off
-.checkout=None
-.checkout=NULL
-.checkout=nul
-.checkout None
-.checkout=ture
-False
-nil
 .percent=1,5
-.percent=1,500
-.percent=.5
-.percent=05
-.percent=10%
-.percent=\u22125
-.percent=123456789012345678901
-.percent=1e400
-.5
-.release=1.10
-.new=1.10
-1.10
-.release=v1.3
-'.release=1.3 beta'
-v1.3
-.release=
-''
-.checkout.v2=false
-.deep.a.b.c=2
-/ratio/a=2
-'$.ratio.a=2'
-.ratio[a]=2
-.percent:=2
-.percent+=2
-.hosts+=4
-.percent-=0.5
-'.new=$N'
-.new=@ann
-@
-.fresh:=2
 .percent==2
+.percent=123456789012345678901
+.hosts=c
+.hosts=[c,d]
+.ratio=~/notepad.json
+.new=False
+.new=off
+.new=None
+.new={a:1}
+'.new={"a": 1,}'
+.new=123456789012345678901
+.release=
+'.release= '
+''
+v1.3
+.release=@ann
+@
+.percent+=2
+.percent:=2
+'.hosts-="a"'
+.hosts[2]=c
+.hosts.x=c
+.new[0]=c
+.ratio[0]=c
+.checkout.v2=false
 .percent:2
-'.new flag=true'
-.percent=2,
-.release=v1.3,
 .percent 2
-.percent = 2
-.notice=Maintenance at 10
-.checkout off .notice=Back at "10" .percent 5
-.ratio={"a": 1, "b": [2, 3]}
-.percent=6,.checkout=true
-'.percent=6; .release=v2'
-5 .percent=6
-Maintenance at 10
-{"a": 1, "b": true}
-percent 2
-percent: 2
-checkout: False
-~/flags.json
-.ratio=~/flags.json
+.checkout=false INC-412
+Back at ten
+--string .notice=Back
 """
-"""Arguments that are rejected, one command per line."""
-
-WRITTEN: dict[str, tuple[Value, bool]] = {
-    ".percent=25": ({**BEFORE, "percent": 25}, False),
-    "'.percent = 25'": ({**BEFORE, "percent": 25}, False),
-    "percent=25": ({**BEFORE, "percent": 25}, False),
-    ".percent=1.10": ({**BEFORE, "percent": 1.1}, True),
-    ".release=2.0": ({**BEFORE, "release": 2.0}, True),
-    ".release=@~/number.json": ({**BEFORE, "release": 2.5}, True),
-    ".ratio=5": ({**BEFORE, "ratio": 5}, True),
-    ".checkout=0": ({**BEFORE, "checkout": 0}, True),
-    '\'.ratio={"a": {"b": null, "c": 1}}\'': ({**BEFORE, "ratio": {"a": {"c": 1}}}, True),
-    ".percent=1.0": ({**BEFORE, "percent": 1.0}, False),
-    ".percent=1e3": ({**BEFORE, "percent": 1000.0}, False),
-    "'.checkout=\"off\"'": ({**BEFORE, "checkout": "off"}, True),
-    ".new=true": ({**BEFORE, "new": True}, True),
-    ".chekcout=false": ({**BEFORE, "chekcout": False}, True),
-    ".ratio.A=2": ({**BEFORE, "ratio": {"a": 1, "A": 2}}, True),
-    "'.\"checkout.v2\"=false'": ({**BEFORE, "checkout.v2": False}, False),
-    "@~/flags.json": ({"notice": "Café"}, False),
-    "@~/notepad.json": ({"notice": "Café"}, False),
-    "@~/powershell.json": ({"notice": "Café"}, False),
-    ".ratio=@~/flags.json": ({**BEFORE, "ratio": {"notice": "Café"}}, False),
-}
-"""Arguments, the resulting value, and whether there is a warning."""
 
 
-MEANT: dict[Value, str] = {
-    True: "True TRUE ture tru yes Yes on ON enabled enable y t",
-    False: "False FALSE flase fals no No off OFF disabled disable n f",
-    0.5: ".5 0,5 +.5 00.5 0.5, .50",
-    1000: "1_000 1,000 +1000 1000% 01000 1000; 0x3e8 \uff11\uff10\uff10\uff10",
-    -2: "\u22122 \u20132 -02 -2. -2,",
-    1234.5: "1,234.5 1.234,5 1_234.5 1234,5",
-}
-"""What people type for a value that JSON spells otherwise. The first line that is advised writes it."""
-
-TEXTS = """
-v1.3 1.3.0 1.3-rc1 v2+build.7 2026-01-01 12:30 127.0.0.1 10.0.0.0/8 a1b2c3d 00e1 0012 +4912345 10k 5min 1/2 0.1+0.2
-blue Blue h\u00e9llo \u65e5\u672c \U0001f6a7 it's a=b a,b a;b (x) ? - -- -x * <b> \u00abv1\u00bb http://a/b?c=d&e=f
-a@b.example #42 C:\\dir $HOME ${HOME} 50\u20ac 5\u00b2 enabled? not !true --5 ~25 99999999999999999999 1e999
-"""
-"""Texts without quotes. The last line that is advised writes them, letter by letter."""
-
-
-class TypedTests(CommandTestCase):
-    """`onevalue set` in a pipe, in a folder with files."""
+class InputTestCase(CommandTestCase):
+    """A home directory with files."""
 
     def setUp(self) -> None:
         super().setUp()
-        folder = TemporaryDirectory()
-        self.addCleanup(folder.cleanup)
-        self.environ["HOME"] = folder.name
-        for name, encoding in (("flags", "utf-8"), ("notepad", "utf-8-sig"), ("powershell", "utf-16")):
-            Path(folder.name, f"{name}.json").write_text('{"notice": "Café"}\r\n', encoding)
+        self.home = Path(self.enterContext(TemporaryDirectory()))
+        self.environ["HOME"] = str(self.home)
+        for name, encoding in (("notepad", "utf-8-sig"), ("powershell", "utf-16")):
+            (self.home / f"{name}.json").write_text('{"notice": "Café"}\r\n', encoding)
 
-        Path(folder.name, "number.json").write_text("2.5\n")
-
-    def set_(self, words: str) -> tuple[int, str]:
-        """Have a node with the value BEFORE, and run `onevalue set`. Return status and standard error."""
-        self.node = WebNode(state=State(Generation(4), BEFORE))
+    def hold(self, value: Value) -> None:
+        """Start a node with this value."""
+        self.node = WebNode(state=State(Generation(4), value))
         self.node.membership.contact_s = 0.1
-        status, _, err = self.run_("set", *shlex.split(words))
-        return status, err
 
-    def test_invalid_input_writes_nothing_and_gets_a_suggestion(self) -> None:
+    def holds(self, value: Value) -> bool:
+        """Return whether the node has exactly this value: 1 is not 1.0 or true."""
+        return self.node.store.current.text == canonical(value)
+
+    def set_(self, words: str, stored: Value = BEFORE) -> tuple[int, str]:
+        """Run `onevalue set` in a pipe at a new node. Return the status and standard error."""
+        self.hold(stored)
+        return self.run_("set", *shlex.split(words))[::2]
+
+
+class ValueTests(InputTestCase):
+    """What an argument means."""
+
+    def test_the_stored_type_decides_what_is_a_string(self) -> None:
+        for words, keys in SILENT.items():
+            assert self.set_(words) == (0, ""), words
+            assert self.holds(BEFORE | keys), words
+
+    def test_new_keys_and_changed_types_are_written_with_a_warning(self) -> None:
+        for words, keys in WARNED.items():
+            status, err = self.set_(words)
+            assert (status, self.holds(BEFORE | keys)) == (0, True), words
+            check_wording(err)
+
+    def test_refused_input_writes_nothing(self) -> None:
         for words in REFUSED.strip().split("\n"):
             status, err = self.set_(words)
-            assert status in {1, 2}, words
+            assert (status in {1, 2}, self.node.store.current.generation) == (True, 4), words
+            assert "onevalue set" not in err
             check_wording(f"{words}\n{err}")
-            assert self.node.store.current.value == BEFORE
 
-    def advice(self, word: str) -> list[str]:
-        """Return the arguments that a message advises for `.new=WORD`."""
-        status, err = self.set_(shlex.quote(f".new={word}"))
-        assert (status, self.node.store.current.value) == (2, BEFORE), word
-        return [each for each in shlex.split(err) if each.startswith(".new=")][1:]
+    def test_the_rules_apply_to_the_whole_value(self) -> None:
+        cases: list[tuple[Value, str, Value]] = [
+            (42, "0.50", 0.5),
+            ("v1", "1.10", "1.10"),
+            ("v1", "v1.3", "v1.3"),
+            (None, "web1", "web1"),
+            ("v1", "--string .a=b", ".a=b"),
+            ([1, 2], ".[1]=3", [1, 3]),
+        ]
+        for stored, words, value in cases:
+            assert (self.set_(words, stored), self.holds(value)) == ((0, ""), True), words
 
-    def test_the_first_suggestion_writes_the_likely_value(self) -> None:
-        for meant, words in MEANT.items():
-            for word in words.split():
-                assert self.set_(shlex.quote(self.advice(word)[0]))[0] == 0
-                assert json_text(self.node.store.current.value["new"]) == json_text(meant), word
+    def test_the_advice_in_errors_works(self) -> None:
+        """Suggested commands for flags are run in test_commands_flag_warnings.py."""
+        for text in ("Back", "it's 10", "25", ""):
+            advice = self.set_(f"--string {shlex.quote(f'.release={text}')}")[1].partition(" and pass ")[2]
+            assert (self.set_(advice)[0], self.holds(BEFORE | {"release": text})) == (0, True)
+        for typed in ("off", ""):
+            quoted = self.set_(f".new={typed}")[1].split("'")[1]
+            assert (self.set_(f".new='{quoted}'")[0], self.holds(BEFORE | {"new": typed})) == (0, True)
 
-    def test_the_last_suggestion_writes_the_string(self) -> None:
-        for word in TEXTS.split():
-            assert self.set_(shlex.quote(self.advice(word)[-1]))[0] == 0, word
-            assert self.node.store.current.value["new"] == word
+    def test_a_number_that_loses_digits_in_an_object_is_named(self) -> None:
+        assert "line 1: 1.10 is the number 1.1" in self.set_("""'.ratio={"a": 1.10}'""")[1]
 
-    def test_a_short_object_gets_a_corrected_version(self) -> None:
-        """What stands in a text stays. Show nothing if there are two ways."""
-        for typed, meant in [
-            ("{a:[1,2],b:{c:.5}}", '{"a":[1,2],"b":{"c":0.5}}'),
-            ("{'a': True, 'b': None,}", '{"a": true, "b": null}'),
-            ('{“a”: "x, True, ]"}', '{"a": "x, True, ]"}'),
-            ("{a: off}", None),
-            ('{"a": 1', None),
-            ('{"a": 1 "b": 2}', None),
-        ]:
-            status, err = self.set_(shlex.quote(typed))
-            told = "" if meant is None else f"Did you mean {shlex.quote(meant)}\n"
-            assert (status, err.partition("^\n")[2]) == (2, told), typed
-
-    def test_suspicious_input_is_written_with_a_warning(self) -> None:
-        for words, (value, warns) in WRITTEN.items():
-            status, err = self.set_(words)
-            assert (status, bool(err)) == (0, warns), words
-            if warns:
-                check_wording(err)
-            assert self.node.store.current.value == value, words
-
-    def test_a_version_without_quotes_in_an_object_is_written_and_named(self) -> None:
-        """It may be a number all the same, and scripts write such ones each day."""
-        self.node.membership.contact_s = 0.1
-        Path(self.environ["HOME"], "v.json").write_text('{\n  "price": 2.5,\n  "release": 1.10\n}')
-        told = "line 3: 1.10 is the number 1.1. A version needs quotes\n"
-        assert self.at_terminal("set", "@~/v.json")[2] == f"onevalue: ~/v.json, {told}"
-        assert self.run_("set", "@~/v.json")[2] == f"onevalue: ~/v.json, {told}"
-        for words in ('{"release": 1.10}', '.new={"release": 1.10}'):
-            assert "line 1: 1.10 is the number 1.1" in self.run_("set", words)[2]
-
-    def test_a_terminal_warns_only_about_misspelt_new_keys(self) -> None:
-        """It shows all that has changed. The suggested command corrects the write."""
-        self.node = WebNode(state=State(Generation(4), BEFORE))
-        self.node.membership.contact_s = 0.1
+    def test_a_terminal_warns_only_about_new_keys_that_resemble_another(self) -> None:
+        self.hold(BEFORE)
         assert self.at_terminal("set", ".new=1")[2] == ""
-        advice = self.at_terminal("set", ".percnt=2")[2].partition("If you meant .percent: onevalue ")[2]
-        assert self.run_(*shlex.split(advice))[2] == ""
-        assert self.node.store.current.value == {**BEFORE, "new": 1, "percent": 2}
+        assert self.at_terminal("set", ".percnt=2")[2].endswith("A similar key is .percent\n")
 
     def test_a_missing_value_is_explained(self) -> None:
-        self.asked.clear()
         check_wording(self.usage("set"))
+
+    def test_too_much_input_is_status_1(self) -> None:
+        assert self.run_("set", "-", stdin=b" " * (SOURCE_SIZE_MAX + 1))[0] == 1
+
+    def test_a_very_long_path_is_refused_quickly(self) -> None:
+        start = process_time()
+        assert (self.set_(".a" * 2000 + "=1")[0], self.run_("get", ".a" * 2000)[0]) == (2, 1)
+        assert process_time() - start < 2
+
+    def test_a_list_element_can_be_read(self) -> None:
+        self.hold(BEFORE)
+        assert self.run_("get", ".servers[0].name")[1] == '"x"\n'
+
+    def test_setting_an_element_does_not_overwrite_a_concurrent_change_of_its_list(self) -> None:
+        exchange = self.exchange
+
+        def racing(url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
+            if request.method == "PATCH":
+                self.node.put(b'{"hosts": ["a", "b", "c"]}')
+            return exchange(url, request, timeout_s, ca_file)
+
+        self.patch(self, "exchange", racing)
+        assert (self.set_(".hosts[0]=z")[0], self.holds({"hosts": ["a", "b", "c"]})) == (3, True)
+
+
+class DestructiveWriteTests(InputTestCase):
+    """Writes that replace most of the value."""
+
+    def test_a_terminal_asks_before_most_keys_are_removed(self) -> None:
+        for answer, status, value in (("\n", 1, SETTINGS), ("n\n", 1, SETTINGS), ("y\n", 0, 0)):
+            self.hold(SETTINGS)
+            assert (self.at_terminal("set", "0", types=answer)[0], self.holds(value)) == (status, True)
+        self.hold({"shop": SETTINGS, "release": "v1"})
+        assert "removes 60 of 61 keys\nWrite?" in self.at_terminal("set", ".shop=null", types="n\n")[2]
+
+    def test_a_script_is_warned(self) -> None:
+        assert (self.set_("0", SETTINGS), self.holds(0)) == ((0, "onevalue: this write removes 60 of 60 keys\n"), True)
+
+    def test_yes_skips_the_question(self) -> None:
+        self.hold(SETTINGS)
+        assert (self.at_terminal("set", "0", "--yes")[::2], self.holds(0)) == ((0, ""), True)
+
+    def test_removing_half_of_the_keys_is_not_questioned(self) -> None:
+        assert self.set_(" ".join(f".key{number}=null" for number in range(30)), SETTINGS) == (0, "")
+
+    def test_a_json_patch_is_questioned(self) -> None:
+        self.hold({"a": 1})
+        status, _, err = self.at_terminal("set", '[{"op": "remove", "path": "/a"}]', types="n\n")
+        assert (status, "JSON Patch" in err, self.holds({"a": 1})) == (1, True, True)
+
+    def test_the_output_of_get_json_restores_its_value(self) -> None:
+        for path, words in ((".", "@~/backup.json"), (".ratio", ".ratio=@~/backup.json")):
+            self.hold(BEFORE)
+            (self.home / "backup.json").write_text(self.run_("get", path, "--json")[1])
+            assert (self.set_(words, BEFORE | {"ratio": {"a": 2}})[0], self.holds(BEFORE)) == (0, True)
+
+    def test_a_value_that_only_resembles_that_output_is_kept(self) -> None:
+        value: Value = {"value": 1, "generation": 2, "origin": "eu", "time": 3, "tag": "v1"}
+        assert (self.set_(shlex.quote(json.dumps(value)), 42), self.holds(value)) == ((0, ""), True)
+
+
+class OptionTests(InputTestCase):
+    """Spellings of options."""
+
+    def test_connection_options_may_precede_the_subcommand(self) -> None:
+        assert self.run_("--url", "n2", "--timeout=3", "--json", "set", "7")[0] == 0
+        assert ({url for url, _, _ in self.asked}, self.holds(7)) == ({"http://n2:8080"}, True)
+        assert self.run_("--url", URL)[0] == 2
+
+    def test_released_abbreviations_keep_working(self) -> None:
+        assert self.set_("7 --fo", 42)[0] == 0
+        assert any("force=true" in request.path for _, request, _ in self.asked)
+        for subcommand in ("get", "status"):
+            assert "--ca-file" in self.run_(subcommand, "--c=/nonexistent")[2]
+            assert "ambiguous" not in self.run_(subcommand, "--c", "/nonexistent")[2]
+
+    def test_the_lines_of_a_message_are_joined(self) -> None:
+        self.run_("set", "7", "-m", "Raise the limit\r\n\r\nPR  412\n")
+        assert self.node.store.current.message == "Raise the limit PR  412"

@@ -42,7 +42,7 @@ class PathTests(SynchronousTestCase):
 
     def test_an_invalid_path_is_rejected(self) -> None:
         """Say how to write a path."""
-        for text in ("", "flags", "..", ".a.", ".a..b", ".a b", '."a', ".a=1", ".a[0]", '."\\x"'):
+        for text in ("", "flags", "..", ".a.", ".a..b", ".a b", '."a', ".a=1", ".a[x]", '."\\x"'):
             with pytest.raises(PathError, match="invalid path"):
                 path_of(text)
 

@@ -64,6 +64,6 @@ export class Editor {
     if (error.status !== 400 || typed !== this.text.value.trim()) return;
     say("writing-fault", `${error.message}.`);
     say("writing-place", error.response.excerpt ?? "");
-    if (/ is not valid JSON: use [^"]+$/.test(error.message)) say("as-text", ""); // the string "False" is truthy
+    if (/: use (true|false|null)$/.test(error.message)) say("as-text", ""); // the string "False" is truthy
   }
 }

@@ -10,9 +10,9 @@ from onevalue.features.redis.text import parse_text
 from onevalue.store.drafts import Drafts
 
 
-def value_of(text: bytes, size_max: int = 1000) -> Value:
+def value_of(text: bytes, size_max: int = 1000, stored: Value = 42) -> Value:
     """Return what a text means where values have at most so many bytes."""
-    return parse_text(text, Drafts(size_max)).whole
+    return parse_text(text, Drafts(size_max), stored).whole
 
 
 class TextTests(SynchronousTestCase):
@@ -23,7 +23,7 @@ class TextTests(SynchronousTestCase):
         for text, why in [
             ('{"sale": false, "percent": 25,}', "not JSON: "),
             (" \n[1, 2", "not JSON: "),
-            ("[INFO] closed", "not JSON: "),
+            ("[a, b]", "not JSON: "),
             ('// the flags\n/* of\nall */ {"sale": false}', "not JSON: "),
             ("'{\"sale\": false}'", "not JSON: "),
             ('{"a": 1, "a": 2}', 'duplicate key "a"'),
@@ -42,7 +42,6 @@ class TextTests(SynchronousTestCase):
             ("False\n", "false"),
             ("None", "null"),
             ("NULL", "null"),
-            ("nil", "null"),
         ]:
             with pytest.raises(RefusalError, match=f"ERR {text.strip()} .* {meant}, .* '\"{text.strip()}\"'"):
                 value_of(text.encode())
@@ -51,6 +50,12 @@ class TextTests(SynchronousTestCase):
     def test_other_strings_need_no_quotes(self) -> None:
         for text in ("v1.2", "on", "no", '"Sale" and "more"', "a {b}", "# {b}", "//cdn/x", "NaN", "1,5"):
             assert value_of(text.encode()) == text
+        for text in ("[INFO] back at ten", "none", "nil"):
+            assert value_of(text.encode()) == text
+
+    def test_where_a_string_is_stored_all_that_is_not_json_is_a_string(self) -> None:
+        for text in ("[10:00] back", "{name}", "None", "False"):
+            assert value_of(text.encode(), stored="closed") == text
 
     def test_a_byte_order_mark_is_ignored(self) -> None:
         for text, value in (('{"a": 1}', {"a": 1}), ("42", 42), ("v1.2", "v1.2")):

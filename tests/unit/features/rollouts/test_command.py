@@ -182,17 +182,24 @@ class RolloutTests(CommandTestCase):
         assert "--check" in begins(3, "alive", "alive", "failed", "left")
         assert self.node.store.current.value == OLD
 
-    def test_advice_names_the_rollout_and_not_a_write_to_all_hosts(self) -> None:
-        """Also for what is odd, and rolled out all the same."""
-        for words, right in [
-            ([".release=1.10"], """onevalue rollout '.release="1.10"'"""),
-            ([".release", "v1.3"], """onevalue rollout '.release="v1.3"'"""),
-        ]:
-            assert right in self.run_("rollout", *words)[2]
+    def rolled_out(self, *words: str, stdin: bytes = b"") -> tuple[Value, str]:
+        """Return the value that these arguments would roll out, and standard error."""
+        started = []
         self.members_respond({"n1": '{"tag": "5-0", "applied": null}'})
-        self.patch(RunningRollout, "run", lambda _: Exit.DONE)
-        err = self.run_("rollout", ".release=2.0", "--stages", "n1,100%", "--check", "true")[2]
-        check_wording(err)
+        self.patch(RunningRollout, "run", lambda running: started.append(running.new) or Exit.DONE)
+        err = self.run_("rollout", *words, "--stages", "n1,100%", "--check", "true", stdin=stdin)[2]
+        return started[0], err
+
+    def test_the_input_is_that_of_set(self) -> None:
+        for text in ("v1.3", "1.10"):
+            assert self.rolled_out(f".release={text}")[0] == {**OLD, "release": text}
+        assert self.rolled_out("-", stdin=b'{"release": "v2"}')[0] == {"release": "v2"}
+        check_wording(self.rolled_out(".release=2.0")[1])
+
+    def test_advice_names_the_rollout_and_not_a_write_to_all_hosts(self) -> None:
+        self.node.put(b'{"flags": {"sale": true}}')
+        advice = self.rolled_out(".sale=false")[1].partition("To change it, roll out ")[2]
+        assert self.rolled_out(*advice.split())[0] == {"flags": {"sale": False}}
 
     def test_nothing_is_written_without_a_host_in_the_first_stage(self) -> None:
         """Hosts of older versions are in no stage, and the user hears of them."""
