@@ -29,6 +29,13 @@ FLAG_FIELDS: Mapping[str, tuple[type, ...]] = {
 CHARACTERS_DIFFERENT_MAX = 3
 """A name and its misspelling differ by at most this many distinct characters."""
 
+PATH_DEPTH_MAX = 8
+"""Maximum number of names in a path that is served as a flag. Each level repeats its content in a bulk response."""
+
+PATH_LENGTH_MAX = 200
+"""Maximum number of characters in such a path."""
+
+_FIELDS_ELSEWHERE = ("enabled", "variations")  # of flags in other products' formats
 _STATES = ("ENABLED", "DISABLED")
 _KINDS = {bool: "a boolean", int: "a number", float: "a number", str: "a string", dict: "an object", list: "an object"}
 
@@ -53,15 +60,45 @@ def flags_by_name(flags: Value) -> Mapping[str, Value] | None:
     return flags if isinstance(flags, dict) else None
 
 
+def is_group(item: Value) -> bool:
+    """Return whether an entry of `flags` is a group of flags, rather than an attempt to define one."""
+    if not isinstance(item, dict) or not item:
+        return False
+    return not any(name in item for name in (*FLAG_FIELDS, *_FIELDS_ELSEWHERE)) and not _misspelt(item)
+
+
+def flags_by_path(value: dict[str, Value]) -> dict[str, Value]:
+    """Return a document's nested keys by their dotted paths, such as `shop.checkout`, unless a flag has that name.
+
+    If the document has `flags`, only the groups inside it count: the other keys are not meant for OFREP's clients.
+    """
+    flags = flags_by_name(value["flags"]) or {} if "flags" in value else value
+    found: dict[str, Value] = {}
+    for name, item in flags.items():
+        if flags is value or is_group(item):
+            found |= {path: each for path, each in _nested(name, item, 1) if path not in flags}
+    return found
+
+
+def _nested(path: str, item: Value, depth: int) -> Iterator[tuple[str, Value]]:
+    if isinstance(item, dict) and not is_whole_flag(item) and depth < PATH_DEPTH_MAX:
+        for name, each in item.items():
+            if len(path) + len(name) < PATH_LENGTH_MAX:
+                yield f"{path}.{name}", each
+                yield from _nested(f"{path}.{name}", each, depth + 1)
+
+
 def _warnings(value: Value, names: Container[str] | None, *, expected: bool) -> Iterator[str]:
     if not isinstance(value, dict):
         return
     yield from _misplaced(value)
+    nested = {path: each for path, each in flags_by_path(value).items() if is_whole_flag(each)}
     if "flags" not in value:
+        yield from _faults_by_name(nested, names, Rules({}))
         return
     flags, shared = flags_by_name(value["flags"]), value.get("$evaluators", {})
     every = value["flags"] if isinstance(value["flags"], list) else [*(flags or {}).values()]
-    has_flags = any(map(is_flag, every))
+    has_flags = bool(nested) or any(map(is_flag, every))
     if not expected and not has_flags:
         return
     if flags is None:
@@ -71,10 +108,13 @@ def _warnings(value: Value, names: Container[str] | None, *, expected: bool) -> 
     else:
         wrong = _faults_of_metadata(value.get("metadata")) if has_flags else ()  # otherwise it may be unrelated
         yield from (f"programs cannot use the flags' metadata: {fault}" for fault in wrong)
-        rules = Rules(shared)
-        for name, flag in flags.items():
-            if isinstance(flag, dict) and (names is None or name in names):
-                yield from (f"programs cannot use flag {shown(name)}: {fault}" for fault in faults_of(flag, rules))
+        yield from _faults_by_name({**flags, **nested}, names, Rules(shared))
+
+
+def _faults_by_name(flags: Mapping[str, Value], names: Container[str] | None, rules: Rules) -> Iterator[str]:
+    for name, flag in flags.items():
+        if isinstance(flag, dict) and (names is None or name in names) and not is_group(flag):
+            yield from (f"programs cannot use flag {shown(name)}: {fault}" for fault in faults_of(flag, rules))
 
 
 def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
@@ -89,7 +129,7 @@ def is_flag(item: Value) -> TypeGuard[dict[str, Value]]:
 def _misplaced(value: dict[str, Value]) -> Iterator[str]:
     """Yield a warning for each flag that is defined outside the document's `flags` key."""
     form = '{"flags": {"sale": ...}}'
-    if _is_whole_flag(value):
+    if is_whole_flag(value):
         yield f"programs cannot use the flag because it has no name: use {form}"
     if any(isinstance(item, dict) and item.keys() >= {"variations", "defaultRule"} for item in value.values()):
         yield f"programs cannot use flags in GO Feature Flag's format: use flagd's, as in {form}"
@@ -98,11 +138,12 @@ def _misplaced(value: dict[str, Value]) -> Iterator[str]:
     others = [item for name, item in value.items() if name != "flags" and name.lower() in ("flag", "flags")]
     for parent in (value, twice, *others):
         for name, item in parent.items() if isinstance(parent, dict) else ():
-            if _is_whole_flag(item):
+            if is_whole_flag(item):
                 yield f"programs cannot use flag {shown(name)}: flags must be inside `flags`, as in {form}"
 
 
-def _is_whole_flag(item: Value) -> bool:
+def is_whole_flag(item: Value) -> bool:
+    """Return whether a value is certainly meant as a flagd flag, wherever it is in the document."""
     return isinstance(item, dict) and isinstance(item.get("variants"), dict) and is_flag(item)
 
 

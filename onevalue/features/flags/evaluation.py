@@ -18,7 +18,14 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.exception import ErrorCode, GeneralError, OpenFeatureError, ParseError
 from openfeature.flag_evaluation import FlagResolutionDetails
 
-from onevalue.document.flag_documents import FLAG_FIELDS, faults_of, flags_by_name
+from onevalue.document.flag_documents import (
+    FLAG_FIELDS,
+    faults_of,
+    flags_by_name,
+    flags_by_path,
+    is_group,
+    is_whole_flag,
+)
 from onevalue.document.flag_rules import Rules
 from onevalue.document.values import Value
 
@@ -129,7 +136,7 @@ def _labels(metadata: Value) -> dict[str, Value]:
 
 
 def flags_of(value: Value, before: Mapping[str, Flag] | None = None) -> dict[str, Flag]:
-    """Return the feature flags that a document defines, by name.
+    """Return the feature flags that a document defines, by name. Nested keys are named by their paths.
 
     Args:
         value: the document.
@@ -152,11 +159,12 @@ def flags_of(value: Value, before: Mapping[str, Flag] | None = None) -> dict[str
     rules = {name: _rule(each, {}) for name, each in shared.items()}
     around = hash(repr((is_document, shared, metadata)))
     found = {}
-    for key, each in flags.items():
-        source = (around, repr(each))  # repr distinguishes 1 from True
+    for key, each in {**flags, **flags_by_path(value)}.items():
+        is_flagd = is_document and not is_group(each) if key in flags else is_whole_flag(each)
+        source = (around, is_flagd, repr(each))  # repr distinguishes 1 from True
         flag = (before or {}).get(key)
         if flag is None or flag.source != source:
-            definition = _filled(each, rules) if is_document and isinstance(each, dict) else _constant(each)
+            definition = _filled(each, rules) if is_flagd and isinstance(each, dict) else _constant(each)
             flag = Flag(key, definition, metadata, source)
         found[key] = flag
     return found

@@ -16,6 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import ConfigError
 from onevalue.common.secret_files import parse_tokens
 from onevalue.common.types import Generation
+from onevalue.document.flag_documents import PATH_DEPTH_MAX, PATH_LENGTH_MAX, flag_warnings
 from onevalue.document.values import Value
 from onevalue.features.flags import ofrep
 from onevalue.features.flags.evaluation import Flag, flags_of
@@ -58,6 +59,45 @@ def value_of(node: WebNode, key: str, body: str = "") -> object:
     assert answer.status == 200, answer
     assert {"key", "reason", "variant"} <= answer.json.keys()
     return answer.json.get("value", "default")
+
+
+class PathTests(SynchronousTestCase):
+    """Flags that are grouped by team."""
+
+    def test_nested_keys_are_served_by_path_singly_and_in_bulk(self) -> None:
+        shop = {"checkout": True, "limits": {"rps": 5}, "sale": ON}
+        expected = {"shop": shop, "shop.checkout": True, "shop.limits": {"rps": 5}, "shop.limits.rps": 5}
+        expected["shop.sale"] = True
+        for value in ({"shop": shop}, {"flags": {"shop": shop}}):
+            node = holding(value)
+            assert {key: value_of(node, key) for key in expected} == expected
+            assert {each["key"]: each["value"] for each in ask(node).json["flags"]} == expected
+            assert flag_warnings(value, expected=True) == []
+
+    def test_a_flag_with_the_name_takes_precedence(self) -> None:
+        node = holding({"shop": {"checkout": True}, "shop.checkout": False})
+        assert value_of(node, "shop.checkout") is False
+        assert node.put(b'{"shop": {"checkout": true}}').status == 200
+        assert value_of(node, "shop.checkout") is True
+
+    def test_keys_outside_flags_and_fields_of_a_flag_are_not_served(self) -> None:
+        node = holding({"flags": {"sale": ON, "chat": {"enabled": True}}, "db": {"password": "x"}})
+        assert [ask(node, key).status for key in ("db.password", "sale.state", "chat.enabled")] == [404] * 3
+        assert [each["key"] for each in ask(node).json["flags"]] == ["chat", "sale"]
+
+    def test_a_broken_nested_flag_gets_a_warning(self) -> None:
+        shop = {"shop": {"sale": {**ON, "state": "enabled"}}}
+        for value in (shop, {"flags": shop}):
+            [warning] = flag_warnings(value)
+            assert "shop.sale" in warning
+
+    def test_paths_are_bounded(self) -> None:
+        deep: Value = True
+        for _ in range(PATH_DEPTH_MAX + 1):
+            deep = {"a": deep}
+        assert len(flags_of(deep)) == PATH_DEPTH_MAX
+        long = "a" * (PATH_LENGTH_MAX - 2)
+        assert [*flags_of({long: {"b": 1, "cc": 1}})] == [long, f"{long}.b"]
 
 
 class ObjectTests(SynchronousTestCase):
