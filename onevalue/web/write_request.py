@@ -28,6 +28,21 @@ from onevalue.web.security import Access
 TAG_LENGTH_MAX = 64
 """The length to which a tag in a condition is truncated. A state's tag has at most 36 characters."""
 
+_ONE_KEY = 'To write one key, use PATCH with a body such as {"checkout": false}'
+_MISTAKEN = {
+    "path": _ONE_KEY,
+    "pointer": _ONE_KEY,
+    "ttl": "For a temporary override, use for=SECONDS",
+}
+"""Parameters that writes do not have. Ignoring one would replace the whole value, or make an override permanent."""
+
+
+def refuse_mistaken_parameters(request: IRequest) -> None:
+    """Raise ProblemError (400) for a parameter that shows that the client expects a narrower write."""
+    for name, advice in _MISTAKEN.items():
+        if name.encode() in request.args:
+            raise ProblemError(400, f"writes do not take {name}=. {advice}")
+
 
 def condition_of(request: IRequest) -> Condition | None:
     """Return the precondition in If-Match and If-None-Match, or None if there is none.

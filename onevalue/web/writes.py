@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred, ensureDeferred
 from twisted.web.iweb import IRequest
 
 from onevalue.common.errors import BusyError
+from onevalue.document.json_patch import json_patch_warnings
 from onevalue.document.values import Value
 from onevalue.replication.acknowledgements import Confirmed
 from onevalue.store.crdt.merging import stands
@@ -30,7 +31,7 @@ class Writes:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self.warning_checks: list[Callable[[Value], Sequence[str]]] = []
+        self.warning_checks: list[Callable[[Value], Sequence[str]]] = [json_patch_warnings]
 
     def carry_out(self, request: IRequest, write: Write) -> Deferred[bytes]:
         """Call `write` with the author and message, and respond when enough nodes have acknowledged the new state."""

@@ -16,6 +16,7 @@ from onevalue.common.limits import (
 )
 from onevalue.common.members import Status
 from onevalue.common.voters import NO_CONSISTENT_READS
+from onevalue.document.json_patch import NO_JSON_PATCH, is_json_patch
 from onevalue.document.paths import PathError, patched, path_of_pointer, value_at_path
 from onevalue.document.values import Value
 from onevalue.store.crdt.registers import leaves
@@ -40,7 +41,7 @@ from onevalue.web.server.request import LimitedRequest
 from onevalue.web.server.response_cache import ContactSample, mark_cacheable
 from onevalue.web.views.merges import serialize_changes
 from onevalue.web.watch import Watchers
-from onevalue.web.write_request import condition_of, forced, lasting_s
+from onevalue.web.write_request import condition_of, forced, lasting_s, refuse_mistaken_parameters
 from onevalue.web.writes import Writes
 
 
@@ -162,6 +163,7 @@ class ValueRoutes:
     def write_value(self, request: IRequest) -> Deferred[bytes]:
         """Write the value in the body if the preconditions hold, and respond when enough nodes have acknowledged it."""
         require_json(request)
+        refuse_mistaken_parameters(request)
         writer, force = self._context.writer, forced(request)
         draft = writer.drafts.read(request.content.read(), force=force)
         write = partial(writer.write, draft, condition_of(request), force=force, for_s=self._lasting_s(request))
@@ -170,8 +172,11 @@ class ValueRoutes:
     async def patch_value(self, request: IRequest) -> bytes:
         """Apply the JSON merge patch in the body, and respond like `write_value`."""
         require_json(request, MERGE_PATCH)
+        refuse_mistaken_parameters(request)
         writer, force, condition = self._context.writer, forced(request), condition_of(request)
         patch = writer.drafts.read(request.content.read(), force=force).whole
+        if is_json_patch(patch):
+            raise ProblemError(409, NO_JSON_PATCH, extras={"current": self._context.store.current})
         self._require_object(patch, "the patch")
 
         def compute(value: Value) -> Value:

@@ -41,6 +41,22 @@ class KeysTestCase(SynchronousTestCase):
 class PatchTests(KeysTestCase):
     """PATCH /v1/value."""
 
+    def test_parameters_that_would_be_ignored_with_harm_are_refused(self) -> None:
+        before = self.node.store.current
+        for method in ("PUT", "PATCH"):
+            for query, advice in (("path=/a", "PATCH"), ("pointer=/a", "PATCH"), ("ttl=60", "for=")):
+                response = self.node.request(method, f"/v1/value?{query}", b'{"b": 1}')
+                assert (response.status, advice in response.json["detail"]) == (400, True)
+        assert self.node.store.current is before
+
+    def test_a_json_patch_is_named_and_put_is_not_advised(self) -> None:
+        patch = [{"op": "replace", "path": "/percent", "value": 1}]
+        refused = self.change(patch)
+        assert (refused.status, "PUT" in refused.json["detail"], self.value()["percent"]) == (409, False, 5)
+        [warning] = self.node.put(json.dumps(patch).encode()).json["warnings"]
+        assert "JSON Patch" in warning
+        assert "warnings" not in self.node.put(b'[{"op": "add"}]').json
+
     def test_a_patch_changes_only_what_it_names(self) -> None:
         """Answer as PUT does."""
         answer = self.change({"percent": 25, "flags": {"pay": None}})
