@@ -36,6 +36,9 @@ SEEN_MAX = 2 * LIMIT_MAX
 LINE_SHOWN_MAX = 200
 """Maximum length of a line in ONEVALUE_CHANGES."""
 
+CURSOR_SIZE_MAX = 512
+"""Bytes of the cursor file to read. A cursor has under 100, so a longer file is something else."""
+
 DECIDED_POLLS_MAX = 20
 DECIDED_PAUSE_S = 0.05
 """The pause between polls for a consensus write, whose event can arrive before its history entry."""
@@ -121,7 +124,8 @@ class Cursor:
 
 def _key_in(path: Path) -> Key | None:
     try:
-        data = path.read_bytes()
+        with path.open("rb") as file:
+            data = file.read(CURSOR_SIZE_MAX)
     except FileNotFoundError:
         return None
     with suppress(ValueError):

@@ -28,6 +28,9 @@ PORTS = {"http": 80, "https": 443}
 ATTEMPT_PAUSE_S = 0.25
 """Delay before also trying a host's next address (Happy Eyeballs, RFC 8305)."""
 
+CA_BUNDLE_SIZE_MAX = 16 << 20
+"""Maximum size of a client's CA file, in bytes. A system's whole bundle has about 200 KiB."""
+
 _CONNECTING = (errno.EINPROGRESS, errno.EWOULDBLOCK)
 TRUNCATED = "the connection was closed in the middle of the response"
 UNKNOWN_AUTHORITY = (18, 19, 20, 21)
@@ -148,8 +151,12 @@ def _attempts(addresses: Sequence[Any], deadline: Deadline) -> Generator[tuple[s
 
 
 def trusted_in(ca_file: str) -> str:
-    """Return the certificates in a file as PEM. Raise OSError if it is unreadable or contains none."""
-    if not (found := certificates_in(Path(ca_file).read_bytes())):
+    """Return the certificates in a file as PEM. Raise OSError if it is unreadable, too large or has none."""
+    with Path(ca_file).open("rb") as file:
+        data = file.read(CA_BUNDLE_SIZE_MAX + 1)
+    if len(data) > CA_BUNDLE_SIZE_MAX:
+        raise OSError(errno.EFBIG, f"it is larger than {CA_BUNDLE_SIZE_MAX} bytes", ca_file)
+    if not (found := certificates_in(data)):
         raise ssl.SSLError(f"{ca_file} contains no certificate")  # Python would fall back to the system's
     return found
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
-from onevalue.client.http import trusted_in
+from onevalue.client.http import CA_BUNDLE_SIZE_MAX, trusted_in
 from onevalue.common.text_files import certificates_in
 from tests.support.certificates import Authority
 
@@ -41,3 +41,7 @@ class CertificateTests(SynchronousTestCase):
             self.path.write_bytes(content)
             with pytest.raises(ssl.SSLError, match="no certificate"):
                 trusted_in(str(self.path))
+
+    def test_an_endless_file_is_refused(self) -> None:
+        with pytest.raises(OSError, match=f"larger than {CA_BUNDLE_SIZE_MAX}"):
+            trusted_in("/dev/zero")
