@@ -87,4 +87,6 @@ def _syntax_error(text: str, message: str) -> NoJsonError:
         at = sum(len(line) + 1 for line in lines_before) + int(found[3]) - 1
     else:
         what, at = message, len(text.rstrip())
+    if (char := text[at : at + 1]).isspace() and not char.isascii():
+        what = f"invisible character U+{ord(char):04X}: use a plain space"
     return located(text, min(at, len(text)), f"invalid TOML: {_CLEARER.get(what, what[:1].lower() + what[1:])}")

@@ -191,6 +191,7 @@ class TomlTests(SynchronousTestCase):
 
     def test_syntax_errors_have_a_line(self) -> None:
         check_refusals("a.toml", "a = 1", {"b = v1": "in quotes", "b: 1": "invalid TOML", "b = [1": "invalid TOML"})
+        check_refusals("a.toml", "a = 1", {"b =\xa01": "U+00A0"})
 
     def test_depth_is_bounded(self) -> None:
         assert "nested" in refusal("a = " + "[" * 5000, "a.toml").what
