@@ -5,11 +5,12 @@ from typing import TextIO
 
 from onevalue.cli.flag_warnings import warn_about_flags
 from onevalue.cli.sources import content_of, value_from
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, printable
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, path_in, printable
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.common.errors import ConfigError
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.schema import SCHEMA_SIZE_MAX, Schema
+from onevalue.store.schema import Schema
+from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 
 
 def add_check_options(parser: argparse.ArgumentParser) -> None:
@@ -49,8 +50,11 @@ def _value(source: str, err: TextIO) -> Value:
 
 
 def _schema(path: str) -> Schema:
+    def beside(name: str) -> bytes:
+        return content_of(str(path_in(path).absolute().parent / name), SCHEMA_SIZE_MAX)
+
     try:
-        return Schema(content_of(path, SCHEMA_SIZE_MAX), path)
+        return Schema(content_of(path, SCHEMA_SIZE_MAX), path, beside)
     except ValueError as error:
         raise ConfigError(f"--schema: {path} {error}") from None
 

@@ -29,7 +29,7 @@ BYTES: Final = {"b": 1, **dict.fromkeys(("k", "kb", "kib"), 1024), **dict.fromke
 _AROUND = re.compile(r"^[\s\ufeff\u200b]+|[\s\ufeff\u200b]+$")
 _BETWEEN = re.compile(r"[\s,;]+")
 _QUANTITY = re.compile(r"([0-9]++\.?[0-9]*+|\.[0-9]++) ?([a-zA-Z\u00b5\u03bc]+) ?")
-_VARIABLE = re.compile(r"\$(?:\{[^}]*\}|[A-Za-z_][A-Za-z0-9_]*)")
+_VARIABLE = re.compile(r"\$(?:\{[^}]*\}|\([^)]*\)|[A-Za-z_][A-Za-z0-9_]*)")
 
 
 def bare(text: str) -> str:
@@ -53,6 +53,6 @@ def in_units(text: str, units: Mapping[str, float]) -> str:
 
 
 def variable_in(text: str) -> str | None:
-    """Return the first unexpanded `$NAME`; None if there is none."""
+    """Return the first unexpanded `$NAME` or `$(command)`; None if there is none."""
     found = _VARIABLE.search(text)
     return None if found is None else found[0]

@@ -9,9 +9,10 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, fields
 from pathlib import Path
+from socket import inet_aton
 from typing import Any, Generic, TypeVar
 
-from onevalue.common.addresses import is_numeric, split_host_port
+from onevalue.common.addresses import split_host_port
 from onevalue.common.errors import ConfigError, RemoteProtocolError
 from onevalue.common.members import HTTP_TAG
 from onevalue.common.option_text import QUOTES, bare, in_units, items, variable_in
@@ -20,7 +21,8 @@ from onevalue.common.types import GOSSIP_PORT_DEFAULT
 from onevalue.document.values import VALUE_SIZE_MAX, Value, parse_value
 from onevalue.gossip.settings import SerfSettings, SwimSettings
 from onevalue.gossip.wire.encryption import LABEL_SIZE_MAX
-from onevalue.store.schema import SCHEMA_SIZE_MAX, Schema
+from onevalue.store.schema import Schema
+from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 
 T = TypeVar("T")
 Number = TypeVar("Number", int, float)
@@ -31,6 +33,7 @@ NAME_LENGTH_MAX = 128
 _SETTINGS = {each.name: each.default for kind in (SwimSettings, SerfSettings) for each in fields(kind)}
 _YES, _NO = ("yes", "true", "1", "on", "y", "t"), ("no", "false", "0", "off", "n", "f")
 _HOST_NAME = re.compile(r"[A-Za-z0-9._-]{1,253}")
+_COMMENT = re.compile(r"\s#")
 _NUMBERS = re.compile(r"[0-9.]+")
 _NO_HOST = re.compile(r"""[\s"'`$@|<>{}()\\]""")
 _ORIGIN = re.compile(r"https?://([a-z0-9._-]{1,253}|\[[0-9a-f:]+\])(:[0-9]{1,5})?")
@@ -78,28 +81,19 @@ class Option:
         return f"ONEVALUE_{self.name.replace('-', '_').upper()}"
 
     def cleaned(self, text: str) -> str:
-        """Strip the stray quotes and whitespace that shells, Docker and typing leave in a value.
-
-        Raises:
-            ConfigError: the value contains an unexpanded variable.
-        """
-        if self.is_json or self._is_literal(text):
-            return text
-        plain = self._normalized(text)
-        if (name := variable_in(plain)) is not None:
-            raise ConfigError(
-                f"--{self.name}: {text!r} contains the unexpanded variable {name}. Pass its value instead"
-            )
-        return plain
+        """Strip the stray quotes and whitespace that shells, Docker and typing leave in a value."""
+        return text if self.is_json or self._is_literal(text) else self._normalized(text)
 
     def warning(self, text: str) -> str:
-        """Return a warning if a value that is taken literally looks mistyped, or ""."""
+        """Return a warning if a value looks mistyped, or "". It is still accepted: a node may be running with it."""
+        if not self.is_json and (variable_in(text) or _COMMENT.search(text)):
+            why = "only a shell expands $ and removes a trailing # comment"
+            return f"--{self.name}: {text!r} is taken literally: {why}. {self.verbatim}".rstrip()
         if not self.verbatim or not self._is_literal(text):
             return ""
-        plain, read = self._normalized(text), ",".join(self._parts(text)) if self.many > 1 else text
-        if plain == read and variable_in(text) is None:
+        if self._normalized(text) == (",".join(self._parts(text)) if self.many > 1 else text):
             return ""
-        return f"--{self.name}: {text!r} is taken literally, including any quotes, spaces, ~ or $. {self.verbatim}"
+        return f"--{self.name}: {text!r} is taken literally, including any quotes, spaces or ~. {self.verbatim}"
 
     def _normalized(self, text: str) -> str:
         """Return the normalized form of a value."""
@@ -147,7 +141,9 @@ class Option:
         try:
             return self.read(text)
         except ValueError as error:
-            raise ConfigError(f"--{self.name}: {text!r} {error}") from None
+            variable = variable_in(text)
+            why = f"contains the unexpanded variable {variable}. Pass its value instead" if variable else error
+            raise ConfigError(f"--{self.name}: {text!r} {why}") from None
 
 
 def option(text: str, read: Callable[[str], T], default: T, *, words: str = "", also: str = "", **more: Any) -> T:
@@ -253,9 +249,11 @@ class SchemaFile:
     def read(self) -> Schema:
         """Read the schema. Raise ConfigError if it is missing or invalid."""
         with named(f"--schema: {self.path}"):
-            with self.path.open("rb") as file:
-                text = file.read(SCHEMA_SIZE_MAX + 1)
-            return Schema(text, str(self.path))
+            return Schema(self._content(self.path.name), str(self.path), self._content)
+
+    def _content(self, name: str) -> bytes:
+        with (self.path.parent / name).open("rb") as file:
+            return file.read(SCHEMA_SIZE_MAX + 1)
 
 
 def schema_file(text: str) -> SchemaFile:
@@ -270,8 +268,11 @@ def join_address(text: str) -> str:
     if "://" in text:
         raise ValueError(f"is a URL: use {text.partition('://')[2].partition('/')[0].partition(':')[0]}")
     host, _ = split_host_port(text, GOSSIP_PORT_DEFAULT)
-    if _NUMBERS.fullmatch(host) and not is_numeric(host):
-        raise ValueError("is not a valid IPv4 address: expected four numbers up to 255")
+    if _NUMBERS.fullmatch(host):
+        try:
+            inet_aton(host)  # like the resolver, this accepts short forms such as 127.1
+        except OSError:
+            raise ValueError("is not a valid IPv4 address: expected four numbers up to 255") from None
     if _NO_HOST.search(host):
         raise ValueError("contains a character that is invalid in a host name")
     return text

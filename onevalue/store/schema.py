@@ -5,23 +5,22 @@
 returns `.percent must be at most 100, not 250 (schema). To write it anyway, use onevalue set --force`.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from onevalue.common.errors import ConfigError, RemoteProtocolError
+from onevalue.common.errors import ConfigError
 from onevalue.common.escaping import ellipsized
 from onevalue.common.packages import INSTALL_ALL
 from onevalue.document.paths import Path, path_text
-from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, parse_json, tag_of
+from onevalue.document.values import VALUE_DEPTH_MAX, Value, canonical, tag_of
+from onevalue.store.schema_files import BASE_URI, ReferencedFiles, parse_schema
 from onevalue.store.stage import plain, stage_of
 
 if TYPE_CHECKING:
     from jsonschema_rs import ValidationError, Validator, ValidatorMap
 
     _Fault = tuple[Path, ValidationError]  # a path in the value, and its violation
-
-SCHEMA_SIZE_MAX = 1 << 20
-"""Maximum size of a schema, in bytes."""
 
 FAULT_LENGTH_MAX = 300
 """The longest description of a violation, in characters."""
@@ -61,50 +60,52 @@ class Schema:
     """A JSON Schema that values must satisfy.
 
     Args:
-        text: the schema, as JSON. Without `$schema`, draft 2020-12 is assumed.
-        path: the schema's file, for messages.
+        text: the content of the schema's file. Without `$schema`, draft 2020-12 is assumed.
+        path: that file's name, for messages. Its extension selects JSON, YAML or TOML.
+        read: returns the content of a file that `$ref` names, by its path relative to the schema's directory.
 
     Raises:
         ValueError: the schema is invalid or unsupported. The message is worded to follow the file's path.
         ConfigError: the library is not installed.
 
     Attributes:
-        facts: the path, title and hash, for /v1/status.
+        facts: the path, title and hash, for /v1/status. The hash covers the referenced files.
         warnings: a warning for each keyword that has no effect, such as the typo `maxium`.
     """
 
-    def __init__(self, text: bytes, path: str = "") -> None:
+    def __init__(self, text: bytes, path: str = "", read: Callable[[str], bytes] | None = None) -> None:
         try:
             import jsonschema_rs  # noqa: PLC0415  # an optional dependency
         except ModuleNotFoundError as error:
             raise ConfigError(f"--schema: {error}. {INSTALL_ALL}") from None
-        if len(text) > SCHEMA_SIZE_MAX:
-            raise ValueError(f"is larger than {SCHEMA_SIZE_MAX} bytes")
-        try:
-            document = parse_json(text)
-        except RemoteProtocolError as error:
-            raise ValueError(f"is not a valid JSON Schema: {error}") from None
-        if not isinstance(document, dict | bool):
-            raise ValueError('is not a valid JSON Schema: it must be an object, such as {"type": "object"}')  # noqa: TRY004  # the file is at fault
+        document = parse_schema(text, path)
         settings: Any = {
-            "offline": True,  # or the library would fetch `$ref` URLs
+            "base_uri": BASE_URI,
             "pattern_options": jsonschema_rs.RegexOptions(),  # the default engine can backtrack catastrophically
             "validate_formats": False,  # only an annotation in draft 2020-12
             "mask": "it",  # replaces the value, which may be long, in messages
         }
         self._error = jsonschema_rs.ValidationError
+        files = ReferencedFiles(document, read)
         try:
-            self._validator = jsonschema_rs.validator_for(document, **settings)
+            self._validator = jsonschema_rs.validator_for(document, retriever=files.retrieve, **settings)
         except jsonschema_rs.ValidationError as error:
-            raise ValueError(_fault_of_schema(error)) from None
+            raise ValueError(_fault_of_schema(error, files.problem)) from None
         self._subschemas: ValidatorMap | dict[str, Validator] = {}
         with suppress(jsonschema_rs.ValidationError):  # a reference may point to a subschema that was moved
-            self._subschemas = jsonschema_rs.validator_map_for(_with_opaque_unions(document), **settings)
+            self._subschemas = jsonschema_rs.validator_map_for(
+                _with_opaque_unions(document),
+                retriever=lambda uri: _with_opaque_unions(files.retrieve(uri)),
+                **settings,
+            )
         from onevalue.document.schema_keywords import unknown_keywords  # noqa: PLC0415  # few nodes have a schema
 
         self.warnings = [
-            f"{path or 'the schema'}: {ellipsized(each, FAULT_LENGTH_MAX)}" for each in unknown_keywords(document)
+            f"{name}: {ellipsized(each, FAULT_LENGTH_MAX)}"
+            for name, schema in {path or "the schema": document, **files.schemas}.items()
+            for each in unknown_keywords(schema)
         ]
+        text += b"".join(files.texts[name] for name in sorted(files.texts))
         title = document.get("title") if isinstance(document, dict) else None
         self.facts = {"path": path, "title": title if isinstance(title, str) else None, "hash": tag_of(text)}
 
@@ -214,7 +215,7 @@ def _where(path: Path) -> str:
     return path_text(path) if path else "the value"
 
 
-def _fault_of_schema(error: "ValidationError") -> str:
+def _fault_of_schema(error: "ValidationError", file_problem: str) -> str:
     """Return why the library rejects a schema, worded to follow the schema file's path in a sentence."""
     path = tuple(map(str, error.instance_path))
     if path[-1:] == ("type",) and error.kind.name == "anyOf":
@@ -225,7 +226,7 @@ def _fault_of_schema(error: "ValidationError") -> str:
         draft = ellipsized(error.message.partition(": ")[2].partition(". Custom")[0], FAULT_LENGTH_MAX)
         return f"has an unsupported draft in $schema: {draft}. {_DRAFT}"
     if error.kind.name == "$ref":
-        return f"has a reference that does not resolve within the file: {error.message.partition(' is not present')[0]}"
+        return file_problem or f"has a reference that does not resolve: {error.message}"
     if error.kind.name == "format" and error.kind.value == "regex":
         pattern = f"{path_text(path)}: {_shown(error.instance)}"
         return f"has an unsupported pattern in {pattern}. Lookaround and backreferences could stall a node"

@@ -47,7 +47,7 @@ PURE = (
     "document",
     "store.crdt",
     *(f"store.{name}" for name in ("state", "drafts", "store", "stage", "reports", "heartbeats", "validation")),
-    *(f"store.{name}" for name in ("countdown", "timer_changes", "schema")),
+    *(f"store.{name}" for name in ("countdown", "timer_changes", "schema", "schema_files")),
     *(f"replication.{name}" for name in ("core", "pending_exchanges", "admission", "bootstrap", "peers", "rumours")),
     *(f"replication.{name}" for name in ("delta_bases", "fetching", "acknowledgements", "original_program")),
     *(f"replication.{name}" for name in ("sync_messages", "signing", "digest_comparison", "patches", "cluster_name")),
@@ -73,6 +73,7 @@ LIBRARIES = {
     "gossip.wire": ("cryptography", "msgpack"),
     "gossip.serf": ("re2",),
     "document.formats": ("decimal", "ruamel", "tomllib"),
+    "store.schema_files": ("urllib",),  # only to parse URIs
     "store.schema": ("jsonschema_rs",),
     "common.packages": ("sys",),  # the name of the Python that runs
 }

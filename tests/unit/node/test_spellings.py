@@ -30,6 +30,7 @@ TAKEN: list[tuple[str, str, str, object]] = [
     *[("join-timeout", text, "join_timeout_s", 5.0) for text in ("5s", "5 s", "5000ms", "5", " 5\r")],
     *[("broadcast-interval", text, "broadcast_interval_s", 120.0) for text in ("2m", "2min", "120")],
     *[("value-size-max", text, "value_size_max", 65536) for text in ("64k", "64KiB", "65536B", "64 KB")],
+    ("join", "127.1:7", "join", ("127.1:7",)),
     ("profile", "LAN", "profile", "lan"),
     *[
         ("cors-origin", text, "cors_origins", ("https://shop.example",))
@@ -102,6 +103,20 @@ class SpellingTests(SynchronousTestCase):
             assert warning.startswith(f"--{option}: {text!r} is taken literally"), warning
         usual = parse(*ADVERTISED, "--name=a b", "--tag=role=web, zone=a b", "--voters=n1, n2,n3", "--label=a'b")
         assert usual.odd == ()
+
+    def test_shell_syntax_is_literal_and_gets_a_warning(self) -> None:
+        """An environment file of systemd or Docker is not read by a shell."""
+        for field, text in [
+            ("cluster_name", "$prod"),
+            ("cluster_name", "prod # eu"),
+            ("data_dir", "d$x"),
+            ("data_dir", "data # big disk"),
+            ("name", "$(hostname)"),
+        ]:
+            config = parse(*ADVERTISED, **{f"ONEVALUE_{field.upper()}": text})
+            [warning] = config.odd
+            assert (str(getattr(config, field)), repr(text) in warning) == (text, True)
+        assert parse(*ADVERTISED, "--name=web#1", '--initial="$5 #1 $a"').odd == ()
 
     def test_a_name_with_which_no_node_could_start_is_cleaned(self) -> None:
         assert parse(*ADVERTISED, ONEVALUE_NAME="web-1\r").name == "web-1"

@@ -4,6 +4,8 @@ import hashlib
 import json
 import re
 import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
 import pytest
@@ -12,7 +14,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from onevalue.common.errors import ConfigError
 from onevalue.document.schema_keywords import WARNINGS_MAX
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
-from onevalue.store.schema import FAULT_LENGTH_MAX, SCHEMA_SIZE_MAX, Schema
+from onevalue.node.option import SchemaFile
+from onevalue.store.schema import FAULT_LENGTH_MAX, Schema
+from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 from onevalue.store.stage import Stage, staged
 from tests.support.golden import check_wording
 
@@ -211,3 +215,42 @@ class SchemaTests(SynchronousTestCase):
         line = re.escape(f"{sys.executable} -m pip install ")
         with patch.dict(sys.modules, {"jsonschema_rs": None}), pytest.raises(ConfigError, match=line):
             Schema(b"{}")
+
+
+class ReferenceTests(SynchronousTestCase):
+    """References to files beside the schema."""
+
+    def setUp(self) -> None:
+        self.directory = Path(self.enterContext(TemporaryDirectory())) / "schemas"
+        (self.directory / "parts").mkdir(parents=True)
+
+    def load(self, root: object, files: dict[str, str]) -> Schema:
+        """Write a schema and the files that it references, and read it as a node does."""
+        for name, text in {"root.json": json.dumps(root), **files}.items():
+            (self.directory / name).write_text(text)
+        return SchemaFile(self.directory / "root.json").read()
+
+    def test_references_resolve_with_and_without_an_id(self) -> None:
+        files = {"parts/a b.yaml": "$defs: {b: {$ref: ../limit.json}}", "limit.json": '{"maximum": 100} // percent'}
+        for more in ({}, {"$id": "root.json"}, {"$id": "https://shop.example/v0/root.json"}):
+            found = self.load({**more, "properties": {"a": {"$ref": "./parts/a%20b.yaml#/$defs/b"}}}, files)
+            assert found.refusal({"a": 100}) is None
+            assert found.refusal({"a": 101}) == f".a must be at most 100, not 101{ADVICE}"
+
+    def test_the_hash_and_the_warnings_cover_referenced_files(self) -> None:
+        one = self.load({"$ref": "a.json"}, {"a.json": '{"type": "integer", "maximum": 1}'})
+        other = self.load({"$ref": "a.json"}, {"a.json": '{"type": "integer", "maxium": 1}'})
+        assert one.facts["hash"] != other.facts["hash"]
+        assert (one.warnings, [each.partition(":")[0] for each in other.warnings]) == ([], ["a.json"])
+
+    def test_an_unusable_file_is_named(self) -> None:
+        files = {"../up.json": "{}", "broken.json": "{\n?", "large.json": "{}" + " " * SCHEMA_SIZE_MAX}
+        for name, why in {
+            "missing.json": "missing.json, which cannot be read",
+            "broken.json": "broken.json, which .* line 2",
+            "large.json": "large.json, which .* more than",
+            "../up.json": "not a file in its directory",
+            "..%2Fup.json": "not a file in its directory",
+        }.items():
+            with pytest.raises(ConfigError, match=why):
+                self.load({"$ref": name}, files)
