@@ -7,7 +7,7 @@ from typing import NamedTuple, TextIO
 
 from onevalue.cli.subcommand import CommandError, UsageError, printable, shortened
 from onevalue.cli.value_arguments import key_name, require_text, type_name, typed_value
-from onevalue.document.paths import ABSENT, Path, find, patched, take_path
+from onevalue.document.paths import ABSENT, Path, find, patched, replacing_patch, take_path
 from onevalue.document.values import VALUE_DEPTH_MAX, Value
 
 _ASSIGNMENT = re.compile(r"""\.(?!\.?/|[0-9]+$)|[^\s"{}\[\]=]+(?:["\[][^=]*|\s*)=""")
@@ -83,7 +83,7 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
         CommandError: a key's parent is not an object, or a list has no such element.
     """
     if at in keys:
-        return _replacing(old, keys[at])
+        return replacing_patch(old, keys[at])
     children: dict[str, dict[Path, Value]] = {}
     for path, new in keys.items():
         children.setdefault(path[len(at)], {})[path] = new
@@ -104,11 +104,3 @@ def patch_of(keys: Mapping[Path, Value], old: Value, at: Path = ()) -> Value:
 def sets_list_element(keys: Mapping[Path, Value], value: Value) -> bool:
     """Return whether one of the keys is inside a list."""
     return any(isinstance(find(value, path[:end]), list) for path in keys for end in range(len(path)))
-
-
-def _replacing(old: Value, new: Value) -> Value:
-    """Return the merge patch that turns `old` into `new`, removing the fields that `new` lacks."""
-    if not (isinstance(old, dict) and isinstance(new, dict)):
-        return new
-    removed = dict.fromkeys(name for name in old if name not in new)
-    return {**removed, **{name: _replacing(old.get(name), each) for name, each in new.items()}}

@@ -54,7 +54,7 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
         return Exit.DONE
     enough = limit and min(limit + 1, LIMIT_MAX)  # one extra state, to diff the last entry against
     document = _newest(nodes, LIMIT_MAX if path else enough)
-    listed = [(each, before) for each, before in _with_states_before(document) if changed_at(path, each.state, before)]
+    listed = [(each, before) for each, before in with_states_before(document) if changed_at(path, each.state, before)]
     if path and not listed:
         raise CommandError(f"no write in the node's history changed {path_text(path)}")
     listed = listed[:limit]
@@ -67,7 +67,7 @@ def history(options: argparse.Namespace, out: TextIO, _err: TextIO) -> int:
     return Exit.DONE
 
 
-def _with_states_before(document: Document) -> list[tuple[Reading, State | None]]:
+def with_states_before(document: Document) -> list[tuple[Reading, State | None]]:
     """Pair each history entry with the newest known state of a lower generation, or None."""
     # States from a copied data directory come last, and have their own generations.
     entries = [((each.document.get("source") == "copy", each.generation), each) for each in entries_in(document)]

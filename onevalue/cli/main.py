@@ -35,6 +35,8 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
     "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
     "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "roll out a change to some hosts first"),
+    "diff": ("onevalue.features.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),
+    "apply": ("onevalue.features.apply.command", "APPLY", "write a file's changes, and keep changes made by hand"),
     "check": ("onevalue.cli.check", "CHECK", "validate the value in a file"),
     "undo": ("onevalue.cli.undo", "UNDO", "revert a write"),
     "dismiss": ("onevalue.cli.dismiss", "DISMISS", "accept the outcome of conflicting writes"),
@@ -92,11 +94,12 @@ exit status:
   1  error: no node responded, the request was rejected, or the output could not be written;
      with status --check also: this host has a problem
   2  usage error; nothing was written
-  3  the condition (--if-match) failed, or a concurrent write won
+  3  the condition (--if-match) failed, or a concurrent write won; with apply: a conflict
   4  written, but too few members acknowledged it in time (--ack)
   5  outcome unknown: the connection broke after the request was sent;
      with --ack and --if-match also: written, but replication is unconfirmed
   6  only other hosts have problems, or a conflict is unresolved (status --check)
+  7  there are differences (diff)
 """
 
 EPILOG = "See `onevalue help` for the exit statuses.\n"

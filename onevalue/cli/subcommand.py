@@ -38,6 +38,7 @@ class Exit(IntEnum):
     UNCONFIRMED = 4
     OPEN = 5
     OTHERS = 6
+    DIFFERENT = 7
     INTERRUPTED = 130
 
 

@@ -184,6 +184,14 @@ def patched(value: Value, patch: Value) -> Value:
     return result
 
 
+def replacing_patch(old: Value, new: Value) -> Value:
+    """Return the merge patch that turns `old` into `new`, removing the fields that `new` lacks."""
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return new
+    removed = dict.fromkeys(name for name in old if name not in new)
+    return {**removed, **{name: replacing_patch(old.get(name), each) for name, each in new.items()}}
+
+
 def merged(base: Value, ours: Value, theirs: Value) -> Value:
     """Three-way merge: return `ours` plus the changes from `base` to `theirs`.
 

@@ -135,6 +135,11 @@ class Wire(StringTransport):
             first, *lines = top.decode().split("\r\n")
             headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
             status = int(first.split(" ")[1])
+            if not head and headers.get("transfer-encoding") == "chunked":
+                body, end, data = data.partition(b"\r\n0\r\n\r\n")
+                assert end, (first, body)
+                responses.append(Response(status, headers, unchunked(body + b"\r\n")))
+                continue
             length = 0 if head or status == 304 else int(headers["content-length"])
             assert len(data) >= length, (first, data)
             responses.append(Response(status, headers, data[:length]))

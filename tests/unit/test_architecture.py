@@ -12,12 +12,14 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import onevalue
+from onevalue.cli.main import SUBCOMMANDS
 from onevalue.node.config import OPTIONS
 from onevalue.node.feature import EVERY_NODE
 
 ROOT = Path(onevalue.__file__).parent
 
-FEATURES = sorted({*EVERY_NODE, *(option.feature for option in OPTIONS.values())} - {""})
+OF_COMMANDS = {module.split(".")[2] for module, _, _ in SUBCOMMANDS.values() if module.startswith("onevalue.features.")}
+FEATURES = sorted({*EVERY_NODE, *OF_COMMANDS, *(option.feature for option in OPTIONS.values())} - {""})
 
 LAYERS = (
     ("run", "__main__"),
@@ -58,6 +60,7 @@ PURE = (
     *(f"client.{name}" for name in ("responses", "failover", "event_stream", "task_attempt")),
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
     "features.consensus.lineage",
+    "features.apply.plan",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
@@ -125,20 +128,20 @@ class ImportTests(SynchronousTestCase):
     """Imports point one way."""
 
     def test_every_package_has_a_layer(self) -> None:
-        """And every directory in `features/` is loaded by an option, or by every node."""
+        """And every directory in `features/` is loaded by an option, by a subcommand, or by every node."""
         packages = {name.partition(".")[0] for name in modules()} - {"", *REEXPORTS}
         assert sorted(packages) == sorted(package for row in LAYERS for package in row)
         assert sorted({feature_of(name) for name in modules()} - {""}) == FEATURES
 
     def test_nothing_imports_a_feature(self) -> None:
-        """Not even another feature, except that tasks are decided by consensus."""
+        """Not even another feature, except that tasks are decided by consensus, and `apply` can start a rollout."""
         found = {
             (feature_of(name) or name, feature_of(each))
             for name, tree in modules().items()
             for each in own(imports(tree))
             if feature_of(each) not in {"", feature_of(name)}
         }
-        assert found == {("tasks", "consensus")}
+        assert found == {("tasks", "consensus"), ("apply", "rollouts")}
 
     def test_packages_import_only_lower_layers(self) -> None:
         """Imports for type checking count too."""
@@ -189,6 +192,7 @@ COMMANDS = (
     "__main__",
     "client",
     "cli",
+    "features.apply",
     *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
 )
 """What runs without a node."""

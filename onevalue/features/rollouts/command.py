@@ -12,7 +12,7 @@ from onevalue.cli.flag_warnings import warn_about_flags, warn_about_missed_flags
 from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.sources import STANDARD_INPUT
-from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError, seconds
+from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.write_warnings import add_yes_option, confirm_removals, key_warnings
 from onevalue.cli.writing import add_message_option, author
@@ -32,12 +32,10 @@ from onevalue.document.values import Value, is_same
 from onevalue.features.rollouts.plan import (
     ASK_PAUSE_S,
 )
-from onevalue.features.rollouts.runner import BACK, STAGES_DEFAULT, RunningRollout
+from onevalue.features.rollouts.runner import BACK, STAGES_DEFAULT, RunningRollout, add_stage_options
 from onevalue.features.rollouts.writes_by_id import rollback_request
 from onevalue.store.crdt.rebasing import is_promoted
 from onevalue.store.state import State
-
-EVERY_DEFAULT = "1m"
 
 BACK_ATTEMPTS_MAX = 5
 """Maximum attempts at a rollback that keeps conflicting with writes on other nodes."""
@@ -62,26 +60,7 @@ to other keys reach all hosts at once and leave the rollout running. A write to 
     parser.add_argument(
         "value", nargs="*", default=(), metavar="VALUE", help="an object as JSON, @FILE or -; or keys as .PATH=VALUE"
     )
-    parser.add_argument(
-        "--stages",
-        action="append",
-        metavar="STAGE,...",
-        help=f"KEY=VALUE for hosts with this tag, 10%% for a tenth, or host names; repeatable (default: "
-        f"{STAGES_DEFAULT.replace('%', '%%')})",
-    )
-    parser.add_argument(
-        "--every",
-        type=seconds,
-        default=seconds(EVERY_DEFAULT),
-        metavar="TIME",
-        help=f"time between stages: 30s, 2m, 1h (default: {EVERY_DEFAULT})",
-    )
-    parser.add_argument(
-        "--check",
-        action="append",
-        metavar="COMMAND",
-        help="run this command at the end of each stage; repeatable. For shell syntax, use --check 'sh -c \"...\"'",
-    )
+    add_stage_options(parser, STAGES_DEFAULT)
     parser.add_argument("--force", action="store_true", help="start even if the node's schema rejects the value")
     parser.add_argument("--back", action="store_true", help="roll back the current rollout, and exit")
     add_yes_option(parser)

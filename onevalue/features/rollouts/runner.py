@@ -15,7 +15,7 @@ from onevalue.cli.changes import changes, credit
 from onevalue.cli.exec_errors import why_failed, why_missing, why_not_started
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.program_runner import handling, inherited
-from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable
+from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable, seconds
 from onevalue.cli.terminal import span, write_json
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading, reading_of
@@ -55,8 +55,28 @@ from onevalue.store.state import MESSAGE_SIZE_MAX, shortened
 
 STAGES_DEFAULT = "10%,50%,100%"
 
+EVERY_DEFAULT_S = 60.0
+
 BACK = "onevalue rollout --back"
 """The command that rolls back an abandoned rollout."""
+
+
+def add_stage_options(parser: "argparse._ActionsContainer", stages_default: str) -> None:
+    """Add the options that `RunningRollout` reads: `--stages`, `--every` and `--check`."""
+    parser.add_argument(
+        "--stages",
+        action="append",
+        metavar="STAGE,...",
+        help="KEY=VALUE for hosts with this tag, 10%% for a tenth, or host names; repeatable (default: "
+        f"{stages_default.replace('%', '%%')})",
+    )
+    parser.add_argument("--every", type=seconds, metavar="TIME", help="time between stages: 30s, 2m, 1h (default: 1m)")
+    parser.add_argument(
+        "--check",
+        action="append",
+        metavar="COMMAND",
+        help="run this command at the end of each stage; repeatable. For shell syntax, use --check 'sh -c \"...\"'",
+    )
 
 
 def _warn_of_unmatched(stages: Sequence[str], hosts: Mapping[str, Mapping[str, str]], err: TextIO) -> None:
@@ -85,6 +105,7 @@ class RunningRollout:
         options: the command-line options.
         err: receives a line for each step.
         on: the hosts of the current stage.
+        promoted: the state in which all hosts have the new value, once the rollout has succeeded.
     """
 
     nodes: Nodes
@@ -96,6 +117,7 @@ class RunningRollout:
     options: argparse.Namespace
     err: TextIO
     on: Sequence[str] = ()
+    promoted: Reading | None = None
 
     @classmethod
     def prepare(
@@ -200,22 +222,26 @@ class RunningRollout:
         return written.tag
 
     def _finish(self) -> int:
-        written = self.writes.finish(self._message("rollout: all hosts"))
+        written = self.promoted = self.writes.finish(self._message("rollout: all hosts"))
         self._print("All hosts have the new value")
         if self.options.json:
             write_json(written.document, sys.stdout)
         return Exit.DONE
+
+    @property
+    def _every_s(self) -> float:
+        return self.options.every or EVERY_DEFAULT_S
 
     def _message(self, step: str) -> str:
         return shortened(f"{step}: {self.options.message}" if self.options.message else step, MESSAGE_SIZE_MAX)
 
     def _observe(self) -> str | None:
         """Wait for the stage's duration, then run the checks. Return the first failure, or None."""
-        self._wait(self.options.every)
+        self._wait(self._every_s)
         return next(filter(None, map(self._run_check, self.options.check)), None)
 
     def _run_check(self, check: Sequence[str]) -> str | None:
-        name, time_max_s = check[0], max(self.options.every, ANSWER_TIME_MAX_S)
+        name, time_max_s = check[0], max(self._every_s, ANSWER_TIME_MAX_S)
         try:
             ended = subprocess.run(  # noqa: S603  # the user names the program
                 check,
@@ -229,9 +255,9 @@ class RunningRollout:
             return why_not_started(name, error)
         return why_failed(name, ended.returncode)
 
-    def _wait(self, seconds: float) -> None:
+    def _wait(self, duration_s: float) -> None:
         """Wait for the given time. Raise ConditionFailedError as soon as another write ends the rollout."""
-        until = time.monotonic() + seconds
+        until = time.monotonic() + duration_s
         while (left_s := until - time.monotonic()) > 0:
             wait_s = min(left_s, WAIT_MAX_S)
             try:

@@ -1,0 +1,44 @@
+"""The arguments that `diff` and `apply` share."""
+
+import argparse
+from typing import TextIO
+
+from onevalue.cli.sources import value_from
+from onevalue.cli.subcommand import CommandError, UsageError, key_path, printable
+from onevalue.cli.value_arguments import FILE_MARK, unwrapped
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.values import Value
+from onevalue.store.crdt.registers import is_map, value_at
+from onevalue.store.stage import plain
+
+FILE_HELP = "JSON, YAML or TOML, chosen by extension; - reads JSON from standard input"
+
+
+def add_at_option(parser: argparse.ArgumentParser) -> None:
+    """Add the option `--at`."""
+    parser.add_argument(
+        "--at", type=key_path, default=(), metavar="PATH", help="only this subtree of the file and the cluster"
+    )
+
+
+def read_file(name: str, at: Path, err: TextIO) -> Value:
+    """Read a document that has the subtree `at`. Raise UsageError if it cannot be read or lacks that subtree."""
+    try:
+        value = plain(unwrapped(value_from(name.removeprefix(FILE_MARK), err=err), err))
+    except OSError as error:
+        raise UsageError(f"{printable(name)} cannot be read: {error.strerror}") from None
+    except RemoteProtocolError as error:
+        raise UsageError(error) from None
+    if value_at(value, at) is ABSENT:
+        what = f"{printable(name)} has no key {printable(path_text(at))}"
+        raise UsageError(f"{what}. With --at, the file's keys still start at the top of the document")
+    return value
+
+
+def require_subtree(at: Path, *documents: Value) -> None:
+    """Raise CommandError if `at` is inside a key that is compared whole."""
+    for parent in (at[:end] for end in range(len(at))):
+        if any((found := value_at(each, parent)) is not ABSENT and not is_map(found, parent) for each in documents):
+            name = printable(path_text(parent))
+            raise CommandError(f"--at cannot select part of {name}, which is a single value, a list or a flag")

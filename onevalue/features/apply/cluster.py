@@ -1,0 +1,125 @@
+"""Read what a plan needs from a cluster: its value, the keys that are held, and who last set each key."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from onevalue.cli.changes import changed_at
+from onevalue.cli.fleet import FleetReport, fleet_of
+from onevalue.cli.history import LIMIT_MAX, with_states_before
+from onevalue.cli.subcommand import CommandError
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Reading, document_of, reading
+from onevalue.common.errors import ClientError, RemoteProtocolError
+from onevalue.document.paths import Path, path_of
+from onevalue.document.values import Value
+from onevalue.features.rollouts.hosts import members_of
+from onevalue.store.crdt.rebasing import overlaps, owned_registers
+
+STALE_MAX_S = 10
+"""A node that has had no contact with a peer for this long, or cannot fetch a newer state, is out of contact."""
+
+POLLS_MAX = 3
+"""How often to poll the hosts. While others write, a host that responds may not be confirmed as in sync."""
+
+
+class SetBy(NamedTuple):
+    """The write that last changed a key."""
+
+    author: str
+    time: float
+    message: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Live:
+    """A cluster's state.
+
+    Attributes:
+        reading: the state, including a running rollout.
+        overrides: the deadline of each key that has a TTL, in seconds since 1970.
+        rolling_out: the keys that a running rollout changes.
+    """
+
+    reading: Reading
+    overrides: Mapping[Path, float]
+    rolling_out: Collection[Path]
+
+    @property
+    def is_blank(self) -> bool:
+        """Whether the cluster still has a placeholder such as 42, which nobody has written."""
+        return self.reading.state.count == 0 and not isinstance(self.reading.value, dict)
+
+    def value_for(self, file: Value) -> Value:
+        """Return the value to compare with a file. A blank cluster has no keys."""
+        return {} if self.is_blank and isinstance(file, dict) else self.reading.value
+
+
+def read_live(nodes: Nodes) -> Live:
+    """Read the state. If the overrides belong to a later state, a write that is conditional on this one fails."""
+    state = nodes.whole()
+    overrides = document_of(nodes.read("/v1/status")).get("temporary") or ()  # absent before 0.2.0
+    stage = state.state.stage
+    return Live(
+        state,
+        {tuple(each["names"]): each["until"] for each in overrides},
+        () if stage is None else owned_registers(stage, state.value),
+    )
+
+
+def require_contact(nodes: Nodes) -> None:
+    """Raise CommandError unless the node is in contact with most hosts. Otherwise it may lack a recent change."""
+    try:
+        reading(nodes.read(f"/v1/value?max_stale={STALE_MAX_S}"))  # fails over to a node that is in contact
+    except ClientError as error:
+        nodes.whole()  # if this fails too, contact is not the problem
+        raise _out_of_contact(str(error)) from None
+    up = sum("http" in each["tags"] and each["status"] in {"alive", "leaving"} for each in members_of(nodes))
+    for _ in range(POLLS_MAX):
+        fleet = fleet_of(nodes)
+        missing = max(0, fleet.expected - max(up, 1)) + _silent(fleet) * up // max(fleet.asked, 1)
+        if 2 * missing < fleet.expected:
+            return
+    raise _out_of_contact(f"{missing} of {fleet.expected} hosts are down or unreachable")
+
+
+def _silent(fleet: FleetReport) -> int:
+    """Return how many of the polled hosts did not respond. Nodes before 0.2.0 do not poll."""
+    behind = sum(each["condition"] == "behind" for each in fleet.document["members"])
+    return 0 if fleet.have is None else max(0, fleet.asked - fleet.have - behind)
+
+
+def _out_of_contact(why: str) -> CommandError:
+    return CommandError(
+        f"the node is out of contact with its cluster, so it may lack a change such as a kill switch: {why}.\n"
+        "Use another node (--url), or see `onevalue status`"
+    )
+
+
+def last_writes(nodes: Nodes, paths: Collection[Path]) -> dict[Path, SetBy]:
+    """Return who last changed each of these keys, as far as the node's history says."""
+    found: dict[Path, SetBy] = {}
+    for query in ("", f"?limit={LIMIT_MAX}"):  # the recent entries are usually enough
+        if len(found) < len(paths):
+            with suppress(ClientError, RemoteProtocolError):  # the plan is valid without authors
+                found = _last_writes(nodes, query, paths)
+    return found
+
+
+def _last_writes(nodes: Nodes, query: str, paths: Collection[Path]) -> dict[Path, SetBy]:
+    entries = with_states_before(document_of(nodes.read(f"/v1/history{query}")))
+    messages = {(each.state.origin, each.generation): each.state.message for each, _ in entries}
+    found: dict[Path, SetBy] = {}
+    for entry, before in entries:
+        state = entry.state
+        if state.count == 0 or (before is None and state.count > 1):  # nobody's, or the history ends here
+            continue
+        for path in paths:
+            if path not in found and changed_at(path, state, before):
+                found[path] = SetBy(state.author or state.origin, state.time, state.message)
+                for other in entry.document.get("changes") or ():  # a merge, or a write that this node missed
+                    if overlaps([path_of(other["path"])], [path]):
+                        message = messages.get((other["origin"], other.get("generation")), "")
+                        found[path] = SetBy(other["author"] or other["origin"], other["time"], message)
+    return found

@@ -1,0 +1,140 @@
+"""Plan how to apply a file to a cluster: a three-way comparison of the last applied file, the file and the live value.
+
+The unit is the register (store/crdt/registers.py), so lists and flags are compared whole. A key that only the file has
+changed is written, a key that only the cluster has changed is kept, and a key that both have changed is a conflict.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from onevalue.document.paths import ABSENT, Path, patched, replacing_patch
+from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_map, is_within, value_at
+
+
+class Action(StrEnum):
+    """What a plan does with a key. The values appear in the output of `--json`."""
+
+    ADD = "add"
+    CHANGE = "change"
+    REMOVE = "remove"
+    KEEP = "keep"
+    CONFLICT = "conflict"
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """The action for one key, with the key's value in the cluster, the file and the base. Each may be ABSENT."""
+
+    action: Action
+    path: Path
+    live: Any
+    file: Any
+    base: Any
+
+    @property
+    def writes(self) -> bool:
+        """Whether the step changes the cluster."""
+        return self.action not in {Action.KEEP, Action.CONFLICT}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """The rules of a comparison.
+
+    Attributes:
+        at: the subtree to compare.
+        prune: whether keys may be removed.
+        overwrite: the subtrees in which the file wins over any change in the cluster.
+        held: the keys that an override or a rollout holds. They count as changed in the cluster, whatever their value.
+    """
+
+    at: Path = ()
+    prune: bool = False
+    overwrite: Collection[Path] = ()
+    held: Collection[Path] = ()
+
+
+def plan(live: Value, file: Value, base: Any, policy: Policy) -> list[Step]:
+    """Return a step for each key that needs a write or a mention, sorted by path. `base` is ABSENT if there is none.
+
+    Without a base nobody knows which side has changed, so new keys are added and every other difference is a conflict.
+    """
+    sides = [value_at(side, policy.at) for side in (live, file, base)]
+    return list(_Planner(policy, has_base=base is not ABSENT).steps(policy.at, *sides))
+
+
+@dataclass(frozen=True, slots=True)
+class _Planner:
+    policy: Policy
+    has_base: bool
+
+    def steps(self, path: Path, live: Any, file: Any, base: Any) -> Iterator[Step]:
+        if not self._is_group(path, live, file, base):
+            if (action := self._action(path, live, file, base)) is not None:
+                yield Step(action, path, live, file, base)
+            return
+        groups = [side if is_map(side, path) else {} for side in (live, file, base)]
+        names = sorted({name for group in groups for name in group})
+        steps = [step for name in names for step in self.steps((*path, name), *(g.get(name, ABSENT) for g in groups))]
+        removed = [step for step in steps if step.action is Action.REMOVE and len(step.path) == len(path) + 1]
+        if file is ABSENT and live is not ABSENT and len(removed) == len(live):  # do not leave an empty group behind
+            yield Step(Action.REMOVE, path, live, file, base)
+        else:
+            yield from steps
+
+    def _is_group(self, path: Path, live: Any, file: Any, base: Any) -> bool:
+        """Return whether to compare the keys of an object one by one, instead of the object as a whole."""
+        if file is ABSENT:  # keys that were added to a removed group by hand must survive it
+            return self.policy.prune and is_map(live, path) and is_map(base, path)
+        if live is ABSENT:
+            return is_map(file, path) and bool(file) and (base is ABSENT or is_map(base, path))
+        return is_map(file, path) and is_map(live, path)
+
+    def _action(self, path: Path, live: Any, file: Any, base: Any) -> Action | None:
+        policy = self.policy
+        is_held = overlaps(policy.held, [path])
+        file_changed = not self.has_base or not is_same(base, file)
+        # An override would revert a value that the file is just making permanent, so equal values are not enough.
+        if is_same(live, file) and not (is_held and file_changed):
+            return None
+        if file is ABSENT and not policy.prune:
+            return None if live is ABSENT else Action.KEEP
+        if not is_within(path, policy.overwrite):
+            if not file_changed:
+                return Action.KEEP
+            if is_held or not is_same(base, live):
+                return Action.CONFLICT
+        return Action.REMOVE if file is ABSENT else Action.ADD if live is ABSENT else Action.CHANGE
+
+
+def result_of(live: Value, steps: Sequence[Step]) -> Value:
+    """Return the value after the steps that write."""
+    for step in steps:
+        if step.writes:
+            live = _with(live, step.path, step.file)
+    return live
+
+
+def _with(value: Any, path: Path, item: Any) -> Any:
+    if not path:
+        return item
+    group = value if isinstance(value, dict) else {}
+    changed = {**group, path[0]: _with(group.get(path[0]), path[1:], item)}
+    return {name: each for name, each in changed.items() if each is not ABSENT}
+
+
+def merge_patch_of(live: Value, steps: Sequence[Step]) -> dict[str, Value] | None:
+    """Return a merge patch that names every key that the steps write, and so also ends their overrides.
+
+    Return None if a merge patch cannot express the steps: it cannot store null, and applies only to an object.
+    """
+    patch: Any = {}
+    for step in steps:
+        if step.writes:
+            patch = _with(patch, step.path, None if step.file is ABSENT else replacing_patch(step.live, step.file))
+    fits = isinstance(live, dict) and isinstance(patch, dict) and is_same(patched(live, patch), result_of(live, steps))
+    return patch if fits else None

@@ -1,0 +1,106 @@
+"""Format a plan, as lines for people or as JSON."""
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, TextIO
+
+from onevalue.cli.changes import VALUE_SHOWN_MAX, brief
+from onevalue.cli.subcommand import json_text, printable
+from onevalue.cli.terminal import Style, ago, span, styled
+from onevalue.document.paths import ABSENT, Path, differences, path_text
+from onevalue.document.values import is_same
+from onevalue.features.apply.cluster import Live, SetBy
+from onevalue.features.apply.plan import Action, Step
+from onevalue.store.crdt.rebasing import overlaps
+
+MARKS = {Action.ADD: "+", Action.CHANGE: "~", Action.REMOVE: "-", Action.KEEP: "=", Action.CONFLICT: "!"}
+
+_STYLES = {Action.KEEP: Style.WARNING, Action.CONFLICT: Style.BAD}
+
+PATH_COLUMN_MAX = 40
+"""Longer paths do not widen the column."""
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """A plan, with the state that it was made for and the last write of the keys that need one."""
+
+    steps: Sequence[Step]
+    live: Live
+    set_by: Mapping[Path, SetBy]
+
+    def print(self, out: TextIO) -> None:
+        """Print a line per key. Values that would be written are never truncated."""
+        names = [printable(path_text(step.path)) for step in self.steps]
+        width = max((len(name) for name in names if len(name) <= PATH_COLUMN_MAX), default=0)
+        for step, name in zip(self.steps, names, strict=True):
+            line = f"  {MARKS[step.action]} {name:{width}}  {self._summary(step)}".rstrip()
+            out.write((styled(line, _STYLES[step.action], out) if step.action in _STYLES else line) + "\n")
+            out.writelines(f"        {each}\n" for each in _details(step))
+
+    def to_json(self) -> dict[str, object]:
+        """Serialize the plan for `--json`."""
+        return {"tag": self.live.reading.tag, "changes": [self._step_to_json(step) for step in self.steps]}
+
+    def _step_to_json(self, step: Step) -> dict[str, object]:
+        set_by = self.set_by.get(step.path)
+        fields = {
+            "old": step.live,
+            "new": step.file,
+            "base": step.base,
+            "set_by": set_by._asdict() if set_by else ABSENT,
+            "until": self._deadline(step.path) or ABSENT,
+            "in_rollout": overlaps(self.live.rolling_out, [step.path]) or ABSENT,
+        }
+        known = {name: each for name, each in fields.items() if each is not ABSENT}
+        return {"action": step.action, "path": path_text(step.path), "names": list(step.path), **known}
+
+    def _summary(self, step: Step) -> str:
+        note = self._note(step.path, "last set" if step.writes else "set")
+        if step.writes and is_same(step.live, step.file):
+            return f"keeps its value permanently{note}"
+        if step.writes:
+            return ("changes" if _has_details(step) else _change(step.live, step.file)) + note
+        verb = "stays" if step.action is Action.KEEP else "is"
+        if _has_details(step):
+            return f"{verb} different{note}; the file would change:"
+        live = "absent" if step.live is ABSENT else brief(step.live)
+        if step.file is not ABSENT:
+            return f"{verb} {live}{note}; the file says {json_text(step.file)}"
+        if step.action is Action.CONFLICT:
+            return f"{verb} {live}{note}; the file removes it"
+        return f"{verb} {live}{note}; not in the file" + ("" if step.base is ABSENT else ", and removals need --prune")
+
+    def _note(self, path: Path, verb: str) -> str:
+        """Return who set a key and what holds it, such as " (set by ann 6 h ago: INC-412)"."""
+        notes = []
+        if (by := self.set_by.get(path)) is not None:
+            notes.append(f"{verb} by {by.author} {ago(time.time() - by.time)}{by.message and f': {by.message}'}")
+        if (until := self._deadline(path)) is not None:
+            notes.append(f"expires in {span(until - time.time())}")
+        if overlaps(self.live.rolling_out, [path]):
+            notes.append("a rollout is changing it")
+        return f" ({printable('; '.join(notes))})" if notes else ""
+
+    def _deadline(self, path: Path) -> float | None:
+        return min((until for key, until in self.live.overrides.items() if overlaps([key], [path])), default=None)
+
+
+def _has_details(step: Step) -> bool:
+    """Return whether a key is a flag or a long list, whose differences are easier to read than both of its values."""
+    if not isinstance(step.file, dict | list) or type(step.live) is not type(step.file):
+        return False
+    return not is_same(step.live, step.file) and len(json_text([step.live, step.file])) > 2 * VALUE_SHOWN_MAX
+
+
+def _details(step: Step) -> Iterator[str]:
+    if _has_details(step):
+        for path, sides in differences(step.live, step.file):
+            old, new = sides.get("old", ABSENT), sides.get("new", ABSENT)
+            mark = "+" if old is ABSENT else "-" if new is ABSENT else "~"
+            yield f"{mark} {printable(path_text(path))}  {_change(old, new)}"
+
+
+def _change(old: Any, new: Any) -> str:
+    return " -> ".join(json_text(each) for each in (old, new) if each is not ABSENT)

@@ -1,0 +1,78 @@
+"""`onevalue apply` against real nodes. tests/e2e/test_doc_examples.py runs the pipeline of docs/git.md."""
+
+import json
+
+import pytest
+from twisted.internet.defer import Deferred
+
+from onevalue.document.paths import patched
+from tests.support.command_process import printed, run
+from tests.support.releases import RELEASES, code_of
+from tests.support.waiting import ensure_deferred, eventually
+
+
+def settings(**changes):
+    """Return 60 keys of three teams, with each named team's first limit changed."""
+    return {
+        team: {"on": True, "limits": {f"l{n}": changes.get(team, 0) if n == 0 else n for n in range(19)}}
+        for team in ("shop", "payments", "search")
+    }
+
+
+def write_files(sandbox, **changes):
+    """Write the last applied file and the new one."""
+    (sandbox.folder / "base.json").write_text(json.dumps(settings()))
+    (sandbox.folder / "prod.json").write_text(json.dumps(settings(**changes)))
+
+
+async def keeps_a_kill_switch(sandbox, node, other):
+    """Apply two files at one node, and throw a kill switch at the other in between."""
+    write_files(sandbox, shop=25)
+    await printed(node, sandbox, "apply", "base.json")
+    generation = (await node.value())["generation"]
+    assert (await other.call("GET", f"/v1/value?min_generation={generation}&wait=4")).status == 200
+    switched = json.dumps(patched(settings(), {"payments": {"on": False}})).encode()
+    assert (await other.call("PUT", "/v1/value?ack=all", data=switched)).status == 200
+    assert "= .payments.on" in await printed(node, sandbox, "apply", "prod.json", "--base", "base.json")
+    status, output, _ = await run(node, sandbox, "diff", "prod.json", "--json")
+    assert (status, [each["path"] for each in json.loads(output)["changes"]]) == (7, [".payments.on"])
+
+
+@pytest.mark.parametrize("release", [RELEASES[0], *(pytest.param(r, marks=pytest.mark.extended) for r in RELEASES[1:])])
+@ensure_deferred
+async def test_nodes_of_an_earlier_release(sandbox, release):
+    """The first release has no PATCH, no health report and no overrides."""
+    nodes = await sandbox.cluster(2, environ={"PYTHONPATH": code_of(release)})
+    await keeps_a_kill_switch(sandbox, *nodes)
+
+
+@ensure_deferred
+async def test_a_strict_cluster(sandbox):
+    """Its generations do not start at 0."""
+    n1, n2, _ = await sandbox.cluster(3, options=["--voters", "n1,n2,n3"])
+    await keeps_a_kill_switch(sandbox, n1, n2)
+
+
+@ensure_deferred
+async def test_stages_while_someone_else_writes(sandbox):
+    """A failed check rolls back. The next attempt succeeds, and loses none of the other writes."""
+    n1, n2 = await sandbox.cluster(2)
+    write_files(sandbox, shop=25)
+    await printed(n1, sandbox, "apply", "base.json")
+    staged = ("apply", "prod.json", "--base", "base.json", "--stages", "n2", "--every", "0.1s", "--json")
+    status, output, _ = await run(n1, sandbox, *staged, "--check", "false")
+    assert (status, json.loads(output)["written"]) == (1, None)
+    applying, writes = Deferred.fromCoroutine(run(n1, sandbox, *staged, "--check", "true")), 0
+    done = []
+    applying.addBoth(done.append)
+
+    async def write_until_done():
+        nonlocal writes
+        writes += 1
+        assert (await n2.call("PATCH", "/v1/value?ack=all", data=b'{"count": %d}' % writes)).status == 200
+        return bool(done)
+
+    await eventually(write_until_done, 30, "the rollout has ended")
+    [(status, output, errors)] = done
+    assert (status, bool(json.loads(output)["written"])) == (0, True), errors
+    assert json.loads(await n1.get()) == {**settings(shop=25), "count": writes}

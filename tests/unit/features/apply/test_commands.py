@@ -1,0 +1,287 @@
+"""`onevalue diff` and `onevalue apply` against an in-memory node."""
+
+import json
+import shlex
+import socket
+import time
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from onevalue.client.failover import NotSent
+from onevalue.common.members import Status
+from onevalue.common.types import Generation
+from onevalue.document.paths import patched
+from onevalue.store.stage import Stage, staged
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.fakes import make_member
+from tests.support.golden import check_wording
+from tests.support.scripted_node import state_json
+from tests.support.web_node import WebNode
+
+FLAG = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
+BASE = {"checkout": True, "limits": {"rps": 10}, "flags": {"sale": FLAG}, "release": "v1"}
+FASTER = {"limits": {"rps": 25}}
+
+
+class ApplyTestCase(CommandTestCase):
+    """A cluster to which BASE has been applied."""
+
+    def setUp(self):
+        super().setUp()
+        self.environ["SUDO_USER"] = "ann"
+        self.patch(socket, "gethostname", lambda: "laptop")
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.directory = Path(directory.name)
+        self.node = WebNode(state=State(Generation(0), 42)).start_features()
+        self.patch(time, "time", lambda: self.node.store.current.time)
+        assert self.run_("apply", self.file(BASE))[0] == 0
+
+    @property
+    def value(self):
+        return self.node.store.current.value
+
+    def file(self, value, name="prod.json"):
+        (self.directory / name).write_text(json.dumps(value))
+        return str(self.directory / name)
+
+    def apply(self, patch, *options):
+        return self.run_("apply", self.file(patched(BASE, patch)), "--base", self.file(BASE, "base.json"), *options)
+
+    def by_hand(self, *words):
+        assert self.run_("set", *words, "-m", "INC-412")[0] == 0
+
+    def roll_out(self, patch, rollout_id="r1"):
+        body = {"on": ["n1"], "next": patched(self.value, patch)} | ({"id": rollout_id} if rollout_id else {})
+        assert self.node.request("PUT", "/v1/rollout", json.dumps(body).encode()).status == 200
+
+    def before_each_write(self, *patches):
+        """Let someone else write just before each of the command's next writes."""
+        pending, exchange = list(patches), self.exchange
+
+        def racing(url, request, *rest):
+            if request.method != "GET" and pending:
+                assert self.node.request("PATCH", "/v1/value", json.dumps(pending.pop(0)).encode()).status == 200
+            return exchange(url, request, *rest)
+
+        self.exchange = racing
+
+
+class ApplyTests(ApplyTestCase):
+    """With a base."""
+
+    def test_the_first_apply_replaces_the_initial_value(self):
+        assert self.value == BASE
+
+    def test_a_kill_switch_is_kept_and_named(self):
+        self.by_hand(".checkout=false")
+        status, out, _ = self.apply(FASTER, "-m", "PR 412")
+        assert (status, self.value) == (0, patched(BASE, {**FASTER, "checkout": False}))
+        assert (self.node.store.current.message, self.node.store.current.generation) == ("PR 412", 3)
+        check_wording(out)
+
+    def test_a_conflict_writes_nothing_and_the_advice_resolves_it(self):
+        self.by_hand(".limits.rps=1", '.flags.sale.state="DISABLED"')
+        before, patch = self.value, {**FASTER, "release": "v2", "flags": {"sale": {"defaultVariant": "off"}}}
+        status, out, err = self.apply(patch)
+        assert (status, self.value) == (3, before)
+        check_wording(out + err)
+        assert self.apply(patch, *shlex.split(err.partition(", add ")[2]))[0] == 0
+        assert self.value == patched(BASE, patch)
+
+    def test_a_dry_run_has_the_same_status_and_writes_nothing(self):
+        assert (self.apply(FASTER, "--dry-run")[0], self.value) == (0, BASE)
+        self.by_hand(".limits.rps=1")
+        assert self.apply(FASTER, "--dry-run")[0] == 3
+
+    def test_applying_again_writes_nothing(self):
+        self.apply(FASTER)
+        tag = self.node.store.current.tag
+        assert (self.apply(FASTER)[0], self.node.store.current.tag) == (0, tag)
+
+    def test_removals_need_prune(self):
+        status, out, _ = self.apply({"release": None})
+        assert (status, self.value) == (0, BASE)
+        check_wording(out)
+        assert (self.apply({"release": None}, "--prune")[0], "release" in self.value) == (0, False)
+
+    def test_a_field_that_the_file_drops_from_a_flag_needs_no_prune(self):
+        assert self.apply({"flags": {"sale": {"variants": {"off": None}}}})[0] == 0
+        assert self.value["flags"]["sale"]["variants"] == {"on": True}
+
+    def test_null_is_stored(self):
+        assert self.run_("apply", self.file({**BASE, "banner": None}))[0] == 0
+        assert self.value == {**BASE, "banner": None}
+
+    def test_json_has_the_plan_and_the_new_tag(self):
+        self.by_hand(".checkout=false", "--for", "1h")
+        read = self.node.store.current.tag
+        found = json.loads(self.apply(FASTER, "--json")[1])
+        kept, changed = found["changes"]
+        assert (found["tag"], found["written"]) == (read, self.node.store.current.tag)
+        assert (kept["action"], kept["set_by"]["author"], "until" in kept) == ("keep", "ann@laptop", True)
+        path = {"path": ".limits.rps", "names": ["limits", "rps"]}
+        assert changed == {"action": "change", **path, "old": 10, "new": 25, "base": 10}
+
+    def test_a_missing_base_is_an_error(self):
+        self.asked.clear()
+        check_wording(self.usage("apply", self.file(BASE), "--base", str(self.directory / "gone.json")))
+
+    def test_a_check_needs_stages(self):
+        assert self.apply(FASTER, "--check", "true")[0] == 2
+
+    def test_at_needs_its_key_in_the_file_and_a_whole_flag(self):
+        assert self.apply({**FASTER, "release": "v2"}, "--at", ".limits")[0] == 0
+        assert self.value == patched(BASE, FASTER)
+        assert [self.apply({}, "--at", at)[0] for at in (".limit", ".flags.sale.state")] == [2, 1]
+
+
+class OverrideTests(ApplyTestCase):
+    """Keys with a TTL."""
+
+    def after_two_hours(self):
+        self.node.clock.pump([0, 7200, 0])
+        return self.value
+
+    def test_an_override_of_another_key_still_expires(self):
+        self.by_hand(".checkout=false", "--for", "1h")
+        assert self.apply(FASTER)[0] == 0
+        assert self.after_two_hours() == patched(BASE, FASTER)
+
+    def test_an_override_with_the_files_new_value_is_a_conflict_until_overwritten(self):
+        self.by_hand(".checkout=false", "--for", "1h")
+        assert self.apply({"checkout": False})[0] == 3
+        assert self.apply({"checkout": False}, "--overwrite", ".checkout", "--stages", "n1")[0] == 1
+        assert self.apply({"checkout": False}, "--overwrite", ".checkout")[0] == 0
+        assert self.after_two_hours()["checkout"] is False
+
+
+class WithoutBaseTests(ApplyTestCase):
+    """Without a base."""
+
+    def test_a_script_gets_a_conflict(self):
+        status, out, err = self.run_("apply", self.file(patched(BASE, FASTER)))
+        assert (status, self.value) == (3, BASE)
+        check_wording(out + err)
+
+    def test_a_terminal_shows_the_last_writer_and_asks(self):
+        self.by_hand(".checkout=false")
+        status, out, err = self.at_terminal("apply", self.file(BASE), types="\n")
+        assert (status, self.value["checkout"]) == (1, False)
+        check_wording(out + err)
+        assert (self.at_terminal("apply", self.file(BASE), types="y\n")[0], self.value) == (0, BASE)
+
+    def test_a_terminal_asks_again_if_the_plan_changes(self):
+        self.before_each_write({"limits": {"rps": 1}})
+        assert self.at_terminal("apply", self.file(patched(BASE, FASTER)), types="y\nn\n")[0] == 1
+        assert self.value["limits"] == {"rps": 1}
+
+
+class ConcurrencyTests(ApplyTestCase):
+    """Other writers and rollouts."""
+
+    def test_writes_of_other_keys_are_kept(self):
+        self.before_each_write({"checkout": False}, {"release": "v9"})
+        assert self.apply(FASTER)[0] == 0
+        assert self.value == patched(BASE, {**FASTER, "checkout": False, "release": "v9"})
+
+    def test_a_write_of_a_planned_key_becomes_a_conflict(self):
+        self.before_each_write({"limits": {"rps": 0}})
+        assert (self.apply(FASTER)[0], self.value["limits"]) == (3, {"rps": 0})
+
+    def test_endless_contention_fails(self):
+        self.before_each_write(*({"n": n} for n in range(100)))
+        assert (self.apply(FASTER)[0], self.value["limits"]) == (3, {"rps": 10})
+
+    def test_a_rollout_of_another_key_keeps_running(self):
+        self.roll_out({"release": "v2"})
+        assert self.apply(FASTER)[0] == 0
+        assert self.node.store.current.stage.next == patched(BASE, {**FASTER, "release": "v2"})
+        assert self.apply({"checkout": False}, "--stages", "n1")[0] == 1
+
+    def test_a_key_of_a_rollout_is_a_conflict(self):
+        self.roll_out({"release": "v2"})
+        assert self.apply({"release": "v3"})[0] == 3
+
+    def test_a_rollout_that_any_write_would_end_is_left_running(self):
+        whole = staged(BASE, Stage(("n1",), patched(BASE, {"release": "v2"})))
+        self.node.store.merge(State(Generation(9), whole, "n2", self.node.store.current.time), Source.EVENT)
+        assert (self.apply(FASTER)[0], self.value) == (1, BASE)
+
+
+class ContactTests(ApplyTestCase):
+    """A node that may lack a write."""
+
+    def members(self, **statuses):
+        others = (make_member(name, status=status, http="http:8080") for name, status in statuses.items())
+        self.node.membership.set_members(make_member("n1", http="http:8080"), *others)
+
+    def test_a_node_in_contact_is_used(self):
+        self.others_answer(n2={}, n3={})
+        assert self.apply(FASTER)[1].endswith("3 of 3 hosts\n")
+
+    def test_an_isolated_node_is_refused_but_can_be_compared(self):
+        self.others_answer(n2={}, n3={})
+        self.node.membership.contact_s = 60.0
+        self.node.clock.advance(2)
+        status, _, err = self.apply(FASTER)
+        assert (status, self.value) == (1, BASE)
+        check_wording(err)
+        status, _, err = self.run_("diff", self.file(BASE))
+        assert (status, "warning" in err) == (0, True)
+
+    def test_the_minority_side_of_a_partition_is_refused(self):
+        self.others_answer(n2={})
+        self.members(n2=Status.ALIVE, n3=Status.FAILED, n4=Status.FAILED, n5=Status.FAILED)
+        assert (self.apply(FASTER)[0], self.value) == (1, BASE)
+
+    def test_a_partition_is_noticed_before_the_members_fail(self):
+        self.others_answer()
+        self.members(n2=Status.ALIVE, n3=Status.ALIVE)
+        assert (self.apply(FASTER)[0], self.value) == (1, BASE)
+
+    def test_an_unreachable_node_is_reported_as_such(self):
+        self.script["GET /v1/value"] = [NotSent("refused")] * 2
+        assert "contact" not in self.apply(FASTER)[2]
+
+
+class DiffTests(ApplyTestCase):
+    """The diff subcommand."""
+
+    def test_equal(self):
+        assert self.run_("diff", self.file(BASE)) == (0, "", "")
+
+    def test_differences(self):
+        self.by_hand(".checkout=false", ".debug=true")
+        file = patched(BASE, {"flags": {"sale": {"state": "DISABLED"}}, "new": {"a": "\x1b[2J"}})
+        status, out, _ = self.run_("diff", self.file(file))
+        assert status == 7
+        check_wording(out)
+        assert self.run_("diff", self.file(file), "--at", ".limits")[0] == 0
+
+    def test_against_another_cluster(self):
+        exchange, other = self.exchange, answer(200, state_json(3, patched(BASE, FASTER)))
+
+        def by_host(url, request, *rest):
+            return other if "staging" in url and request.path == "/v1/value" else exchange(url, request, *rest)
+
+        self.exchange = by_host
+        status, out, _ = self.run_("diff", "--against", "staging-1", "--json")
+        assert (status, [(each["old"], each["new"]) for each in json.loads(out)["changes"]]) == (7, [(10, 25)])
+        assert self.run_("diff", "--against", "staging-1", "--at", ".limit")[0] == 1
+
+    def test_one_thing_to_compare_with(self):
+        assert [self.run_("diff", *words)[0] for words in ([], ["a.json", "--against", "b"])] == [2, 2]
+
+    def test_a_merge_names_the_author_of_each_key(self):
+        history = [
+            state_json(3, {"a": 2, "b": 2})
+            | {"author": "bob", "changes": [{"path": ".a", "author": "cy", "origin": "n3", "time": 5.0}]},
+            state_json(1, {"a": 1, "b": 1}),
+        ]
+        self.by_hand(".a=2", ".b=2")
+        self.script["GET /v1/history"] = [answer(200, {"history": history})]
+        changes = json.loads(self.run_("diff", self.file(BASE), "--json")[1])["changes"]
+        assert [each["set_by"]["author"] for each in changes] == ["cy", "bob"]
