@@ -74,8 +74,15 @@ def path_text(path: Path) -> str:
 
 def command_for(values: Mapping[Path, str], for_s: float = 0.0) -> str:
     """Return the command line that sets keys to the given JSON, with an optional TTL. An empty string removes a key."""
-    words = (quote(f"{path_text(path)}={text or 'null'}" if path else text or "null") for path, text in values.items())
+    words = (quote(f"{_target(path)}{text or 'null'}") for path, text in values.items())
     return f"onevalue set {' '.join(words)}" + (f" --for {ceil(for_s)}s" if for_s else "")
+
+
+def _target(path: Path) -> str:
+    """Return the start of an assignment. A last name that ends like an operator, as in `+=`, is quoted."""
+    if path and path[-1].endswith(("+", "-", ":")):
+        return f"{path_text(path[:-1]).removesuffix('.')}.{_quoted(path[-1])}="
+    return f"{path_text(path)}=" if path else ""
 
 
 def path_of_pointer(text: str) -> Path:

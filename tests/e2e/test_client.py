@@ -150,7 +150,12 @@ async def test_another_node_is_asked_when_one_is_down(sandbox: Sandbox) -> None:
 async def test_an_interrupted_write_has_an_unknown_outcome(sandbox: Sandbox) -> None:
     """Status 5, and no other node is asked; upon one state it is, and is done."""
     node = await sandbox.node("n").start()
-    with scripted_node(lambda _connection, _request: None) as cutting:
+
+    def drop_writes(connection: socket.socket, request: bytes) -> None:
+        if request.startswith(b"GET "):
+            connection.sendall(answer(200, state_json(0, 42)))
+
+    with scripted_node(drop_writes) as cutting:
         urls = f"{cutting.url},{node.url}"
         status, out, err = await run(urls, sandbox, "set", "7")
         assert (status, out) == (5, "")
@@ -160,7 +165,7 @@ async def test_an_interrupted_write_has_an_unknown_outcome(sandbox: Sandbox) -> 
         assert tag is not None
         assert (await run(urls, sandbox, "set", "7", "--if-match", tag))[0] == 0
         assert await node.get() == "7"
-        assert len(cutting.requests) == 2
+        assert sum(request.startswith(b"PUT ") for request in cutting.requests) == 2
 
 
 @ensure_deferred

@@ -1,6 +1,7 @@
 """Test the verbs that ask before they write: `undo` and `edit`."""
 
 import re
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -143,6 +144,9 @@ class UndoTests(PromptTestCase):
         status, _, err = self.run_("undo", tag, "--yes")
         assert (status, ".on was changed again" in err) == (1, True)
         assert f'  onevalue set --from-history {tag}  # {{"on": false, "percent": 10}}, ' in err
+        line = next(line for line in err.splitlines() if f"--from-history {tag}" in line)
+        assert self.run_(*shlex.split(line, comments=True)[1:])[0] == 0
+        assert self.value == {"on": False, "percent": 10}
 
     def test_a_partly_overwritten_write_first_suggests_reverting_the_rest(self) -> None:
         """With the command that takes it back."""
@@ -150,6 +154,8 @@ class UndoTests(PromptTestCase):
         self.write(".percent=60")
         err = self.run_("undo", tag, "--yes")[2].splitlines()
         assert err[1:3] == ["To revert only the keys that have not changed since:", "  onevalue set .on=false"]
+        assert self.run_(*shlex.split(err[2])[1:])[0] == 0
+        assert self.value == {"on": False, "percent": 60}
 
     def test_a_concurrent_write_of_the_same_key_is_not_overwritten(self) -> None:
         """Exit with status 3, and say how to look again."""

@@ -8,8 +8,10 @@ from time import process_time
 from typing import Any
 
 from onevalue.cli.sources import SOURCE_SIZE_MAX
+from onevalue.cli.subcommand import json_text
 from onevalue.client.failover import Outcome, Request
 from onevalue.common.types import Generation
+from onevalue.document.paths import command_for
 from onevalue.document.values import Value, canonical
 from onevalue.store.state import State
 from tests.support.command_in_memory import URL, CommandTestCase
@@ -169,6 +171,15 @@ class ValueTests(InputTestCase):
         for typed in ("off", ""):
             quoted = self.set_(f".new={typed}")[1].split("'")[1]
             assert (self.set_(f".new='{quoted}'")[0], self.holds(BEFORE | {"new": typed})) == (0, True)
+
+    def test_the_commands_that_status_and_the_log_suggest_write_exactly_their_value(self) -> None:
+        """Both use `command_for`. No input rule may reinterpret its arguments, whatever is stored."""
+        values: list[Value] = [True, 2, 1.1, 1e-07, 1e22, "1.10", "off", "", "@ann", "it's $5", [1], {"a.b": 1}]
+        for name in ("release", "checkout", "sale.v2", "a b", "a[0]", "percent-"):
+            for value in values:
+                line = command_for({(name,): json_text(value)})
+                status, _ = self.set_(line.removeprefix("onevalue set"))
+                assert (status, self.holds(BEFORE | {name: value})) == (0, True), line
 
     def test_a_number_that_loses_digits_in_an_object_is_named(self) -> None:
         assert "line 1: 1.10 is the number 1.1" in self.set_("""'.ratio={"a": 1.10}'""")[1]
