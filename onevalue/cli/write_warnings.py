@@ -8,6 +8,7 @@ from typing import TextIO
 from onevalue.cli.prompts import ask
 from onevalue.cli.subcommand import CommandError
 from onevalue.cli.value_arguments import key_name, type_name
+from onevalue.document.json_patch import is_json_patch
 from onevalue.document.paths import ABSENT, Path, find, similar_path
 from onevalue.document.values import Value
 
@@ -28,7 +29,7 @@ def confirm_removals(old: Value, new: Value, out: TextIO, err: TextIO) -> None:
     """
     keys = [path for path, _ in _leaves(old, ()) if path]
     dropped = sum(find(new, path) is ABSENT for path in keys)
-    if isinstance(old, dict) and _is_json_patch(new):
+    if isinstance(old, dict) and is_json_patch(new):
         err.write("onevalue: a JSON Patch is not applied: this write replaces the whole value with the list\n")
     elif dropped >= DROPPED_MIN and 2 * dropped > len(keys):
         err.write(f"onevalue: this write removes {dropped} of {len(keys)} keys\n")
@@ -70,8 +71,3 @@ def _leaves(value: Value, path: Path) -> Iterator[tuple[Path, Value]]:
 def _is_flag(path: Path, *values: Value) -> bool:
     """Return whether a key is or becomes a flag definition. flag_warnings.py has better warnings for those."""
     return path[:-1] == ("flags",) and any(isinstance(each, dict) and "variants" in each for each in values)
-
-
-def _is_json_patch(value: Value) -> bool:
-    operations = value if isinstance(value, list) else []
-    return bool(operations) and all(isinstance(each, dict) and each.keys() >= {"op", "path"} for each in operations)

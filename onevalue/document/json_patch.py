@@ -4,14 +4,12 @@ from onevalue.document.values import Value
 
 NO_JSON_PATCH = 'JSON Patch is not supported. To change keys, send PATCH a merge patch such as {"checkout": false}'
 
-_OPERATIONS = ("add", "remove", "replace", "move", "copy", "test")
-
 
 def is_json_patch(value: Value) -> bool:
     """Return whether a value is a non-empty list of JSON Patch operations."""
     if not isinstance(value, list) or not value:
         return False
-    return all(isinstance(each, dict) and each.get("op") in _OPERATIONS and "path" in each for each in value)
+    return all(isinstance(each, dict) and each.keys() >= {"op", "path"} for each in value)
 
 
 def json_patch_warnings(value: Value) -> list[str]:

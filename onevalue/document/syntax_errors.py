@@ -6,13 +6,10 @@ Python's parser finds the position. Its message is replaced where the text there
 import json
 import re
 from collections.abc import Iterator
-from unicodedata import category, east_asian_width
 
 from onevalue.common.errors import NoJsonError
-from onevalue.common.escaping import blanked, ellipsized, escape_controls
-
-SHOWN_MAX = 76
-"""Maximum number of characters of a line to show around the error."""
+from onevalue.common.escaping import ellipsized, escape_controls
+from onevalue.document.excerpts import excerpt
 
 WORD_SHOWN_MAX = 40
 """Maximum number of characters of a word to quote in an error."""
@@ -21,7 +18,6 @@ _TOKENS = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?\Z)|[\[\]{}]|[^\s"\[\]{}:,
 _COLON = re.compile(r"\s*:")
 _WORD = re.compile(r"[^\W\d][\w.-]*+(?=\s*(?:[,\]}]|\Z))")
 _DECIMAL = re.compile(r"-?[0-9]+\.[0-9]+")
-_NO_WIDTH = ("Mn", "Me", "Cf")  # combining accents and joiners
 _LITERALS = {"true": "true", "false": "false", "null": "null", "none": "null"}
 
 _MESSAGES = {
@@ -72,20 +68,8 @@ def lost_digits(text: str) -> tuple[int, str, str] | None:
 
 def _located(text: str, at: int, what: str) -> NoJsonError:
     """Return the error for a mistake at offset `at`, with its line."""
-    start, end = text.rfind("\n", 0, at) + 1, text.find("\n", at)
-    line = text[start:] if end < 0 else text[start:end]
-    number = text.count("\n", 0, at) + 1 if "\n" in text.strip() else None
-    return NoJsonError(what, number, _excerpt(line.rstrip(), at - start))
-
-
-def _excerpt(line: str, at: int) -> str:
-    """Return the line around a position, with a caret below it."""
-    if not line:
-        return ""
-    first = max(0, at - SHOWN_MAX // 2) if len(line) > SHOWN_MAX else 0
-    shown = blanked(line[first : first + SHOWN_MAX])
-    widths = (1 + (east_asian_width(char) in "WF") for char in shown[: at - first] if category(char) not in _NO_WIDTH)
-    return f"    {shown}\n    {' ' * sum(widths)}^"
+    line = text.count("\n", 0, at) + 1 if "\n" in text.strip() else None
+    return NoJsonError(what, line, excerpt(text, at))
 
 
 def _repeated_names(text: str) -> Iterator[tuple[int, str]]:

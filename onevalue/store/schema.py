@@ -137,7 +137,7 @@ class Schema:
         for _ in range(VALUE_DEPTH_MAX):
             union = next((each for each in faults if _alternatives(each[1])), None)
             if union is None:
-                return ", or ".join(_sentence(*each) for each in faults)
+                return ", or ".join(dict.fromkeys(_sentence(*each) for each in faults))
             path, error = union
             found = [self._first_fault(pointer, error.instance, path) for pointer in _alternatives(error)]
             faults = [each for each in found if each is not None]

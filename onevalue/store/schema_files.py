@@ -54,10 +54,11 @@ class ReferencedFiles:
 
     def retrieve(self, uri: str) -> Any:
         """Return the schema at a URI. On failure, set `problem` and raise: the library hides the exception."""
-        name = unquote(uri.removeprefix(self._base))
+        base = self._base if uri.startswith(self._base) else BASE_URI  # draft 7 ignores an `$id` beside a `$ref`
+        name = unquote(uri.removeprefix(base))
         try:
             if name not in self.schemas:
-                self._load(name, is_local=uri.startswith(self._base))
+                self._load(name, is_local=uri.startswith(base))
         except (OSError, ValueError) as error:
             why = f"cannot be read: {error.strerror}" if isinstance(error, OSError) else error
             self.problem = f"has a reference to {escape_controls(name.removeprefix('onevalue://'))}, which {why}"

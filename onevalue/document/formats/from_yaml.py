@@ -50,7 +50,7 @@ _TOO_DEEP = f"the value is nested more than {VALUE_DEPTH_MAX} levels deep"
 
 def json_of_yaml(text: str) -> bytes:
     """Convert a YAML document. Raise NoJsonError if it is malformed or empty, or has no exact JSON form."""
-    if found := re.search(r"^%YAML +(?!1\.2\b)", text, re.MULTILINE):
+    if found := re.search(r"^%YAML ++(?!1\.2\b)", text, re.MULTILINE):
         raise located(text, found.start(), "only YAML 1.2 is supported, where yes and on are strings: remove this line")
     try:
         return canonical(_Builder(text).document())

@@ -227,3 +227,6 @@ class OwnWritesTests(CommandTestCase):
             check_wording(self.usage(*line, "--exec", "true"))
             assert self.told.read_text() == text
         assert list(self.told.parent.iterdir()) == [self.told]
+
+    def test_an_endless_cursor_file_is_refused(self) -> None:
+        assert "/dev/zero" in self.usage("watch", "--own-writes", "/dev/zero", "--exec", "true")

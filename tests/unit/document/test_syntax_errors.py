@@ -6,7 +6,7 @@ import pytest
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.errors import NoJsonError
-from onevalue.document.syntax_errors import SHOWN_MAX
+from onevalue.document.excerpts import SHOWN_MAX
 from onevalue.document.values import VALUE_SIZE_MAX, parse_json
 from tests.support.golden import check_wording
 

@@ -61,6 +61,9 @@ class RefusalTests(SynchronousTestCase):
             assert fault({"properties": {"percent": subschema}}, {"percent": part}) == expected
         assert fault({"type": "object"}, 42) == "the value must be of type object, not 42"
 
+    def test_a_violation_that_alternatives_share_is_reported_once(self) -> None:
+        assert fault({"anyOf": [{"required": ["a"]}, {"required": ["a", "b"]}]}, {"b": 1}) == ".a is missing"
+
     def test_the_deepest_matching_alternatives_are_reported(self) -> None:
         flag = {"type": "object", "properties": {"on": {"type": "boolean"}}}
         assert fault({"anyOf": [{"type": "null"}, flag]}, {"on": 1}) == ".on must be of type boolean, not 1"
@@ -236,6 +239,12 @@ class ReferenceTests(SynchronousTestCase):
             found = self.load({**more, "properties": {"a": {"$ref": "./parts/a%20b.yaml#/$defs/b"}}}, files)
             assert found.refusal({"a": 100}) is None
             assert found.refusal({"a": 101}) == f".a must be at most 100, not 101{ADVICE}"
+
+    def test_a_draft_7_schema_may_have_a_reference_beside_its_id(self) -> None:
+        """The schema of flagd has this form."""
+        root = {"$schema": "http://json-schema.org/draft-07/schema#", "$id": "https://shop.example/root.json"}
+        found = self.load({**root, "$ref": "./a.json"}, {"a.json": '{"maximum": 1}'})
+        assert (found.refusal(1), bool(found.refusal(2))) == (None, True)
 
     def test_the_hash_and_the_warnings_cover_referenced_files(self) -> None:
         one = self.load({"$ref": "a.json"}, {"a.json": '{"type": "integer", "maximum": 1}'})
