@@ -85,6 +85,7 @@ class Disk:
         for entry in transaction.entries:
             if state is None or state <= entry.state or (transaction.replaces and entry.state.generation):
                 state = entry.state
+        rows = {row[:2]: row for row in (*self.contents.rows, *transaction.rows)}
         contents = Contents(
             state=state,
             peers=self.contents.peers if transaction.peers is None else tuple(transaction.peers),
@@ -93,6 +94,7 @@ class Disk:
             home=self.contents.home if transaction.home is None else transaction.home,
             countdown=self.contents.countdown if transaction.countdown is None else transaction.countdown,
             enforced=self.contents.enforced if transaction.enforced is None else transaction.enforced,
+            rows=tuple(row for row in rows.values() if row.text),
         )
         if not self.syncs:
             self._in_doubt = contents

@@ -81,7 +81,7 @@ REALM = 'Bearer realm="onevalue"'
 
 _OPEN = (b"/healthz", b"/readyz")
 _PAGE = re.compile(rb"/(?:page/[^/]+)?")  # static files, without any data
-_NODES = re.compile(rb"/strict(?:/[^/]+)?|/notify(?:/[^/]+/[^/]+)?")  # nodes sign these with the cluster's key instead
+_NODES = re.compile(rb"/strict(?:/[^/]+)?|/peer/[^/]+|/notify(?:/[^/]+/[^/]+)?")  # signed with the cluster key instead
 _KEYS = re.compile(rb"/v1/keys(?:/.*)?", re.DOTALL)  # queries all members, which a read token must not trigger
 _APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
 _HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress

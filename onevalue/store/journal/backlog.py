@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 
-from onevalue.store.journal.records import HistoryEntry, LamportClocks, Peer, Transaction
+from onevalue.store.journal.records import Action, HistoryEntry, LamportClocks, Peer, Row, Transaction
 
 DECIDED_MAX = 256
 """Maximum number of consensus-decided local writes waiting to be added to the history. The oldest are dropped."""
@@ -20,6 +20,7 @@ class Backlog:
         home: the data directory's identity, as JSON.
         countdown: the remaining time of each TTL, as JSON.
         enforced: the cluster name that the node enforces.
+        rows: all changes of the features' rows, and `actions` their causes.
     """
 
     learnt: HistoryEntry | None = None
@@ -29,15 +30,19 @@ class Backlog:
     home: str | None = None
     countdown: str | None = None
     enforced: str | None = None
+    rows: tuple[Row, ...] = ()
+    actions: tuple[Action, ...] = ()
 
     def __bool__(self) -> bool:
         return self != Backlog()
 
     def over(self, older: "Backlog") -> "Backlog":
-        """Combine this backlog with an older backlog. Newer fields win, but the `decided` writes of both are kept."""
+        """Combine this backlog with an older backlog. Newer fields win, but sequences of changes are concatenated."""
         newer = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
-        return replace(older, **newer | {"decided": (*older.decided, *self.decided)[-DECIDED_MAX:]})
+        both = {"rows": older.rows + self.rows, "actions": older.actions + self.actions}
+        return replace(older, **newer | both | {"decided": (*older.decided, *self.decided)[-DECIDED_MAX:]})
 
     def transaction(self, entries: Sequence[HistoryEntry], vote: str | None, *, replaces: bool) -> Transaction:
         """Return the transaction for this backlog. `entries` must include its states."""
-        return Transaction(entries, self.peers, self.clocks, vote, self.home, replaces, self.countdown, self.enforced)
+        rest = self.countdown, self.enforced, self.rows, self.actions
+        return Transaction(entries, self.peers, self.clocks, vote, self.home, replaces, *rest)

@@ -32,10 +32,12 @@ from onevalue.store.journal.history_reads import HistoryReads
 from onevalue.store.journal.records import (
     EMPTY,
     PEERS_MAX,
+    Action,
     Contents,
     HistoryEntry,
     LamportClocks,
     Peer,
+    Row,
 )
 from onevalue.store.journal.sqlite_file import InDoubtCommitError
 from onevalue.store.journal.storage import RESTART, GoneError, Storage
@@ -112,6 +114,7 @@ class Journal:
         self._in_progress: Deferred[None] | None = None  # `_next_commit` of the transaction in progress
         self._vote = ""  # for the next transaction, which fires `_vote_waiter`
         self._vote_waiter: Deferred[None] | None = None
+        self._row_waiters: Waiters[JournalError | None] = Waiters()  # for the next transaction
         self._waiters = DurableWaiters(reactor, DURABLE_TIME_MAX_S, self._name)
         self._busy = False  # transactions are in progress
         self._is_due = False  # write the backlog, or probe whether the disk has recovered
@@ -202,6 +205,12 @@ class Journal:
         """Schedule saving the cluster name that this node enforces; "" for none."""
         self._add(Backlog(enforced=name))
 
+    def save_rows(self, rows: Sequence[Row], actions: Sequence[Action] = ()) -> Deferred[JournalError | None]:
+        """Save a feature's rows now. Fire with None once they are durable, or with an error; they are then retried."""
+        saved = self._row_waiters.wait() if self.refusal is None else succeed(JournalError(self.refusal))
+        self._add(Backlog(rows=tuple(rows), actions=tuple(actions)))
+        return saved
+
     def doubt(self) -> None:
         """Mark the stored state as untrusted, so that even a lower-sorting state replaces it at the next write."""
         self._written, self._replaces = None, True
@@ -291,7 +300,7 @@ class Journal:
     def _is_urgent(self) -> bool:
         """Whether to begin a transaction now. After a failure, only local writes skip the backoff."""
         learnt = bool(self._backlog.learnt or self._backlog.decided) and not self._backoff.delay_s
-        waited_for = self._next_commit is not None or self._vote_waiter is not None
+        waited_for = self._next_commit is not None or self._vote_waiter is not None or bool(self._row_waiters)
         return waited_for or learnt or self._is_due or (self._closing and bool(self._backlog))
 
     def _timer_fired(self) -> None:
@@ -313,6 +322,7 @@ class Journal:
             # The writer merges both when this transaction has ended.
             backlog, self._backlog = replace(backlog, learnt=None), Backlog(learnt=backlog.learnt)
         voted, self._vote_waiter = self._vote_waiter, None
+        row_waiters, self._row_waiters = self._row_waiters, Waiters()
         learnt = () if backlog.learnt is None else (backlog.learnt,)
         # Sort, because a learned state may fall between two local writes, and all three belong in the history.
         entries = sorted([*entries, *backlog.decided, *learnt], key=lambda entry: entry.state)
@@ -333,6 +343,7 @@ class Journal:
         cancel(stall)
         self._end_commit(error)
         _end(voted, error)
+        row_waiters.fire(error)
 
     def _succeeded(self, entries: Sequence[HistoryEntry]) -> None:
         for entry in entries:
@@ -371,6 +382,7 @@ class Journal:
         voted, self._vote_waiter = self._vote_waiter, None
         _end(committed, JournalError(problem))
         _end(voted, JournalError(problem))
+        self._row_waiters.fire(JournalError(problem))
 
     def _stall(self) -> None:
         """Fail all waiters except the writes of the transaction in progress, whose outcome is unknown."""

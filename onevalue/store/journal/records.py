@@ -3,8 +3,10 @@
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from onevalue.document.paths import Path
+from onevalue.document.values import Value
 from onevalue.store.crdt.causal import CausalContext
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, state_from_json
@@ -48,6 +50,32 @@ class LamportClocks:
     query: int
 
 
+class Row(NamedTuple):
+    """A string that a feature stores under a key. The feature bounds its rows. Saving an empty string deletes one."""
+
+    feature: str
+    key: str
+    text: str
+
+
+class Action(NamedTuple):
+    """A change by a client of this node that is not a write of the value, such as the creation of a token.
+
+    Attributes:
+        time: seconds since 1970.
+        subject: what has changed, such as `token support`. It does not start with a dot.
+        old: a description of the subject before the change; None if it did not exist.
+        new: the same after the change.
+    """
+
+    time: float
+    author: str
+    message: str
+    subject: str
+    old: Value
+    new: Value
+
+
 @dataclass(frozen=True, slots=True)
 class Contents:
     """What a node loads at startup. Everything is empty in a new journal.
@@ -58,6 +86,7 @@ class Contents:
         home: the data directory's identity (identity.py), as JSON; "" if unknown.
         countdown: the remaining time of each TTL (countdown.py), as JSON; "" if none were ever saved.
         enforced: the cluster name that the node last enforced; "" if none.
+        rows: the data of features.
     """
 
     state: State | None
@@ -68,6 +97,7 @@ class Contents:
     home: str = ""
     countdown: str = ""
     enforced: str = ""
+    rows: tuple[Row, ...] = ()
 
 
 EMPTY = Contents(state=None, peers=(), clocks=None)
@@ -106,6 +136,8 @@ class Transaction:
     Attributes:
         entries: accepted states, in the order in which the store accepted them.
         replaces: whether the stored state is untrusted. If so, even lower-sorting entries replace it.
+        rows: the rows to add, replace or delete, in order.
+        actions: what clients did to cause those changes of rows.
     """
 
     entries: Sequence[HistoryEntry] = ()
@@ -116,3 +148,5 @@ class Transaction:
     replaces: bool = False
     countdown: str | None = None
     enforced: str | None = None
+    rows: Sequence[Row] = ()
+    actions: Sequence[Action] = ()

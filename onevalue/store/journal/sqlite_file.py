@@ -34,6 +34,7 @@ from onevalue.store.journal.sqlite_rows import (
     from_blob,
     has_table,
     layers_in,
+    read_feature_rows,
     row_of,
     state_in,
     to_blob,
@@ -41,6 +42,7 @@ from onevalue.store.journal.sqlite_rows import (
     write_annotations,
     write_context,
     write_credits,
+    write_feature_rows,
 )
 from onevalue.store.state import State
 from onevalue.store.store import Source
@@ -157,6 +159,7 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
         clocks = transaction.clocks
         times = (str(clocks.member), str(clocks.event), str(clocks.query))
         connection.execute("INSERT OR REPLACE INTO clocks VALUES (1, ?, ?, ?)", times)
+    write_feature_rows(connection, transaction.rows)
     for name in TEXT_TABLES:
         if (text := getattr(transaction, name)) is not None:
             columns = f"one INTEGER PRIMARY KEY CHECK (one = 1), {name} TEXT NOT NULL"
@@ -342,6 +345,7 @@ def _read(connection: sqlite3.Connection) -> Contents:
         home=_read_text(connection, "home", "SELECT home FROM home"),
         countdown=_read_text(connection, "countdown", "SELECT countdown FROM countdown"),
         enforced=_read_text(connection, "enforced", "SELECT enforced FROM enforced"),
+        rows=read_feature_rows(connection),
     )
 
 

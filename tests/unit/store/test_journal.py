@@ -23,7 +23,7 @@ from onevalue.store.journal.durable_waiters import DURABLE_WAITERS_MAX
 from onevalue.store.journal.history_reads import HISTORY_READS_MAX
 from onevalue.store.journal.journal import LAZY_S, STALL_S, Journal
 from onevalue.store.journal.opening import MEMORY_HISTORY_MAX, memory_journal, open_journal
-from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer, Row
 from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
@@ -500,3 +500,20 @@ class MemoryTests(SynchronousTestCase):
         journal = memory_journal(clock, 0)
         self.successResultOf(journal.commit([state(1)]))
         assert self.successResultOf(journal.history(10)) == []
+
+
+class FeatureRowTests(Opened):
+    """The rows that features store."""
+
+    @inlineCallbacks
+    def test_rows_are_added_replaced_and_deleted_durably(self) -> Steps:
+        first = [Row("a", "1", "old"), Row("a", "2", "gone"), Row("b", "1", "other")]
+        saved = [self.journal.save_rows(first), self.journal.save_rows([Row("a", "1", "new"), Row("a", "2", "")])]
+        assert (yield gatherResults(saved)) == [None, None]
+        yield self.reopen()
+        assert self.journal.contents.rows == (Row("a", "1", "new"), Row("b", "1", "other"))
+
+    @inlineCallbacks
+    def test_a_closed_journal_reports_an_error(self) -> Steps:
+        yield self.journal.close()
+        assert isinstance((yield self.journal.save_rows([Row("a", "1", "x")])), JournalError)
