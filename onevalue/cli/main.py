@@ -48,6 +48,7 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "event": ("onevalue.cli.cluster", "EVENT", "send an event to all members"),
     "force-leave": ("onevalue.cli.cluster", "FORCE_LEAVE", "remove a failed member permanently"),
     "keys": ("onevalue.cli.cluster", "KEYS", "list or change the encryption keys"),
+    "token": ("onevalue.features.tokens.command", "TOKEN", "create, list or revoke tokens for people and teams"),
     "init": ("onevalue.cli.init", "INIT", "secure a cluster with a key and tokens"),
     "version": ("onevalue.cli.version", "VERSION", "print the installed version"),
     "completion": ("onevalue.cli.completion", "COMPLETION", "print a shell completion script"),

@@ -109,6 +109,10 @@ class ConflictError(WriteRefusedError):
     """The condition of a write (If-Match) failed."""
 
 
+class ForbiddenError(WriteRefusedError):
+    """The client's token does not allow this write. The message names the key and the token's scope."""
+
+
 class SchemaError(WriteRefusedError):
     """The value violates this node's `--schema`. The message says where, and what is allowed."""
 

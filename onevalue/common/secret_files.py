@@ -276,14 +276,16 @@ class Tokens:
     Attributes:
         rights: what each token permits, keyed by the token's SHA-256 digest.
         comments: each token's comment, keyed by digest. The comment is recorded as the author of the token's writes.
+        issued: the right and the name of each token that is not in the file, keyed by digest.
     """
 
     rights: Mapping[bytes, Right] = field(repr=False)
     comments: Mapping[bytes, str] = field(default_factory=dict, repr=False)
+    issued: Mapping[bytes, tuple[Right, str]] = field(default_factory=dict, repr=False)
 
     def right_of(self, token: bytes) -> Right | None:
         """Return the right of a token; None if the token is unknown."""
-        return self.rights.get(self._known(token))
+        return self._entry(self._known(token))[0]
 
     def permits(self, right: Right | None, needed: Right) -> bool:
         """Return whether a client with `right` (None without a token) has the `needed` access.
@@ -296,27 +298,33 @@ class Tokens:
 
     def comment_of(self, token: bytes) -> str:
         """Return the comment of a token; "" if there is none, or the token is unknown."""
-        return self.comments.get(self._known(token), "")
+        return self._entry(self._known(token))[1]
 
     def entry_of(self, digest: bytes) -> object:
         """Return the right, comment and read access of the token with this digest; b"" means an anonymous client."""
-        right = self.rights.get(digest)
-        return right, self.comments.get(digest), self.permits(right, Right.READ)
+        right, comment = self._entry(digest)
+        return right, comment, self.permits(right, Right.READ)
+
+    def _entry(self, digest: bytes) -> tuple[Right | None, str]:
+        if digest in self.rights:
+            return self.rights[digest], self.comments.get(digest, "")
+        return self.issued.get(digest, (None, ""))
 
     def _known(self, token: bytes) -> bytes:
         """Return the digest of a known token, or else b"".
 
-        The token is compared with every known one in constant time, so timing reveals neither a partial match nor which
-        token matched.
+        The token is compared with every token of the file in constant time, so timing reveals neither a partial match
+        nor which token matched. Issued tokens are long and random, so a hash lookup of their digests is safe.
         """
-        digest, found = digest_of(token), b""
+        digest = digest_of(token)
+        found = digest if digest in self.issued else b""
         for known in self.rights:
             if hmac.compare_digest(digest, known):
                 found = known
         return found
 
     def count(self, right: Right) -> int:
-        """Return the number of tokens with exactly this right."""
+        """Return the number of tokens in the file with exactly this right."""
         return sum(each is right for each in self.rights.values())
 
     def __str__(self) -> str:

@@ -5,7 +5,8 @@ the query's. That scales to thousands of nodes.
 """
 
 import json
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from math import inf
 
 from onevalue.document.values import Value, canonical
@@ -35,6 +36,7 @@ class HostStatus:
         knows_stages: whether the node supports staged rollouts; False for early releases.
         rollout: the id of the rollout whose new value this host serves, or that has failed here; "" if there is none.
         works: whether a program on the host applied the rollout's value successfully; None if no program has reported.
+        digests: digests of configuration that should be the same on all hosts, by name.
     """
 
     tag: str
@@ -45,6 +47,7 @@ class HostStatus:
     knows_stages: bool = True
     rollout: str = ""
     works: bool | None = None
+    digests: Mapping[str, str] = field(default_factory=dict)
 
 
 def encode_host_status(
@@ -57,6 +60,7 @@ def encode_host_status(
     warning: str = "",
     rollout: str = "",
     works: bool | None = None,
+    digests: Mapping[str, str] | None = None,
 ) -> bytes:
     """Return this node's status as JSON of at most ANSWER_SIZE_MAX bytes.
 
@@ -72,6 +76,8 @@ def encode_host_status(
     }
     if rollout:
         response |= {"rollout": rollout, "works": works}
+    if digests:
+        response["digests"] = dict(digests)
     for name, text in (("trouble", problem), ("worry", warning)):
         if text:
             response[name] = shortened(text, PROBLEM_SIZE_MAX)
@@ -92,7 +98,7 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         return None
     if not isinstance(obj, dict) or not isinstance(tag := obj.get("tag"), str):
         return None
-    held_s = obj.get("held_s")
+    held_s, digests = obj.get("held_s"), obj.get("digests")
     if isinstance(held_s, bool) or not isinstance(held_s, int | float) or not 0 <= held_s < inf:
         held_s = None
     return HostStatus(
@@ -104,6 +110,7 @@ def decode_host_status(payload: bytes | str) -> HostStatus | None:
         "applied" in obj,
         _short_string(obj.get("rollout")),
         works if isinstance(works := obj.get("works"), bool) else None,
+        {name: _short_string(each) for name, each in digests.items()} if isinstance(digests, dict) else {},
     )
 
 

@@ -1,6 +1,6 @@
 """Collect this node's health data for `checks.evaluate`. No other code decides whether a node is healthy."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from onevalue.common.members import Status
 from onevalue.common.membership import IMembership
@@ -34,6 +34,7 @@ class HealthReport:
         checks: functions that return the current problems of other components. They must be cheap and never raise. A
             problem with `here=True`, or an `ObservedProblem`, is also reported to other hosts, so its text must name
             this host.
+        digests: functions that return short digests for `HostStatus.digests`.
     """
 
     def __init__(
@@ -51,6 +52,7 @@ class HealthReport:
     ) -> None:
         self.voters: Sequence[str] = ()
         self.checks: list[Callable[[], Iterable[Problem]]] = [lambda: conflict_problems(store.current)]
+        self.digests: list[Callable[[], Mapping[str, str]]] = []
         self._seconds = seconds
         self._wall_clock = wall_clock
         self._started_s = seconds()

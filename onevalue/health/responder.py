@@ -55,6 +55,7 @@ class StatusResponder:
             warning=self._health.warning(),
             rollout=self._applied.rollout_id,
             works=None if self._applied.verdict is None else self._applied.verdict.ok,
+            digests={name: digest for each in self._health.digests for name, digest in each().items()},
         )
 
     def answer_problem_query(self, payload: bytes) -> bytes:

@@ -34,8 +34,8 @@ from onevalue.replication.first_join import FirstJoin
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
 from onevalue.store.writer import Writer
+from onevalue.web.access import http_exposure
 from onevalue.web.context import Context
-from onevalue.web.security import http_exposure
 
 
 class Embedded(NamedTuple):

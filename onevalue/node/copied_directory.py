@@ -21,6 +21,7 @@ from twisted.logger import Logger
 
 from onevalue.common.errors import JournalError
 from onevalue.common.logs import shown
+from onevalue.common.signals import Signal
 from onevalue.common.types import Generation
 from onevalue.node.config import NodeConfig
 from onevalue.replication.broadcaster import ExchangeStates
@@ -102,6 +103,9 @@ class CopiedDirectory:
         is_same_node: whether only the machine id has changed.
         awaits_voters: whether the other voters make the decision. If so, `conclude` applies it, and `settle` does
             nothing.
+
+    Attributes:
+        concluded: sent with whether the directory's state is used.
     """
 
     def __init__(
@@ -114,6 +118,7 @@ class CopiedDirectory:
         awaits_voters: bool = False,
     ) -> None:
         self.awaits_voters = awaits_voters
+        self.concluded: Signal[[bool]] = Signal(lambda _: _LOG.failure("internal error in a feature"))
         self._is_same_node = is_same_node
         self._journal = journal
         self._state = state
@@ -166,6 +171,7 @@ class CopiedDirectory:
             decision = why + ", so using {value} (generation {generation}) from the data directory"
             self._journal.trust(self._state)
             store.merge(self._state, Source.JOIN)
+        self.concluded.send(why is not None)
         if self._home is not None:
             self._journal.save_home(self._home.text)
         _LOG.info(decision, value=shown(self._state.text.decode()), generation=self._state.generation)

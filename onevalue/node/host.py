@@ -31,7 +31,8 @@ from onevalue.replication.http_exchange import exchange_states, quiet_client
 from onevalue.replication.signing import Signer
 from onevalue.store.journal.journal import Journal
 from onevalue.store.journal.opening import memory_journal, open_journal
-from onevalue.web.security import Access, names_of_this_host
+from onevalue.web.access import Access
+from onevalue.web.security import names_of_this_host
 from onevalue.web.server.factory import connections_admitted
 from onevalue.web.service import WebService
 
@@ -107,7 +108,7 @@ def host_services(config: NodeConfig, world: World, parts: Parts, web: WebServic
         parts.writer.schema = config.schema.read()
         warn(parts.writer.schema.warnings)
     return [
-        make_reloader(config, world, parts, web),
+        make_reloader(config, world, parts),
         DebugLogger(
             reactor=reactor, store=parts.store, membership=parts.membership, interval_s=config.debug_interval_s
         ),

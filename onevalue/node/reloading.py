@@ -18,7 +18,6 @@ from onevalue.node.config import NodeConfig
 from onevalue.node.log_messages import warn
 from onevalue.node.option import SchemaFile
 from onevalue.node.world import World
-from onevalue.web.service import WebService
 
 _LOG = Logger(namespace="onevalue")
 
@@ -64,13 +63,12 @@ class Reloader(Service):
         return [Problem(f"the reload on {host} failed, {error}", remedy, here=True) for error in self.errors]
 
 
-def make_reloader(config: NodeConfig, world: World, parts: Parts, web: WebService) -> Reloader:
+def make_reloader(config: NodeConfig, world: World, parts: Parts) -> Reloader:
     """Return a reloader with a step for each file that the options name."""
     reloader = Reloader()
     parts.health.checks.append(partial(reloader.problems, config.name))
     if config.token_file is not None:
         reloader.add(partial(_reload_tokens, config.token_file, parts), "keeping the old tokens")
-        reloader.add(web.tokens_changed)
     for feature in parts.features:
         reloader.add(feature.reload, feature.kept)
     if config.schema is not None:

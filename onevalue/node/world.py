@@ -13,7 +13,7 @@ from onevalue.replication.feature_calls import CallMember
 from onevalue.replication.signing import Signer
 from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -54,7 +54,9 @@ class Replicator:
         on_whole: called with a state that was merged without its causal context, which may lose changes.
         on_refused: called with the sender of a rejected state ("" if unknown) and the reason.
         annotate: adds the features' fields to each outgoing sync message.
-        on_sync_message: called with each incoming sync message, after its state was merged.
+        sync_messages: sent with each incoming sync message, after its state was merged.
+        digests: the digest of each non-empty data set that a feature replicates beside the state. Digests travel in
+            probe acks and sync messages, so a difference starts an exchange.
         counters: totals since the start, by the names in COUNTERS.
     """
 
@@ -67,7 +69,8 @@ class Replicator:
         self.on_whole: Callable[[State], None] = lambda _state: None
         self.on_refused: Callable[[str, str], None] = lambda _name, _reason: None
         self.annotate: Callable[[SyncMessage], SyncMessage] = lambda sync_message: sync_message
-        self.on_sync_message: Callable[[SyncMessage], None] = lambda _message: None
+        self.sync_messages: Signal[[SyncMessage]] = Signal(store.on_error)
+        self.digests: dict[str, str] = {}
         self.counters = dict.fromkeys(COUNTERS, 0)
         self._store = store
         self._settings = settings
@@ -149,7 +152,7 @@ class Replicator:
     @property
     def ack_digest(self) -> bytes:
         """The state digest that this node adds to its probe acks; empty during the initial sync."""
-        return b"" if self.learning else ack_digest_of(self._store.current)
+        return b"" if self.learning else ack_digest_of(self._store.current, self.digests)
 
     def answer_to(self, sync_message: SyncMessage, held: State, *, durable: bool = False) -> SyncMessage:
         """Return the response to a sync message. Include the whole state if the sender's state is older.
@@ -219,7 +222,7 @@ class Replicator:
             )
             if outcome.refused is None:
                 self._push.fetch(sync_message.tag, [sync_message.name], Source.NOTIFY, now)
-        self.on_sync_message(sync_message)
+        self.sync_messages.send(sync_message)
         return outcome
 
     def receive_original(self, state: State, now: float) -> PushOutcome:
@@ -306,7 +309,7 @@ class Replicator:
             return
         self._comparing.compared()
         self.counters["compared"] += 1
-        if mark == ack_digest_of(current):
+        if mark == self.ack_digest:
             self._peer_states.answered(name, current.tag, current.tag)
         else:
             self._pending_exchanges.want(contact, Source.ANTI_ENTROPY)
@@ -375,7 +378,7 @@ class Replicator:
     # Internals ------------------------------------------------------------------------------------------------------
 
     def _completed(self, sync_message: SyncMessage) -> SyncMessage:
-        return self.annotate(replace(sync_message, cluster=self._cluster.token))
+        return self.annotate(replace(sync_message, cluster=self._cluster.token, digests={**self.digests}))
 
     def _learn(self, exchange: Exchange, sync_message: SyncMessage, now: float) -> None:
         """Merge the state in a member's response, and record which state the member has."""
@@ -388,7 +391,7 @@ class Replicator:
             self._push.patches.retry()
         else:
             self._push.fetch(sync_message.tag, [contact.name], source, now)
-        self.on_sync_message(sync_message)
+        self.sync_messages.send(sync_message)
         self._learning.answered(contact, learning=sync_message.learning, now=now)
         # Another node, or this one, may have taken over the address. Its disk must not count as the member's.
         if sync_message.durable and sync_message.name == contact.name:

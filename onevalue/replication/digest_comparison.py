@@ -4,15 +4,17 @@ Gossip probes one member per second, and the ack carries a digest of that member
 ours, an exchange starts immediately. If it matches, the next anti-entropy round contacts one member fewer.
 """
 
+from collections.abc import Mapping
+
 from onevalue.store.state import State
 
 CALLED_EVERY = 10
 """Every Nth anti-entropy round ignores the digests in acks, to detect early which members are unreachable over HTTP."""
 
 
-def ack_digest_of(state: State) -> bytes:
-    """Return the digest of a state and its causal context, or just the tag if an earlier release wrote it."""
-    return (state.digest or state.tag).encode()
+def ack_digest_of(state: State, digests: Mapping[str, str] | None = None) -> bytes:
+    """Return the digest of a state (just the tag if an earlier release wrote it), followed by those of features."""
+    return "".join([state.digest or state.tag, *sorted((digests or {}).values())]).encode()
 
 
 class DigestComparison:

@@ -16,9 +16,11 @@ A request, and the response of a node that also has the value 42:
   overrides.
 - `"remainders"` has the remaining seconds of pending TTLs (store/countdown.py), and `"clock"` the sender's wall clock.
 - `"cluster"` is the sender's cluster name, if it has one (cluster_name.py).
+- `"digests"` has a digest of each data set that a feature replicates beside the state. Empty ones are omitted.
 - `"changed"` and `"refused"` say what the receiver did with the request's state.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -61,6 +63,7 @@ class SyncMessage:
         remainders: the remaining seconds of the node's pending TTLs.
         clock: the node's wall clock; None from an older release.
         cluster: the token that identifies the node's cluster (`ClusterName.token`).
+        digests: see `Replicator.digests`.
     """
 
     name: str
@@ -76,6 +79,7 @@ class SyncMessage:
     remainders: Remainders = field(default_factory=dict, compare=False)
     clock: float | None = field(default=None, compare=False)
     cluster: str = ""
+    digests: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     @property
     def tag(self) -> str:
@@ -147,8 +151,15 @@ def decode_sync_message(body: bytes) -> SyncMessage:
         raise RemoteProtocolError(f"cluster must be a string of at most {ORIGIN_LENGTH_MAX} characters")
     clock = seconds_from_json(obj["clock"]) if "clock" in obj else None
     remainders = remainders_from_json(obj.get("remainders", {}))
+    if not isinstance(digests := obj.get("digests", {}), dict):
+        raise RemoteProtocolError("digests must be an object")
     return replace(
-        _decode_fields(obj), merges_by_key=obj.get("keys") is True, remainders=remainders, clock=clock, cluster=cluster
+        _decode_fields(obj),
+        merges_by_key=obj.get("keys") is True,
+        remainders=remainders,
+        clock=clock,
+        cluster=cluster,
+        digests={name: digest for name, digest in digests.items() if isinstance(digest, str)},
     )
 
 
@@ -208,6 +219,8 @@ def _fields(sync_message: SyncMessage) -> dict[str, bytes]:
         fields["remainders"] = canonical(dict(sync_message.remainders))
     if sync_message.cluster:
         fields["cluster"] = canonical(sync_message.cluster)
+    if sync_message.digests:
+        fields["digests"] = canonical(dict(sync_message.digests))
     if sync_message.clock is not None:
         fields["clock"] = canonical(sync_message.clock)
     return fields | {key: b"true" for key in ("confirm", "durable") if getattr(sync_message, key)}

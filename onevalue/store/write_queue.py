@@ -12,6 +12,7 @@ from onevalue.common.deferreds import Waiters
 from onevalue.common.errors import (
     ConflictError,
     ExhaustedError,
+    ForbiddenError,
     InDoubtError,
     JournalError,
     NotDurableError,
@@ -20,6 +21,7 @@ from onevalue.common.errors import (
     WriteRefusedError,
 )
 from onevalue.document.paths import Path
+from onevalue.store.authorization import Authorizer
 from onevalue.store.crdt.local_writes import PERMANENT, Intent
 from onevalue.store.crdt.merging import leads_to
 from onevalue.store.journal.journal import Journal
@@ -39,6 +41,7 @@ ACKNOWLEDGED = "acknowledged"
 
 RESULTS: dict[type[WriteRefusedError], str] = {
     ConflictError: "conflict",
+    ForbiddenError: "forbidden",
     SchemaError: "schema",
     NotReadyError: "not_ready",
     NotDurableError: "not_durable",
@@ -62,6 +65,7 @@ class WaitingWrite:
         intent: the keys that the write names, and its TTL.
         attempts: the number of retries left, in case a write on another node supersedes this write.
         dismisses: the path at or below which conflicts are dismissed; None for an ordinary write.
+        authorizer: restricts the write; None if it is unrestricted.
         made: the state that an earlier attempt produced, if any.
         done: fires with the result.
     """
@@ -75,6 +79,7 @@ class WaitingWrite:
     intent: Intent = PERMANENT
     attempts: int = 0
     dismisses: Path | None = None
+    authorizer: Authorizer | None = None
     made: State | None = None
     done: Deferred[State] = field(default_factory=Deferred)
 

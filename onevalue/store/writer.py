@@ -1,7 +1,8 @@
 """The entry point for all writes of this node's clients.
 
 1. A write whose value is not too large (drafts.py) joins the queue for the next group commit (write_queue.py).
-2. When the commit starts, the writes are validated in order (validation.py): condition, generation, schema, limits.
+2. When the commit starts, the writes are validated in order (validation.py): condition, generation, authorization,
+   schema, limits.
 3. `Journal.commit` makes them durable.
 4. `Store.merge` makes the last one visible, and the store's observers replicate it. Then the clients get their
    responses.
@@ -11,6 +12,8 @@ A state that arrives from another node during a commit is merged with the writes
 
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
@@ -27,6 +30,7 @@ from onevalue.common.types import Generation
 from onevalue.common.voters import NO_WRITES
 from onevalue.document.paths import Path
 from onevalue.document.values import VALUE_SIZE_DEFAULT, Value
+from onevalue.store.authorization import Authorizer
 from onevalue.store.crdt.local_writes import PERMANENT, SETS_STAGE, Intent, after_expiry
 from onevalue.store.crdt.stamps import Timer
 from onevalue.store.drafts import Drafts
@@ -135,6 +139,7 @@ class Writer:
         message: str = "",
         force: bool = False,
         for_s: float = 0.0,
+        authorizer: Authorizer | None = None,
     ) -> Deferred[State]:
         """Write a value or a draft. The Deferred fires with the new state once it is durable and visible.
 
@@ -148,6 +153,8 @@ class Writer:
 
         With `force`, skip the schema. The state's message then says so.
 
+        An `authorizer` may refuse the write, and cancels `force`.
+
         With `for_s`, the changed keys revert after that many seconds. Strict clusters do not support this.
 
         Raises:
@@ -155,19 +162,19 @@ class Writer:
             RemoteProtocolError: the value misuses the reserved key `$rollout`. Forced writes, such as an undo, are
                 exempt.
         """
+        force = force and authorizer is None
         draft = self.drafts.of(value, force=force)
         if not force:
             refuse_reserved(draft.whole)
         draft = draft.without_stage
-        if (voters := self.voters) is not None:
-            return Deferred.fromCoroutine(
-                self._decided(
-                    lambda: self._vote(voters, self._with_metadata(draft, author, message, force=force), condition)
-                )
-            )
         # A document that is not an object is one key, and a client cannot name it in any other way.
         intent = Intent(() if force or isinstance(draft.whole, dict) else [()], for_s)
-        return self._wait(WaitingWrite(lambda _: draft, condition, author, message, force, len(draft.text), intent))
+        write = WaitingWrite(
+            lambda _: draft, condition, author, message, force, len(draft.text), intent, authorizer=authorizer
+        )
+        if (voters := self.voters) is None:
+            return self._wait(write)
+        return Deferred.fromCoroutine(self._decided(lambda: self._vote(voters, write, draft)))
 
     async def change(
         self,
@@ -179,6 +186,7 @@ class Writer:
         force: bool = False,
         for_s: float = 0.0,
         named: Collection[Path] = (),
+        authorizer: Authorizer | None = None,
     ) -> State:
         """Write `compute(newest value)`, and return the state when it is durable and visible.
 
@@ -192,13 +200,15 @@ class Writer:
             WriteRefusedError: as for `write`; in a strict cluster, also ConflictError if every attempt lost a race.
             TooLargeError, RemoteProtocolError: as for `write`.
         """
+        force = force and authorizer is None
 
         def make(base: State) -> State:
             draft = self.drafts.of_change(compute(base.value), base, force=force)
             refuse_reserved(draft.whole)
             return draft.without_stage
 
-        return await self.derive(make, condition, author, message, force=force, intent=Intent(named, for_s))
+        intent = Intent(named, for_s)
+        return await self.derive(make, condition, author, message, force=force, intent=intent, authorizer=authorizer)
 
     async def expire(self, timer: Timer, *, author: str = "", message: str = "") -> State:
         """Remove an expired timer's override, retrying as `change` does. Any concurrent write wins over the expiry.
@@ -214,7 +224,7 @@ class Writer:
 
         return await self.derive(make, None, author, message, force=True, intent=Intent(expires=timer))
 
-    async def dismiss(self, path: Path, *, author: str, message: str) -> State:
+    async def dismiss(self, path: Path, *, author: str, message: str, authorizer: Authorizer | None = None) -> State:
         """Dismiss the conflicts at or below `path` by rewriting the unchanged value.
 
         Return the state before that write.
@@ -230,9 +240,8 @@ class Writer:
             bases.append(base)
             return base
 
-        await self._wait(
-            WaitingWrite(make, None, author, message, force=True, size=0, intent=SETS_STAGE, dismisses=path)
-        )
+        write = WaitingWrite(make, None, author, message, force=True, size=0, intent=SETS_STAGE, dismisses=path)
+        await self._wait(replace(write, authorizer=authorizer))
         return bases[0]
 
     async def derive(
@@ -244,20 +253,18 @@ class Writer:
         *,
         force: bool,
         intent: Intent = PERMANENT,
+        authorizer: Authorizer | None = None,
     ) -> State:
         """Write the draft that `make` derives from the newest state, as `change` does.
 
-        `make` must check the size of the value.
+        `make` must check the size of the value. With an `authorizer`, the caller must not force a new value.
         """
-        if (voters := self.voters) is not None:
-
-            def rebased(base: State) -> State:
-                return self._with_rollout(base, self._with_metadata(make(base), author, message, force=force), intent)
-
-            return await self._decided(lambda: voters.change(rebased, condition))
         attempts = CHANGE_ATTEMPTS_MAX - 1 if condition is None else 0
         size = len(self._store.current.text)
-        return await self._wait(WaitingWrite(make, condition, author, message, force, size, intent, attempts))
+        write = WaitingWrite(make, condition, author, message, force, size, intent, attempts, authorizer=authorizer)
+        if (voters := self.voters) is None:
+            return await self._wait(write)
+        return await self._decided(lambda: voters.change(partial(self._proposal, write), condition))
 
     async def _decided(self, decide: Callable[[], Awaitable[State]]) -> State:
         """Have the voters of a strict cluster decide a write instead of this node."""
@@ -270,23 +277,39 @@ class Writer:
         self.results[ACKNOWLEDGED] += 1
         return state
 
-    async def _vote(self, voters: Voters, draft: State, condition: Condition | None) -> State:
+    async def _vote(self, voters: Voters, write: WaitingWrite, draft: State) -> State:
         """Have the voters decide a whole-value write. A running rollout ends if every rebase attempt conflicts."""
+        if write.authorizer is not None:  # it must see the state that the write replaces
+            return await voters.change(partial(self._proposal, write), write.condition)
+        draft = schema_checked(self._with_metadata(draft, write), self.schema, force=write.force)
         if (stage := self._store.current.stage) is not None and stage.id:
             with suppress(ConflictError):
-                return await voters.change(lambda base: self._with_rollout(base, draft, PERMANENT), condition)
-        return await voters.write(draft, condition)
+                return await voters.change(lambda base: self._with_rollout(base, draft, PERMANENT), write.condition)
+        return await voters.write(draft, write.condition)
+
+    def _proposal(self, write: WaitingWrite, base: State) -> State:
+        """Return the draft that the voters decide on."""
+        draft = self._with_metadata(write.make(base), write)
+        return self._checked(write, base, draft, lambda checked: self._with_rollout(base, checked, write.intent))
+
+    def _checked(self, write: WaitingWrite, base: State, draft: State, complete: Callable[[State], State]) -> State:
+        """Return the completed draft if the write's authorizer and the schema accept it."""
+        if write.authorizer is None:
+            return complete(schema_checked(draft, self.schema, force=write.force))
+        state = complete(draft)
+        write.authorizer.check(base, state, write.intent if write.dismisses is None else Intent([write.dismisses]))
+        schema_checked(draft, self.schema, force=write.force)  # second, so that a forbidden write always gets 403
+        return state
 
     def _with_rollout(self, base: State, draft: State, intent: Intent) -> State:
         return with_rollout(base, draft, intent, self.drafts.size_max, self.schema)
 
-    def _with_metadata(self, draft: State, author: str, message: str, generation: int = 0, *, force: bool) -> State:
-        """Add the origin, time, author and message to a draft, and validate it with `schema_checked`."""
+    def _with_metadata(self, draft: State, write: WaitingWrite, generation: int = 0) -> State:
+        """Add the generation, origin, time, author and message to a draft."""
         origin, time = self._replicator.name, self._wall_clock()
-        draft = draft.changed(
-            generation=Generation(generation), origin=origin, time=time, author=author, message=message
+        return draft.changed(
+            generation=Generation(generation), origin=origin, time=time, author=write.author, message=write.message
         )
-        return schema_checked(draft, self.schema, force=force)
 
     # Readiness --------------------------------------------------------------------------------------------------------
 
@@ -340,15 +363,16 @@ class Writer:
             raise ConflictError(refusal)
         if base.generation >= GENERATION_MAX:
             raise ExhaustedError(f"the generation has reached its maximum, {GENERATION_MAX}")
-        draft = self._with_metadata(
-            write.make(base), write.author, write.message, base.generation + 1, force=write.force
-        )
-        before = base
+        draft = self._with_metadata(write.make(base), write, base.generation + 1)
+        state = self._checked(write, base, draft, partial(self._completed, write, base))
+        if (changes := timer_changes(base, state)) or write.intent.for_s:
+            self.timer_changes[state] = changes
+        return state
+
+    def _completed(self, write: WaitingWrite, base: State, draft: State) -> State:
+        """Add the running rollout and the causal context to a draft."""
         if write.dismisses is not None:
             base = base.changed(context=context_of(base).dismissed(write.dismisses))
         draft = self._with_rollout(base, draft, write.intent)
         deepen = not context_of(base).is_deep and self.merges_by_key()
-        state = with_checked_context(base, draft, self._store.writer, write.intent, deepen=deepen, force=write.force)
-        if (changes := timer_changes(before, state)) or write.intent.for_s:
-            self.timer_changes[state] = changes
-        return state
+        return with_checked_context(base, draft, self._store.writer, write.intent, deepen=deepen, force=write.force)

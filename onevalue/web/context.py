@@ -20,7 +20,7 @@ from onevalue.store.countdown import Countdown
 from onevalue.store.journal.journal import Journal
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 
 
 @dataclass(frozen=True, kw_only=True)

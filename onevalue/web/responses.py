@@ -22,6 +22,7 @@ from werkzeug.exceptions import MethodNotAllowed, NotFound
 from onevalue.common.errors import (
     ConflictError,
     ExhaustedError,
+    ForbiddenError,
     InDoubtError,
     NoJsonError,
     NotDurableError,
@@ -105,6 +106,7 @@ ERROR_LOG_PERIOD_S = 60.0
 _STATUS: dict[type, int] = {
     RemoteProtocolError: 400,
     NoJsonError: 400,
+    ForbiddenError: 403,
     TooLargeError: 413,
     ExhaustedError: 409,
     NotDurableError: 503,

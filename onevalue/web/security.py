@@ -1,9 +1,9 @@
-"""Authentication and browser protections.
+"""The checks before routing, and browser protections.
 
 `Guard` runs three checks before routing each request that the response cache does not serve:
 
 - `HostCheck` rejects browsers that reached this node by an unknown host name (DNS rebinding).
-- `Access` checks the bearer token; `need_of` says what each route requires.
+- `Access` (access.py) checks the bearer token.
 - `refuse_cross_site` rejects writes from another site's pages (cross-site request forgery).
 
 `CorsResource` wraps `Guard` if other sites are allowed to read.
@@ -12,7 +12,6 @@
 import re
 import socket
 from collections.abc import Callable, Sequence
-from enum import Enum
 from functools import lru_cache
 from ipaddress import ip_address
 from pathlib import Path
@@ -25,9 +24,9 @@ from twisted.web.http_headers import Headers
 from twisted.web.iweb import IRequest
 from twisted.web.resource import IResource, Resource
 
-from onevalue.common.addresses import LOOPBACK_CACHE_MAX, HttpAddress, is_loopback
+from onevalue.common.addresses import LOOPBACK_CACHE_MAX, is_loopback
 from onevalue.common.logs import LimitedLog
-from onevalue.common.secret_files import Right, Tokens, agree, digest_of
+from onevalue.web.access import FLAGS_PREFIX, routed_path
 from onevalue.web.counters import Traffic
 from onevalue.web.responses import ProblemError, respond_problem
 
@@ -73,154 +72,6 @@ def log_refusal(log: LimitedLog, request: IRequest, detail: str) -> None:
         peer=getattr(request.getClientAddress(), "host", "a local socket"),
         detail=detail,
     )
-
-
-# Tokens -------------------------------------------------------------------------------------------------------------
-
-REALM = 'Bearer realm="onevalue"'
-
-_OPEN = (b"/healthz", b"/readyz")
-_PAGE = re.compile(rb"/(?:page/[^/]+)?")  # static files, without any data
-_NODES = re.compile(rb"/strict(?:/[^/]+)?|/peer/[^/]+|/notify(?:/[^/]+/[^/]+)?")  # signed with the cluster key instead
-_KEYS = re.compile(rb"/v1/keys(?:/.*)?", re.DOTALL)  # queries all members, which a read token must not trigger
-_APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
-_HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
-_FLAGS = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
-_BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
-
-
-class Need(Enum):
-    """The token that a request requires, if the node has tokens."""
-
-    NOTHING = "nothing"
-    READ = "read"
-    WRITE = "write"
-
-
-class Access:
-    """Checks the bearer token of a request (RFC 6750).
-
-    Attributes:
-        tokens: the valid tokens; None if the node has no token file, and then every request passes.
-    """
-
-    def __init__(self, tokens: Tokens | None = None) -> None:
-        self.tokens = tokens
-
-    def __call__(self, request: IRequest) -> None:
-        """Authorize a request.
-
-        Raises:
-            ProblemError: 401 if the token is missing or unknown, 403 for a write with a read-only token.
-        """
-        if (tokens := self.tokens) is None:
-            return
-        path = routed_path(request)
-        need = need_of(request.method, path)
-        if need is Need.NOTHING or tokens.permits(None, Right(need.value)):
-            return
-        bearer = _bearer_of(request)
-        if bearer is None and path.startswith(_FLAGS):
-            bearer = request.getHeader(b"X-API-Key")  # OFREP's alternative to a bearer token
-        right = None if bearer is None else tokens.right_of(bearer)
-        if right is None:
-            sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
-            raise _unauthorized(need, sent_one=bearer is not None or len(sent) > 1)
-        if not tokens.permits(right, Right(need.value)):
-            raise ProblemError(
-                403,
-                "this token is read-only; use a write token",
-                {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'},
-            )
-
-    def may_write(self, request: IRequest) -> bool:
-        """Return whether the client that sent a request could also write."""
-        bearer = _bearer_of(request)
-        return self.tokens is None or (bearer is not None and self.tokens.right_of(bearer) is Right.WRITE)
-
-    def is_anonymous(self, request: IRequest) -> bool:
-        """Return whether the node has tokens and the request carries no valid one."""
-        bearer = _bearer_of(request)
-        return self.tokens is not None and (bearer is None or self.tokens.right_of(bearer) is None)
-
-    def comment_on(self, request: IRequest) -> str:
-        """Return the comment of the token in a request; "" if there is none."""
-        if self.tokens is None or (bearer := _bearer_of(request)) is None:
-            return ""
-        return self.tokens.comment_of(bearer)
-
-    def agrees(self, before: Tokens | None, request: IRequest) -> bool:
-        """Return whether a request's token has the same rights now as under the previous set of tokens."""
-        bearer = _bearer_of(request)
-        return agree(before, self.tokens, b"" if bearer is None else digest_of(bearer))
-
-
-def need_of(method: bytes, path: bytes) -> Need:
-    """Return the kind of token that a request requires. Routes not listed here require a write token.
-
-    Args:
-        method: the request's method.
-        path: the path as the routes see it (`routed_path`).
-    """
-    if path in _OPEN or _NODES.fullmatch(path):
-        return Need.NOTHING
-    if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
-        return Need.NOTHING
-    # /get reads with any method, as in the original Go program
-    if path in (b"/get", _APPLIED, _HEARTBEAT) or path.startswith(_FLAGS):
-        return Need.READ
-    if method in (b"GET", b"HEAD") and path == b"/metrics":
-        return Need.READ
-    if method in (b"GET", b"HEAD") and path.startswith(b"/v1/") and not _KEYS.fullmatch(path):
-        return Need.READ
-    return Need.WRITE
-
-
-def routed_path(request: IRequest) -> bytes:
-    """Return the path as Klein matches it: fully decoded, including `%2F`, with one leading slash."""
-    return b"/" + b"/".join(request.postpath).lstrip(b"/")
-
-
-def _bearer_of(request: IRequest) -> bytes | None:
-    """Return a request's bearer token; None if there are two headers, since a proxy might use the other one."""
-    sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
-    found = _BEARER.fullmatch(sent[0]) if len(sent) == 1 else None
-    return None if found is None else found[1]
-
-
-def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
-    """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
-    if sent_one:
-        detail = "unknown or revoked token; check the node's --token-file"
-        return ProblemError(401, detail, {"WWW-Authenticate": f'{REALM}, error="invalid_token"'})
-    detail = f"a {need.value} token is required: send the header Authorization: Bearer TOKEN"
-    return ProblemError(401, detail, {"WWW-Authenticate": REALM})
-
-
-def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool) -> list[str]:
-    """Return a warning for each way in which the HTTP service is unprotected.
-
-    Args:
-        http: the service's address.
-        tokens: the valid tokens; None if there is no token file.
-        nodes_sign: the cluster has a key, so requests to /notify are signed.
-    """
-    if tokens is None:
-        warning = f"HTTP on {http} is open: anyone who reaches it can read and write the value"
-        return [f"{warning}. Create tokens with `onevalue init`"] if http.open_to_others else []
-    warnings = []
-    if not nodes_sign:  # on loopback too: there, tokens protect against other users of this host
-        warnings.append(
-            f"HTTP on {http} has tokens, but /notify, /strict and /strict/tasks are unauthenticated, so anyone who"
-            " reaches it can write. Give the cluster a key (--key-file) to protect these routes"
-        )
-    if http.open_to_others and not tokens.count(Right.READ):
-        warnings.append(f"HTTP on {http} allows anonymous reads. Add a read token to the token file to require one")
-    if http.open_to_others and http.scheme != "https":
-        warnings.append(
-            f"HTTP on {http} is not encrypted: an eavesdropper can read the tokens. Use ssl:... to encrypt it"
-        )
-    return warnings
 
 
 # Host names ---------------------------------------------------------------------------------------------------------
@@ -341,7 +192,7 @@ def refuse_cross_site(request: IRequest) -> None:
         ProblemError: 403.
     """
     path = routed_path(request)
-    if path.startswith(_FLAGS) or (request.method in (b"GET", b"HEAD") and not _WRITTEN_BY_GET.match(path)):
+    if path.startswith(FLAGS_PREFIX) or (request.method in (b"GET", b"HEAD") and not _WRITTEN_BY_GET.match(path)):
         return
     headers = request.requestHeaders
     sites = headers.getRawHeaders(b"Sec-Fetch-Site")

@@ -17,6 +17,7 @@ from twisted.protocols.tls import TLSMemoryBIOFactory
 
 from onevalue.common.services import ListeningService
 from onevalue.common.types import host_port
+from onevalue.web.access import Access
 from onevalue.web.context import Context
 from onevalue.web.counters import LastChangingWrite, Served, Traffic
 from onevalue.web.extension import Extension, HttpParts, calls_of
@@ -86,15 +87,6 @@ class WebService(ListeningService):
         super().__init__(endpoint)
         self._factory = self._site = make_site(reactor, context, extensions, connections_max)
         self.calls = make_call_site(reactor, context, extensions, self._site)
-        self._access = context.access
-        self._tokens = context.access.tokens
-
-    def tokens_changed(self) -> None:
-        """Clear the response cache, and end the streams and long polls of tokens that were removed or changed."""
-        before, self._tokens = self._tokens, self._access.tokens
-        if before != self._tokens:
-            self._site.response_cache.clear()
-            self._site.end_waiting(but=lambda request: self._access.agrees(before, request))
 
     def stopService(self) -> Deferred[None]:
         """Close the port, then all connections. The Deferred fires when they are gone, after about STOP_GRACE_S."""
@@ -119,7 +111,7 @@ def make_site(
     """Build the server, without its port.
 
     A new route goes into routes/ or into a feature. It also needs an OpenAPI operation, a section in docs/http.md and,
-    outside /v1, a rule in `security.need_of`. Tests report what is missing.
+    outside /v1, a rule in `access.need_of`. Tests report what is missing.
     """
     # Cached responses depend on the value and on the last contact, so a change of either clears the cache.
     response_cache = ResponseCache(context.wall_clock)
@@ -172,7 +164,7 @@ def make_site(
     host_check = HostCheck([context.name, *context.host_names])
     guard = Guard(app.resource(), [host_check, context.access, refuse_cross_site], reactor, traffic)
     sites = CorsResource(guard, context.cors_origins)
-    return LimitedSite(
+    site = LimitedSite(
         sites if context.cors_origins else guard,
         reactor,
         protocol=CachingChannel,
@@ -184,6 +176,21 @@ def make_site(
         end_waiting=watchers.end_all,
         headers_for_sites=sites.headers_for,
     )
+    _follow_tokens(site, context.access)
+    return site
+
+
+def _follow_tokens(site: LimitedSite, access: Access) -> None:
+    """When tokens change, clear the response cache, and end the streams and long polls of those that are affected."""
+    known = access.tokens
+
+    def changed() -> None:
+        nonlocal known
+        before, known = known, access.tokens
+        site.response_cache.clear()
+        site.end_waiting(but=lambda request: access.agrees(before, request))
+
+    access.changed.connect(changed)
 
 
 def make_call_site(

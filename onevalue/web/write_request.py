@@ -21,9 +21,9 @@ from onevalue.common.limits import (
 from onevalue.common.members import Member, older_members
 from onevalue.store.state import AUTHOR_SIZE_MAX, MESSAGE_SIZE_MAX, author_named
 from onevalue.store.store import Condition
+from onevalue.web.access import Access
 from onevalue.web.requests import is_true, note, seconds, tags_of, word_or_integer
 from onevalue.web.responses import ProblemError
-from onevalue.web.security import Access
 
 TAG_LENGTH_MAX = 64
 """The length to which a tag in a condition is truncated. A state's tag has at most 36 characters."""

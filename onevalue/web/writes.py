@@ -18,7 +18,7 @@ from onevalue.web.views.overrides import serialize_timer_changes
 from onevalue.web.write_request import Quorum, credit_of, quorum_of
 
 Write = Callable[..., Deferred[State] | Coroutine[Any, Any, State]]
-"""Performs a write with the given author and message, and returns the new state."""
+"""Performs a write with the given author, message and authorizer, and returns the new state."""
 
 
 class Writes:
@@ -34,13 +34,15 @@ class Writes:
         self.warning_checks: list[Callable[[Value], Sequence[str]]] = [json_patch_warnings]
 
     def carry_out(self, request: IRequest, write: Write) -> Deferred[bytes]:
-        """Call `write` with the author and message, and respond when enough nodes have acknowledged the new state."""
+        """Call `write` on behalf of the client, and respond when enough nodes have acknowledged the new state."""
         context = self._context
         quorum = quorum_of(request, context.cluster_size)
         author, message = credit_of(request, context.access)
         if quorum is not None and not context.replicator.confirms:
             raise ProblemError(503, "too many writes await acknowledgements; nothing was written", {"Retry-After": "1"})
-        written = ensureDeferred(write(author=author, message=message))
+        written = ensureDeferred(
+            write(author=author, message=message, authorizer=context.access.authorizer_of(request))
+        )
         if quorum is None:  # the common case; a coroutine would add 5 % to its cost
             return written.addCallback(self._respond_unreplicated, request)
         return ensureDeferred(self._respond_after_acks(written, request, quorum, context.now + quorum.timeout_s))

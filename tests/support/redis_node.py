@@ -72,6 +72,7 @@ def make_service(
         writer=node.context.writer,
         turns=Scheduler(reactor),
         tokens=tokens,
+        authorizer_for=node.context.access.authorizer_for,
         version="1.2.3",
     )
     service = RedisService(reactor, ("127.0.0.1", 6379), database, connections_max)

@@ -9,9 +9,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.address import IPv4Address
-from twisted.internet.defer import succeed
+from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.endpoints import TCP4ServerEndpoint
-from twisted.internet.error import ConnectionDone
+from twisted.internet.error import ConnectError, ConnectionDone
 from twisted.internet.task import Clock
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
@@ -35,12 +35,13 @@ from onevalue.replication import Replicator
 from onevalue.replication.signing import Signer
 from onevalue.replication.undo import Undo
 from onevalue.store.countdown import Countdown
+from onevalue.store.journal.identity import DirectoryIdentity
 from onevalue.store.journal.journal import Journal
 from onevalue.store.state import State
 from onevalue.store.store import Source, Store
 from onevalue.store.writer import Writer
+from onevalue.web.access import Access
 from onevalue.web.context import Context
-from onevalue.web.security import Access
 from onevalue.web.server.connection import LimitedChannel
 from onevalue.web.server.factory import CONNECTIONS_MAX, LimitedSite
 from onevalue.web.service import WebService, make_site
@@ -233,7 +234,13 @@ class WebNode:
             expects_others=expects_others,
         )
         world = SimpleNamespace(
-            reactor=clock, wall_clock=wall_clock, envelope=Envelope(), access=Access(), connections_max=100
+            reactor=clock,
+            wall_clock=wall_clock,
+            envelope=envelope or Envelope(),
+            access=more.setdefault("access", Access()),
+            connections_max=100,
+            home=DirectoryIdentity("n1"),
+            call_member=lambda contact, body, **_: self.call_member(contact.name, body),
         )
         countdown = Countdown(self.store, clock.seconds, wall_clock, self.journal.contents.countdown)
         parts = SimpleNamespace(
@@ -246,6 +253,7 @@ class WebNode:
             journal=self.journal,
             replicator=self.replicator,
             fleet=self.fleet,
+            copied=None,
         )
         self.features = more.pop("features", None)
         if self.features is None:
@@ -286,6 +294,10 @@ class WebNode:
         )
         if serves:
             self.site = make_site(self.clock, self.context, self.features, connections_max)
+
+    def call_member(self, name: str, _body: bytes) -> Deferred[bytes]:
+        """Fail a feature's call to another node. Tests may replace this method."""
+        return fail(ConnectError(string=f"{name} is unreachable"))
 
     def start_features(self) -> "WebNode":
         """Start the services of features, and return the node."""

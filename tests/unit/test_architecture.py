@@ -61,6 +61,8 @@ PURE = (
     *(f"features.{name}" for name in ("ttl.schedule", "ttl.clock_skew", "tasks.register", "rollouts.plan")),
     "features.consensus.lineage",
     "features.apply.plan",
+    *(f"features.tokens.{name}" for name in ("grants", "ledger", "scopes")),
+    "store.authorization",
     "common.problems",
 )
 """Modules and packages that run in virtual time: no Twisted, clock, socket, log or global random source."""
@@ -193,6 +195,7 @@ COMMANDS = (
     "client",
     "cli",
     "features.apply",
+    "features.tokens.command",
     *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
 )
 """What runs without a node."""

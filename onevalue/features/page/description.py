@@ -97,7 +97,8 @@ def _events() -> Part:
     event = record({"time": SECONDS, **dict.fromkeys(("kind", "text"), TEXT), "times": number(1)})
     return {
         "LiveAccess": record(
-            {"write": FLAG, "author": {**TEXT, "description": "the comment of the token"}},
+            {"write": FLAG, "author": {**TEXT, "description": "the name or comment of the token"}},
+            {"scope": record(dict.fromkeys(("write", "rollout"), listed(listed(TEXT))))},
             description="what the token of the client allows; sent once",
         ),
         "LiveNode": record(

@@ -109,8 +109,10 @@ class LiveFeed:
     def live(self, request: LimitedRequest) -> bytes | Deferred[bytes]:
         """Send the client's permissions and each topic's newest event, then new events until it disconnects."""
         access = self._context.access
+        scope = access.scope_of(request)
+        scoped = {} if scope is None else {"scope": scope.describe()}
         once = {
-            "access": {"write": access.may_write(request), "author": access.comment_on(request)},
+            "access": {"write": access.may_write(request), "author": access.comment_on(request), **scoped},
             "node": serialize_node(self._context),
         }
         preamble = PREAMBLE + b"".join(named_event(kind, json.dumps(data).encode()) for kind, data in once.items())

@@ -175,7 +175,8 @@ class RedisSession(Listener):
         database = self._database
         draft = parse_text(text, database.writer.drafts, database.store.current.value)
         if expected is None:
-            return database.writer.write(draft, author=self._author or self._name).addCallback(self._written)
+            author, authorizer = self._author or self._name, database.authorizer_for(self.token)
+            return database.writer.write(draft, author=author, authorizer=authorizer).addCallback(self._written)
         replacing = Deferred.fromCoroutine(self._replace(expected, draft.whole))
         return replacing.addCallbacks(self._written, _null_on_conflict)
 
@@ -190,7 +191,8 @@ class RedisSession(Listener):
             return value
 
         named = () if isinstance(value, dict) else [()]  # as `Writer.write` does
-        return await self._database.writer.change(replaced, author=self._author or self._name, named=named)
+        author, authorizer = self._author or self._name, self._database.authorizer_for(self.token)
+        return await self._database.writer.change(replaced, author=author, named=named, authorizer=authorizer)
 
     def _equals(self, value: Value, text: bytes) -> bool:
         """Return whether `text` denotes `value`, regardless of JSON formatting."""

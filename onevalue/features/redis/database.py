@@ -10,6 +10,7 @@ from onevalue.common.scheduler import Scheduler
 from onevalue.common.secret_files import Tokens
 from onevalue.document.values import bare_text
 from onevalue.features.redis.resp import Reply
+from onevalue.store.authorization import Authorizer
 from onevalue.store.state import State
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
@@ -32,6 +33,7 @@ class Database:
         writer: makes writes durable, then visible.
         turns: limits the parsing of large values to half of the reactor's time.
         tokens: returns the valid tokens, or None if access is unrestricted.
+        authorizer_for: returns the authorizer of the token with a given digest, if any.
         version: the version of OneValue.
         listeners: the sessions that are notified of changes.
         requests: number of requests since startup, by command.
@@ -43,6 +45,7 @@ class Database:
     writer: Writer
     turns: Scheduler
     tokens: Callable[[], Tokens | None]
+    authorizer_for: Callable[[bytes], Authorizer | None] = lambda _: None
     version: str
     listeners: dict[Any, None] = field(default_factory=dict)
     requests: Counter[str] = field(default_factory=Counter)

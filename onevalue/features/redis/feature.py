@@ -12,7 +12,7 @@ from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
 from onevalue.node.feature import Feature
 from onevalue.node.world import World
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 
 
 def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
@@ -23,15 +23,16 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:
         writer=parts.writer,
         turns=Scheduler(world.reactor),
         tokens=lambda: world.access.tokens,
+        authorizer_for=world.access.authorizer_for,
         version=__version__,
     )
     service = RedisService(world.reactor, config.redis, database, world.connections_max)
+    world.access.changed.connect(service.tokens_changed)
     return Feature(
         services=[service],
         connections_max=service.connections_max,
         clients=service.figures,
         exposure=partial(exposure, config.redis, world.access),
-        reload=service.tokens_changed,
     )
 
 

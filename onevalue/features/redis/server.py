@@ -14,7 +14,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from onevalue.common.errors import NotReadyError, OneValueError, RemoteProtocolError
+from onevalue.common.errors import ForbiddenError, NotReadyError, OneValueError, RemoteProtocolError
 from onevalue.common.host_counts import HostCounts
 from onevalue.common.logs import LimitedLog
 from onevalue.common.scheduler import FanOut, RequestTime, cancel
@@ -80,7 +80,7 @@ class RedisService(ClientsService):
         database.store.observe(lambda _: self._fan_out.notify() if database.listeners else None)
 
     def tokens_changed(self) -> None:
-        """Disconnect the clients whose entry in the token file has changed."""
+        """Disconnect the clients whose token has been revoked or changed."""
         before, self._tokens = self._tokens, self.database.tokens()
         for session, connection in list(self.connections.items()):
             if not agree(before, self._tokens, session.token):
@@ -352,4 +352,5 @@ def error_text(error: OneValueError) -> str:
     """Format an error as a Redis error message. Clients that recognize the prefix LOADING will retry."""
     if isinstance(error, RefusalError):
         return str(error)
-    return f"{'LOADING' if isinstance(error, NotReadyError) else 'ERR'} {error}"
+    prefix = "LOADING" if isinstance(error, NotReadyError) else "NOPERM" if isinstance(error, ForbiddenError) else "ERR"
+    return f"{prefix} {error}"

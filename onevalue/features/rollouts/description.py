@@ -56,6 +56,13 @@ def description() -> Description:
                 body="RolloutId",
             ),
             operation(
+                "POST /v1/rollout/hosts",
+                "queryRolloutHosts",
+                "Query each member for its state and its programs' reports, as the query `onevalue` does",
+                answer("the replies", record({"answers": listed(record({"from": TEXT, "payload": TEXT}))})),
+                (503,),
+            ),
+            operation(
                 "DELETE /v1/rollout",
                 "takeRolloutBack",
                 "Roll back a rollout: all hosts read the old value again",

@@ -9,10 +9,8 @@ from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Document, document_of
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.common.members import EVENT_NAME
+from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.health.node_status import HostStatus, decode_host_status
-
-QUERY_TIME_S = 2.0
-"""Timeout of each query."""
 
 QUERIES_MAX = 3
 """Maximum queries before the first stage, to allow for packet loss. A host that never responds gets the value last."""
@@ -29,8 +27,10 @@ def members_of(nodes: Nodes) -> list[Document]:
 
 def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
     """Query all members, and return the status of those that support rollouts. Raises the errors of `Nodes.ask`."""
-    query = {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}
-    statuses = document_of(nodes.ask("/v1/query", query, QUERY_TIME_S)).get("answers") or ()
+    response = nodes.ask("/v1/rollout/hosts", {}, QUERY_TIME_S)
+    if response.status == 404:  # a release before 0.3.0
+        response = nodes.ask("/v1/query", {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}, QUERY_TIME_S)
+    statuses = document_of(response).get("answers") or ()
     found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in statuses}
     return {name: each for name, each in found.items() if each is not None and each.knows_stages}
 

@@ -28,6 +28,9 @@ ANSWER_TIME_MAX_S = 10.0
 ANSWER_AGE_MAX_S = 6.0
 """How long a response stays valid. With packet loss, hundreds of hosts rarely all respond to the same query."""
 
+QUERY_TIME_S = 2.0
+"""Timeout of each query."""
+
 ASK_PAUSE_S = 0.5
 """Delay before each query."""
 

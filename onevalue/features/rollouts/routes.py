@@ -10,8 +10,10 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import LocalProtocolError
 from onevalue.common.members import EVENT_NAME, HTTP_TAG, VERSION_TAG, QueryRequest
 from onevalue.document.values import Value
+from onevalue.features.rollouts.plan import QUERY_TIME_S
 from onevalue.features.rollouts.stages import NoRolloutError, add_hosts, begin_stage, end_rollout, promote
 from onevalue.health.node_status import decode_host_status
+from onevalue.store.crdt.local_writes import SETS_STAGE
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.reports import REASON_SIZE_MAX, Report
 from onevalue.store.stage import Stage, UnfitRolloutError
@@ -46,6 +48,7 @@ class RolloutRoutes:
         app.route("/v1/rollout", methods=["PATCH"])(self.add_hosts)
         app.route("/v1/rollout", methods=["DELETE"])(self.roll_back)
         app.route("/v1/rollout/promote", methods=["POST"])(self.promote)
+        app.route("/v1/rollout/hosts", methods=["POST"])(self.query_hosts)
         app.route("/v1/applied", methods=["POST"])(self.applied)
 
     async def begin_stage(self, request: IRequest) -> bytes:
@@ -86,6 +89,15 @@ class RolloutRoutes:
         rollout_id = text(request.args, "id")
         key = None if rollout_id is None else _valid_id(rollout_id)
         return await self._respond(request, partial(end_rollout, self._context.writer, key, condition_of(request)))
+
+    async def query_hosts(self, request: IRequest) -> bytes:
+        """Send the status query to all members. Unlike /v1/query, this route is open to scoped tokens."""
+        try:
+            result = await self._context.membership.query(QueryRequest(EVENT_NAME, timeout_s=QUERY_TIME_S))
+        except LocalProtocolError as error:  # too many queries in flight
+            raise ProblemError(503, str(error), {"Retry-After": "1"}) from None
+        answers = [{"from": name, "payload": payload.decode(errors="replace")} for name, payload in result.answers]
+        return respond_json(request, {"answers": answers})
 
     async def _respond(self, request: IRequest, write: Write) -> bytes:
         try:
@@ -131,7 +143,10 @@ class RolloutRoutes:
         reason = "".join(char if char.isprintable() else " " for char in body.optional("reason", (str,), ""))
         context, tag = self._context, etag.removeprefix("W/").strip('"')
         report = Report(tag, ok, shortened(reason, REASON_SIZE_MAX), is_anonymous=context.access.is_anonymous(request))
-        stage = context.store.current.stage
+        current, scope = context.store.current, context.access.scope_of(request)
+        stage = current.stage
+        if scope is not None and not ok and stage is not None and context.name in stage.on:
+            scope.check(current, current.without_stage, SETS_STAGE)  # the report would end the rollout
         # Outside the stage no program has read the new value. If kept, such a report would count in a later stage.
         if stage is None or tag != stage.next_tag or context.name in stage.on:
             context.applied.take(report)

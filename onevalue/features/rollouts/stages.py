@@ -8,6 +8,7 @@ from dataclasses import replace
 from onevalue.common.errors import ConflictError, OneValueError
 from onevalue.common.types import Generation
 from onevalue.document.values import Value, is_same
+from onevalue.store.authorization import Authorizer
 from onevalue.store.crdt.local_writes import SETS_STAGE, apply_write
 from onevalue.store.crdt.overrides import check_flags
 from onevalue.store.crdt.rebasing import ends_rollout, rebased
@@ -29,6 +30,7 @@ async def begin_stage(
     old: Value = None,
     author: str = "",
     message: str = "",
+    authorizer: Authorizer | None = None,
     force: bool = False,
 ) -> State:
     """Add this rollout stage to the newest value and write the result. A stage with an id starts a new rollout.
@@ -44,6 +46,7 @@ async def begin_stage(
         TooLargeError: the new value is too large, alone or together with the current value.
     """
     writer.drafts.of(dict(stage.next))
+    force = force and authorizer is None
 
     def make(base: State) -> State:
         if not stage.id:
@@ -59,7 +62,7 @@ async def begin_stage(
             _check_promotion(base, first)
         return State(Generation(0), staged(base.value, first))
 
-    return await writer.derive(make, condition, author, message, force=force, intent=SETS_STAGE)
+    return await writer.derive(make, condition, author, message, force=force, intent=SETS_STAGE, authorizer=authorizer)
 
 
 async def add_hosts(
@@ -70,6 +73,7 @@ async def add_hosts(
     *,
     author: str = "",
     message: str = "",
+    authorizer: Authorizer | None = None,
 ) -> State:
     """Begin the next stage of a rollout. The schema is not checked again, since the old and new values are unchanged.
 
@@ -83,11 +87,17 @@ async def add_hosts(
         stage = _running(base, rollout_id)
         return State(Generation(0), staged(base.value, replace(stage, on=tuple(sorted({*stage.on, *hosts})))))
 
-    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE, authorizer=authorizer)
 
 
 async def promote(
-    writer: Writer, rollout_id: str, condition: Condition | None = None, *, author: str = "", message: str = ""
+    writer: Writer,
+    rollout_id: str,
+    condition: Condition | None = None,
+    *,
+    author: str = "",
+    message: str = "",
+    authorizer: Authorizer | None = None,
 ) -> State:
     """Finish a rollout by giving its new value to all hosts. The schema is not checked again.
 
@@ -99,7 +109,7 @@ async def promote(
     def make(base: State) -> State:
         return State(Generation(0), dict(_running(base, rollout_id).next))
 
-    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE, authorizer=authorizer)
 
 
 async def end_rollout(
@@ -109,6 +119,7 @@ async def end_rollout(
     *,
     author: str = "",
     message: str = "",
+    authorizer: Authorizer | None = None,
 ) -> State:
     """Roll back the rollout with this `Stage.key` or, without a key, any rollout. The schema never blocks a rollback.
 
@@ -121,7 +132,7 @@ async def end_rollout(
         _running(base, key)
         return base.without_stage
 
-    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE)
+    return await writer.derive(make, condition, author, message, force=True, intent=SETS_STAGE, authorizer=authorizer)
 
 
 def _check_promotion(base: State, stage: Stage) -> None:

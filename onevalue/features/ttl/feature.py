@@ -26,7 +26,8 @@ def feature(config: NodeConfig, world: World, parts: Parts) -> Feature:  # noqa:
         if sync_message.clock is not None:
             skew.sample(sync_message.name, sync_message.clock)
 
-    parts.replicator.annotate, parts.replicator.on_sync_message = annotate, receive
+    parts.replicator.annotate = annotate
+    parts.replicator.sync_messages.connect(receive)
     parts.health.checks.append(skew.problems)
     expirer = Expirer(
         reactor=reactor, countdown=countdown, store=parts.store, writer=parts.writer, membership=parts.membership

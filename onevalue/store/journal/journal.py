@@ -207,7 +207,9 @@ class Journal:
 
     def save_rows(self, rows: Sequence[Row], actions: Sequence[Action] = ()) -> Deferred[JournalError | None]:
         """Save a feature's rows now. Fire with None once they are durable, or with an error; they are then retried."""
-        saved = self._row_waiters.wait() if self.refusal is None else succeed(JournalError(self.refusal))
+        saved = self._row_waiters.wait()
+        if self.refusal is not None:
+            saved.callback(JournalError(self.refusal))
         self._add(Backlog(rows=tuple(rows), actions=tuple(actions)))
         return saved
 

@@ -35,6 +35,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
     "curGeneration": ("path", number(0, PUSHED_GENERATION_MAX), "its generation"),
     "action": ("path", words(KEY_ACTIONS), "what to do with the key"),
     "name": ("path", TEXT, "name of the file"),
+    "token_name": ("path", TEXT, "name of the token"),
     "id": ("query", {**TEXT, "pattern": "^[A-Za-z0-9_-]{1,32}$"}, "only the rollout with this id; else 404"),
     "notifier": ("query", TEXT, "name of the sender, for the log"),
     NONCE_HEADER: ("header", TEXT, "required if the cluster has a key"),
@@ -88,7 +89,7 @@ PARAMETERS: Mapping[str, tuple[str, Part, str]] = {
 REASONS = {
     400: "the request is malformed, or a number is out of range",
     401: "the token is missing or wrong",
-    403: "forbidden: a read-only token, a cross-site request, a missing signature, or a non-local client",
+    403: "forbidden: an insufficient token, a cross-site request, a missing signature, or a non-local client",
     404: "not found",
     408: "the request was not complete in time",
     409: "the state of the value or of a member does not allow this",

@@ -15,6 +15,7 @@ from klein import Klein
 from twisted.web.iweb import IRequest
 
 from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.web.access import Need, need_of
 from onevalue.web.extension import Extension
 from onevalue.web.openapi.components import ANYWHERE, CREDIT, PARAMETERS, answer, errors, text_answer
 from onevalue.web.openapi.schemas import (
@@ -30,7 +31,6 @@ from onevalue.web.openapi.schemas import (
 )
 from onevalue.web.requests import MERGE_PATCH, client_has
 from onevalue.web.responses import respond_json_bytes
-from onevalue.web.security import Need, need_of
 
 ABOUT = """\
 One JSON document, identical on every host of a fleet. Every GET route supports HEAD; `/get`, `/set` and

@@ -410,6 +410,7 @@ def _between_nodes() -> Part:
         "refused": {"type": ["string", "null"], "description": "why the state was refused"},
     }
     timing: Part = {
+        "digests": mapped(TEXT),
         "clock": {**SECONDS, "description": "the sender's wall clock, in seconds since 1970"},
         "remainders": {"type": "object", "additionalProperties": SECONDS, "description": "of pending TTLs, by id"},
     }

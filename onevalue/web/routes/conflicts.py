@@ -8,9 +8,9 @@ from onevalue.document.paths import Path, path_text
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.store import Store
 from onevalue.store.writer import Writer
+from onevalue.web.access import Access
 from onevalue.web.requests import Body
 from onevalue.web.responses import ProblemError, respond_json
-from onevalue.web.security import Access
 from onevalue.web.views.merges import serialize_conflicts
 from onevalue.web.write_request import credit_of
 
@@ -35,8 +35,9 @@ class ConflictRoutes:
         if any(_affected(before, path).values()):
             what = f"dismissed the conflicts of {path_text(path)}" if path else "dismissed all conflicts"
             message = shortened(f"{what}: {reason}" if reason else what, MESSAGE_SIZE_MAX)
+            authorizer = self._access.authorizer_of(request)
             try:
-                before = await self._writer.dismiss(path, author=author, message=message)
+                before = await self._writer.dismiss(path, author=author, message=message, authorizer=authorizer)
             except ConflictError as error:
                 raise ProblemError(409, str(error)) from None
         return respond_json(request, _affected(before, path))

@@ -51,7 +51,8 @@ class OriginalRoutes:
         """Write an integer, and echo it once it is on disk."""
         value = parse_integer(new_value, "the value", VALUE_MIN, VALUE_MAX)
         author, message = credit_of(request, self._context.access)
-        await self._context.writer.write(value, author=author, message=message)
+        authorizer = self._context.access.authorizer_of(request)
+        await self._context.writer.write(value, author=author, message=message, authorizer=authorizer)
         return respond_text(request, b"%d" % value)
 
     def notify_original(self, request: IRequest, value: str, generation: str) -> bytes:

@@ -8,6 +8,7 @@ from twisted.web.iweb import IRequest
 from onevalue.common.errors import ConflictError, JournalError
 from onevalue.common.types import Generation
 from onevalue.replication.undo import CannotUndoError, Reversal, Undo, UnknownStateError
+from onevalue.store.authorization import Authorizer
 from onevalue.store.countdown import Countdown
 from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.state import State, context_of
@@ -55,14 +56,19 @@ class UndoRoutes:
         _require(condition, found.current)
         return await self._writes.carry_out(request, partial(self._write, found))
 
-    async def _write(self, found: Reversal, *, author: str, message: str) -> State:
+    async def _write(self, found: Reversal, *, author: str, message: str, authorizer: Authorizer | None) -> State:
         writer, condition = self._writer, Condition.of(found.current.tag)
+        force = authorizer is None
         if found.layers is None:
-            return await writer.write(found.value, condition, author=author, message=message, force=True)
+            return await writer.write(
+                found.value, condition, author=author, message=message, force=force, authorizer=authorizer
+            )
         # These keys decide whether a rollout ends, even if no visible value changes.
         named = [each.path for each in found.layers.overrides ^ context_of(found.current).overrides]
-        draft, intent = writer.drafts.of(found.value, force=True), Intent(named, restores=found.layers)
-        return await writer.derive(lambda _: draft, condition, author, message, force=True, intent=intent)
+        draft, intent = writer.drafts.of(found.value, force=force), Intent(named, restores=found.layers)
+        return await writer.derive(
+            lambda _: draft, condition, author, message, force=force, intent=intent, authorizer=authorizer
+        )
 
     async def _reversal(self, tag: str | None) -> Reversal:
         try:

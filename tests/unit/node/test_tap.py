@@ -33,7 +33,7 @@ from onevalue.replication.sync_messages import Exchange
 from onevalue.store.journal.records import Peer
 from onevalue.store.store import Source
 from onevalue.tap import makeService
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 from onevalue.web.service import WebService
 from tests.support.fakes import make_member
 from tests.unit.store.test_journal import Steps

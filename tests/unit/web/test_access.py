@@ -8,7 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import HttpAddress, http_at
 from onevalue.common.secret_files import Tokens, parse_tokens
-from onevalue.web.security import REALM, Guard, Need, http_exposure, need_of
+from onevalue.web.access import REALM, Access, Need, http_exposure, need_of
+from onevalue.web.security import Guard
 from tests.support.web_node import Response, WebNode
 
 WRITE, READ, WRONG = "write-token-of-tests", "read-token-of-tests+/=", "some-token-of-nobody"
@@ -30,6 +31,11 @@ NEEDS: dict[tuple[str, str], Need] = {
     ("PATCH", "/v1/rollout"): Need.WRITE,
     ("DELETE", "/v1/rollout"): Need.WRITE,
     ("POST", "/v1/rollout/promote"): Need.WRITE,
+    ("POST", "/v1/rollout/hosts"): Need.WRITE,
+    ("GET", "/v1/tokens"): Need.WRITE,
+    ("POST", "/v1/tokens"): Need.WRITE,
+    ("DELETE", "/v1/tokens/<token_name>"): Need.WRITE,
+    ("POST", "/peer/tokens"): Need.NOTHING,
     ("POST", "/v1/applied"): Need.READ,
     ("POST", "/v1/heartbeat"): Need.READ,
     ("GET", "/v1/status"): Need.READ,
@@ -237,7 +243,7 @@ class ChallengeTests(SynchronousTestCase):
 
             right_of = permits = count
 
-        node = with_tokens(cast("Tokens", Broken()))
+        node = WebNode(access=Access(cast("Tokens", Broken())))
         assert ask(node, "GET", "/set/7", f"Bearer {WRITE}").status == 500
         assert node.store.current.value == 42
         assert len(self.flushLoggedErrors(ZeroDivisionError)) == 1

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.secret_files import parse_tokens
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 from tests.support.web_node import WebNode, Wire, start_service
 
 ANN, BOB = "a" * 16, "b" * 16
@@ -27,7 +27,6 @@ class NewTokenTests(SynchronousTestCase):
     def change(self, tokens: str) -> None:
         """Have the node take new tokens."""
         self.node.context.access.tokens = parse_tokens(tokens)
-        self.service.tokens_changed()
 
     def test_only_those_of_a_token_that_is_gone_or_has_changed_end(self) -> None:
         self.serve(BOTH)

@@ -18,7 +18,7 @@ from onevalue.common.types import Generation
 from onevalue.store.stage import Stage, staged
 from onevalue.store.state import State
 from onevalue.store.store import Source
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 from onevalue.web.server.connection import IDLE_TIME_MAX_S, REQUEST_TIME_MAX_S
 from onevalue.web.server.response_cache import (
     CACHE_SIZE_MAX,
@@ -440,7 +440,6 @@ class DocumentTests(SynchronousTestCase):
         assert self.node.get(self.LIMIT).status == 401
         assert self.node.get(self.LIMIT, Authorization=f"Bearer {'c' * 16}").status == 401
         access.tokens = parse_tokens(f"read {bob}")
-        service.tokens_changed()
         assert self.node.get(self.LIMIT, Authorization=f"Bearer {ann}").status == 401
 
 

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.secret_files import parse_tokens
 from onevalue.features.redis.feature import exposure
-from onevalue.web.security import Access
+from onevalue.web.access import Access
 
 
 class ExposureTests(SynchronousTestCase):

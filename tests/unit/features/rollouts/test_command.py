@@ -59,7 +59,7 @@ class RolloutTests(CommandTestCase):
     def members_respond(self, *answers: Mapping[str, str]) -> None:
         """Let these members answer the next questions with this JSON."""
         said = [[{"from": name, "payload": payload} for name, payload in each.items()] for each in answers]
-        self.script["POST /v1/query"] = [answer(200, {"acks": [], "answers": each}) for each in said]
+        self.script["POST /v1/rollout/hosts"] = [answer(200, {"acks": [], "answers": each}) for each in said]
 
     def test_get_prints_the_value_for_the_host_of_the_node(self) -> None:
         self.begin("n1")

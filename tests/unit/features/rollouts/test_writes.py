@@ -51,6 +51,8 @@ class DisturbedCase(CommandTestCase):
         path, _, query = request.path.partition("?")
         if path == "/v1/members":
             return answer(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "8080"}}]})
+        if path == "/v1/rollout/hosts":  # as in a cluster with nodes before 0.3.0
+            return answer(404, {})
         if path == "/v1/query":
             payload = json.dumps({"tag": self.node.store.current.tag, "applied": None})
             return answer(200, {"answers": [{"from": "n1", "payload": payload}]})

@@ -34,7 +34,7 @@ class ByIdTests(DisturbedCase):
     def exchange(self, url: str, request: Request, timeout_s: float, ca_file: str | None) -> Outcome:
         if request.path == "/v1/members":
             return answer(200, {"members": [{"name": "n1", "status": "alive", "tags": {"http": "1", KEYS_TAG: "1"}}]})
-        if request.path == "/v1/query":
+        if request.path == "/v1/rollout/hosts":
             applied = self.node.applied
             works = None if applied.verdict is None else applied.verdict.ok
             holding = encode_host_status(

@@ -1,0 +1,1 @@
+"""Scoped tokens, which administrators create and revoke for the whole cluster (docs/tokens.md)."""

@@ -1,0 +1,136 @@
+"""The `token` subcommand: create, list and revoke scoped tokens."""
+
+import argparse
+from collections.abc import Sequence
+from typing import TextIO
+from urllib.parse import quote
+
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.subcommand import (
+    CommandError,
+    Exit,
+    Subcommand,
+    UsageError,
+    cell,
+    key_path,
+    seconds,
+    table,
+    utc,
+    within,
+)
+from onevalue.cli.terminal import write_json
+from onevalue.cli.writing import add_message_option, author
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, Response, document_of, problem_of
+from onevalue.client.write_request import write_request
+from onevalue.document.paths import ABSENT, find, path_text
+from onevalue.document.values import Value, canonical
+from onevalue.features.tokens.grants import EXPIRES_MAX_S
+
+PUSH_WAIT_S = 20.0
+"""How long a node may take to notify all other hosts."""
+
+
+def add_token_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `token`."""
+    parser.usage = "%(prog)s {create NAME,list,revoke NAME} [options]"
+    parser.description = """\
+Manage tokens that may change only some keys. They work on every host, and their names are the authors of their writes.
+This command needs a write token from the token file, and a cluster with a key (see `onevalue init`).
+
+  onevalue token create support --write .shop.banner --expires 90d    prints the token, once
+  onevalue token create ci --write .shop --rollout .shop.release      the release changes only in stages
+  onevalue token create dashboard                                     may only read
+  onevalue token list
+  onevalue token revoke support
+
+`revoke` exits with 4 if some hosts could not be reached. They learn of it when they return."""
+    parser.add_argument("action", choices=("create", "list", "revoke"), help="what to do")
+    parser.add_argument("name", nargs="?", metavar="NAME", help="the person, team or program that uses the token")
+    scopes = {
+        "--write": "allow changes of this key or subtree; . is the whole value",
+        "--rollout": "allow changes of this key or subtree only in stages: at most a quarter of the hosts first, and"
+        " at least a minute for each stage",
+    }
+    for option, what in scopes.items():
+        parser.add_argument(option, action="append", type=key_path, metavar="PATH", help=f"{what}; repeatable")
+    parser.add_argument(
+        "--expires", type=within(seconds, 1, EXPIRES_MAX_S), metavar="TIME", help="12h, 90d (default: never)"
+    )
+    add_message_option(parser)
+    add_node_options(parser)
+
+
+def token(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """Create, list or revoke tokens."""
+    if (options.name is None) != (options.action == "list"):
+        raise UsageError(f"`token {options.action}` " + ("takes no name" if options.name else "needs a name"))
+    if options.action != "create" and (options.write or options.rollout or options.expires):
+        raise UsageError("--write, --rollout and --expires are only for `token create`")
+    nodes = nodes_of(options, writes=True)
+    if options.action == "create":
+        return _create(nodes, options, out, err)
+    if options.action == "revoke":
+        return _revoke(nodes, options, out, err)
+    document = _document_of(nodes.read("/v1/tokens"))
+    if options.json:
+        write_json(document, out)
+    else:
+        head = ("NAME", "WRITE", "ROLLOUT", "EXPIRES", "CREATED", "BY")
+        out.write(table(head, [_row(each) for each in document["tokens"]]))
+    return Exit.DONE
+
+
+def _create(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    write, rollout = options.write or [], options.rollout or []
+    value = nodes.whole().value
+    scopes: dict[str, Value] = {"write": [*map(path_text, write)], "rollout": [*map(path_text, rollout)]}
+    body = canonical({"name": options.name, **scopes, "expires_s": options.expires})
+    document = _send(nodes, "POST /v1/tokens", body, options.message, "the token was created")
+    if options.json:
+        write_json(document, out)
+    else:
+        out.write(f"{cell(document['token'])}\n")
+        if out.isatty():
+            err.write(
+                "This token is not shown again. Its owner passes it in ONEVALUE_TOKEN, or signs in to the page.\n"
+            )
+    for path in (*write, *rollout):
+        if find(value, path) is ABSENT:
+            err.write(f"onevalue: created, but the value has no {cell(path_text(path))} yet\n")
+    if document["unreached"]:
+        err.write(f"onevalue: created, but it does not work yet on {cell(document['unreached'])}\n")
+    return Exit.DONE
+
+
+def _revoke(nodes: Nodes, options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    route = f"DELETE /v1/tokens/{quote(options.name, safe='')}"
+    document = _send(nodes, route, b"", options.message, "the token was revoked")
+    unreached: Sequence[str] = document["unreached"]
+    if options.json:
+        write_json(document, out)
+    elif not unreached:
+        out.write(f"{cell(options.name)} is revoked on all hosts\n")
+    if unreached:
+        err.write(f"onevalue: revoked, except on {cell(unreached)}. The token works there until the host is back\n")
+    return Exit.UNCONFIRMED if unreached else Exit.DONE
+
+
+def _send(nodes: Nodes, route: str, body: bytes, message: str | None, done: str) -> Document:
+    request = write_request(route, body, author=author(), message=message)
+    return _document_of(nodes.write(request, more_s=PUSH_WAIT_S, deed=done))
+
+
+def _document_of(response: Response) -> Document:
+    if response.status == 404 and "token" not in str(problem_of(response).get("detail")):
+        raise CommandError("this node is too old for `onevalue token`. Upgrade it, or use another with --url")
+    return document_of(response)
+
+
+def _row(grant: Document) -> list[str]:
+    expires = "never" if grant["expires"] is None else "expired" if grant["expired"] else utc(grant["expires"])
+    scopes = (cell(",".join(grant[name]) or None) for name in ("write", "rollout"))
+    return [cell(grant["name"]), *scopes, expires, utc(grant["created"]), cell(grant["created_by"] or None)]
+
+
+TOKEN = Subcommand(add_token_options, token)

@@ -1,0 +1,51 @@
+"""The token feature within a node."""
+
+from functools import partial
+
+from onevalue.features.tokens.description import description
+from onevalue.features.tokens.health import TokenHealth
+from onevalue.features.tokens.registry import FEATURE, Registry
+from onevalue.features.tokens.routes import TokenRoutes
+from onevalue.features.tokens.scopes import Pace
+from onevalue.features.tokens.sync import PATH, LedgerSync
+from onevalue.node.assembly import Parts
+from onevalue.node.config import NodeConfig
+from onevalue.node.feature import Feature
+from onevalue.node.world import World
+from onevalue.replication.feature_calls import MemberCalls
+
+
+def feature(_config: NodeConfig, world: World, parts: Parts) -> Feature:
+    """Load the ledger, and hook it into access checks, replication and the health report."""
+    reactor, replicator = world.reactor, parts.replicator
+    registry = Registry(
+        reactor=reactor,
+        wall_clock=world.wall_clock,
+        journal=parts.journal,
+        access=world.access,
+        pace=Pace(parts.store, reactor.seconds, lambda: parts.fleet.hosts().count),
+        changed=partial(replicator.digests.__setitem__, FEATURE),
+    )
+    load_ledger(registry, world, parts)
+    calls = MemberCalls(replicator, partial(world.call_member, path=PATH))
+    sync = LedgerSync(reactor, registry, calls, lambda: world.envelope.requires_encryption)
+    replicator.sync_messages.connect(sync.compare)
+    health = TokenHealth(replicator.name, reactor.seconds, registry, world.access, parts.fleet)
+    parts.health.checks.append(health.problems)
+    parts.health.digests.append(health.digests)
+    return Feature(
+        services=[registry, sync],
+        routes=lambda context, _: [TokenRoutes(context, registry, sync)],
+        calls={PATH: sync.receive},
+        description=description,
+    )
+
+
+def load_ledger(registry: Registry, world: World, parts: Parts) -> None:
+    """Load the stored ledger. The grants in a copied data directory are used only if its value is."""
+    is_copy = bool(world.home.differences(parts.journal.contents.home))
+    registry.load(trusts_grants=not is_copy)
+    if parts.copied is not None:
+        parts.copied.concluded.connect(lambda is_used: registry.load() if is_used else registry.discard_stored_grants())
+    elif is_copy:
+        registry.discard_stored_grants()

@@ -1,0 +1,126 @@
+"""This node's tokens: the ledger on disk and in memory, and the access that follows from it."""
+
+from collections.abc import Callable, Mapping, Sequence
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from onevalue.common.errors import JournalError
+from onevalue.common.scheduler import cancel
+from onevalue.common.secret_files import Right
+from onevalue.features.tokens.grants import Grant, parse_grant
+from onevalue.features.tokens.ledger import REVOKED, Entries, Ledger
+from onevalue.features.tokens.scopes import Pace, Scope
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import Action, Row
+from onevalue.web.access import Access, IssuedToken
+
+FEATURE = "tokens"
+"""The name of the ledger in the journal and in sync messages."""
+
+EXPIRY_CHECK_S = 1.0
+"""The longest time between two checks for expired tokens, because the wall clock may jump."""
+
+
+class Registry(Service):
+    """Applies changes of the ledger: first to the node's access checks, then to its disk.
+
+    Args:
+        wall_clock: seconds since 1970, by which tokens expire.
+        changed: called with the ledger's new hash.
+
+    Attributes:
+        grants: the grants of all tokens that are not revoked, by digest.
+    """
+
+    name = FEATURE
+
+    def __init__(
+        self,
+        *,
+        reactor: IReactorTime,
+        wall_clock: Callable[[], float],
+        journal: Journal,
+        access: Access,
+        pace: Pace,
+        changed: Callable[[str], None],
+    ) -> None:
+        self.ledger = Ledger()
+        self.grants: dict[str, Grant] = {}
+        self._reactor = reactor
+        self._wall_clock = wall_clock
+        self._journal = journal
+        self._access = access
+        self._pace = pace
+        self._changed = changed
+        self._valid: dict[bytes, IssuedToken] = {}
+        self._next_expiry: int | None = None
+        self._timer: IDelayedCall | None = None
+
+    def load(self, *, trusts_grants: bool = True) -> None:
+        """Load the stored ledger. Without `trusts_grants`, load only its revocations."""
+        stored = self._stored()
+        self._apply(self.ledger.merge({key: text for key, text in stored.items() if trusts_grants or text == REVOKED}))
+
+    def discard_stored_grants(self) -> None:
+        """Delete the stored grants that no other node has confirmed: they may be those of another cluster."""
+        if foreign := self._stored().keys() - self.ledger.entries.keys():
+            self._journal.save_rows([Row(FEATURE, digest, "") for digest in foreign])
+
+    def merge(self, entries: Mapping[str, str], actions: Sequence[Action] = ()) -> Deferred[JournalError | None]:
+        """Put entries into effect at once, and fire like `Journal.save_rows` when they are on disk."""
+        changed = self.ledger.merge(entries)
+        if not changed and self._journal.problem is None:
+            return succeed(None)
+        self._apply(changed)
+        return self._journal.save_rows([Row(FEATURE, *entry) for entry in changed.items()], actions)
+
+    def named(self, name: str) -> dict[str, Grant]:
+        """Return the grants with this name. There are several if they were created concurrently."""
+        return {digest: grant for digest, grant in self.grants.items() if grant.name == name}
+
+    def startService(self) -> None:
+        """Start expiring tokens."""
+        super().startService()
+        self._check_expiry()
+
+    def stopService(self) -> None:
+        """Cancel the timer."""
+        super().stopService()
+        cancel(self._timer)
+
+    def _stored(self) -> Entries:
+        return {row.key: row.text for row in self._journal.contents.rows if row.feature == FEATURE}
+
+    def _apply(self, changed: Entries) -> None:
+        for digest, text in changed.items():
+            self.grants.pop(digest, None)
+            self._valid.pop(bytes.fromhex(digest), None)
+            if text != REVOKED and (grant := parse_grant(text)) is not None:
+                self.grants[digest] = grant
+                right = Right.WRITE if grant.write or grant.rollout else Right.READ
+                self._valid[bytes.fromhex(digest)] = IssuedToken(right, grant.name, Scope(grant, self._pace))
+        if changed:
+            self._publish()
+            self._changed(self.ledger.hash)
+
+    def _publish(self) -> None:
+        """Drop the expired tokens, and pass the others to the access checks."""
+        now = self._wall_clock()
+        for digest, grant in self.grants.items():
+            if grant.has_expired(now):
+                self._valid.pop(bytes.fromhex(digest), None)
+        deadlines = (each.expires for each in self.grants.values() if each.expires and not each.has_expired(now))
+        self._next_expiry = min(deadlines, default=None)
+        self._access.issue(self._valid)
+        self._check_expiry()
+
+    def _check_expiry(self) -> None:
+        cancel(self._timer)
+        if self._next_expiry is None or not self.running:
+            return
+        if (left_s := self._next_expiry - self._wall_clock()) > 0:
+            self._timer = self._reactor.callLater(min(left_s, EXPIRY_CHECK_S), self._check_expiry)
+        else:
+            self._publish()

@@ -1,0 +1,146 @@
+"""Decide whether a token may make a write. The writer calls this once per write, whatever the route or protocol.
+
+The decision compares the states before and after the write, so it does not depend on how the client phrased it.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from math import ceil
+from typing import NoReturn
+
+from onevalue.common.errors import ForbiddenError
+from onevalue.common.escaping import ellipsized
+from onevalue.document.paths import Path, differences, path_text, text_at
+from onevalue.document.values import Value, is_same
+from onevalue.features.tokens.grants import Grant
+from onevalue.store.crdt.local_writes import Intent
+from onevalue.store.crdt.overrides import Layers
+from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within, leaves
+from onevalue.store.crdt.upgrade import deepened
+from onevalue.store.stage import Stage
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Change, Store
+
+FIRST_STAGE_SHARE_MAX = 0.25
+"""The share of the hosts that the first stage may have, rounded up."""
+
+STAGE_TIME_MIN_S = 60.0
+"""The least time between two stages, and between the last stage and the promotion."""
+
+KEY_SHOWN_MAX = 200
+"""Characters of a key in a refusal."""
+
+
+class Pace:
+    """Measures, on this node's monotonic clock, how long the running rollout has been at its current stage.
+
+    Args:
+        seconds: the monotonic clock.
+        host_count: returns the number of known hosts.
+    """
+
+    def __init__(self, store: Store, seconds: Callable[[], float], host_count: Callable[[], int]) -> None:
+        self.host_count = host_count
+        self._seconds = seconds
+        self._step, self._since_s = _step_of(store.current.stage), seconds()
+        store.observe(self._changed)
+
+    def age_s(self, stage: Stage) -> float:
+        """Return for how long this node has had a stage."""
+        return self._seconds() - self._since_s if _step_of(stage) == self._step else 0.0
+
+    def _changed(self, change: Change) -> None:
+        if (step := _step_of(change.new.stage)) != self._step:
+            self._step, self._since_s = step, self._seconds()
+
+
+def _step_of(stage: Stage | None) -> object:
+    return stage and (stage.key, stage.start, frozenset(stage.on))
+
+
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """The `Authorizer` of one token."""
+
+    grant: Grant
+    pace: Pace
+
+    def describe(self) -> Mapping[str, object]:
+        """Return the scopes, each as a list of names."""
+        return {"write": self.grant.write, "rollout": self.grant.rollout}
+
+    def check(self, base: State, state: State, intent: Intent) -> None:
+        """Raise ForbiddenError unless the token may make the write that turns `base` into `state`."""
+        keys = [*_written(base, state), *intent.named]
+        self._require_scope(keys, "change")
+        running = base.stage
+        is_promotion = running is not None and state.stage is None and is_same(dict(running.next), state.value)
+        if (staged := self._staged(keys)) is not None:
+            if running is None or not is_promotion or intent.for_s or staged not in _pending(base):
+                self._refuse(f"change {_shown(staged)} only in stages, with `onevalue rollout`", may="may")
+            self._require_pause(running, "promote")
+        if running is not None or state.stage is not None:
+            self._check_rollout(base, state)
+
+    def _check_rollout(self, base: State, state: State) -> None:
+        running, stage = base.stage, state.stage
+        before, after = _pending(base), _pending(state)
+        if running is not None and stage is not None and (running.key, before) == (stage.key, after):
+            if set(running.on) != set(stage.on):
+                self._require_scope([*before], "add a stage to the rollout of")
+                if self._staged([*before]) is not None:
+                    self._require_pause(running, "add a stage to")
+            return
+        if running is not None and (running.start.author if running.id else base.author) != self.grant.name:
+            self._require_scope([*before] or [()], "end the running rollout of")
+        if stage is None:
+            return
+        self._require_scope([*after] or [()], "roll out")
+        if (staged := self._staged([*before, *after])) is not None:
+            if running is not None:
+                self._refuse(f"replace the pending value of {_shown(staged)}. Roll back, and start again")
+            hosts = self.pace.host_count()
+            if len(stage.on) > (allowed := max(1, ceil(hosts * FIRST_STAGE_SHARE_MAX))):
+                self._refuse(f"start a rollout of {_shown(staged)} on more than {allowed} of {hosts} hosts")
+
+    def _staged(self, keys: Sequence[Path]) -> Path | None:
+        """Return a key that may change only in stages, if there is one."""
+        return next((key for key in keys if overlaps(self.grant.rollout, [key])), None) if self.grant.rollout else None
+
+    def _require_scope(self, keys: Sequence[Path], action: str) -> None:
+        scopes = {*self.grant.write, *self.grant.rollout}
+        for key in keys:
+            if not is_within(key, scopes):
+                self._refuse(f"{action} {_shown(key)}")
+
+    def _require_pause(self, stage: Stage, action: str) -> None:
+        if (left_s := STAGE_TIME_MIN_S - self.pace.age_s(stage)) > 0:
+            self._refuse(f"{action} the rollout for another {ceil(left_s)} s. Stages must be a minute apart")
+
+    def _refuse(self, what: str, may: str = "may not") -> NoReturn:
+        raise ForbiddenError(f"the token {self.grant.name} {may} {what} (its scope: {self.grant.scope_text})")
+
+
+def _shown(key: Path) -> str:
+    return ellipsized(path_text(key), KEY_SHOWN_MAX) if key else "the whole value"
+
+
+def _changed(old: Value, new: Value) -> Iterator[Path]:
+    """Yield the keys that differ. A new object counts as its leaves, so a token can create the parents of its keys."""
+    for path, sides in differences(old, new, in_lists=False):
+        yield from [path] if "old" in sides else (leaf for leaf, _ in leaves(sides["new"], path))
+
+
+def _written(base: State, state: State) -> Iterator[Path]:
+    """Yield the keys whose value, override or permanent value below an override a write changes."""
+    yield from _changed(base.value, state.value)
+    if context_of(base).timers or context_of(state).timers:
+        before, after = Layers.of(deepened(base)), Layers.of(deepened(state))
+        yield from _changed(before.permanent, after.permanent)
+        yield from (each.path for each in before.overrides ^ after.overrides)
+
+
+def _pending(state: State) -> dict[Path, bytes | None]:
+    """Return the keys that a state's rollout changes, with their new values."""
+    return {key: text_at(key, state.newest) for key in _changed(state.value, state.newest)}

@@ -1,0 +1,128 @@
+"""Replicate the ledger: push each change to all hosts, and reconcile with any peer whose ledger has another hash.
+
+Hashes travel in probe acks and sync messages, so a host that missed a push catches up within seconds. Request and
+response have the same form, `{"entries": {DIGEST: TEXT}, "hashes": {BUCKET: HASH}}`. A push has no `hashes`.
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from onevalue.common.deferreds import InFlight
+from onevalue.common.errors import NotReadyError, RemoteProtocolError
+from onevalue.common.logs import LimitedLog, shown
+from onevalue.document.values import canonical
+from onevalue.features.tokens.ledger import Entries, parse_entries
+from onevalue.features.tokens.registry import FEATURE, Registry
+from onevalue.replication.feature_calls import MemberCalls
+from onevalue.replication.sync_messages import SyncMessage, load_json
+
+PATH = "/peer/tokens"
+
+CALL_TIME_MAX_S = 2.0
+"""The deadline of one call."""
+
+PUSH_TIME_MAX_S = 15.0
+"""The deadline of a push to all hosts."""
+
+PUSHES_MAX = 64
+"""Concurrent calls of all pushes."""
+
+RECONCILIATIONS_MAX = 4
+"""Concurrent reconciliations. A skipped one starts again at the next sync message."""
+
+ROUNDS_MAX = 256
+"""Calls in one reconciliation."""
+
+NEEDS_KEY = "tokens need a cluster key, or anyone could create them. Give all nodes --key-file (docs/keys.md)"
+
+
+class LedgerSync(Service):
+    """Sends and serves the calls of PATH.
+
+    Args:
+        is_signed: returns whether calls between nodes are authenticated. If not, the ledger is not replicated.
+    """
+
+    name = "token-sync"
+    _log = Logger(namespace="onevalue.features.tokens")
+
+    def __init__(
+        self, reactor: IReactorTime, registry: Registry, calls: MemberCalls, is_signed: Callable[[], bool]
+    ) -> None:
+        self.is_signed = is_signed
+        self._reactor = reactor
+        self._registry = registry
+        self._calls = calls
+        self._in_flight = InFlight()
+        self._pushes = DeferredSemaphore(PUSHES_MAX)
+        self._reconciling: set[str] = set()
+        self._failures = LimitedLog(self._log, reactor.seconds)
+
+    def stopService(self) -> Deferred[Any]:
+        """Cancel all calls, and fire when they have ended."""
+        super().stopService()
+        return DeferredList(self._in_flight.cancel())
+
+    async def push(self, entries: Entries, hosts: Sequence[str]) -> list[str]:
+        """Send entries to these hosts. Return the hosts that did not confirm that they have stored them."""
+        pushes = [
+            self._pushes.run(self._call, host, {"entries": entries}).addTimeout(PUSH_TIME_MAX_S, self._reactor)
+            for host in hosts
+        ]
+        results = await DeferredList(pushes, consumeErrors=True)
+        return [host for host, (confirmed, _) in zip(hosts, results, strict=True) if not confirmed]
+
+    def compare(self, message: SyncMessage) -> None:
+        """Reconcile with the sender of a sync message if its ledger differs. Releases before 0.3.0 have none."""
+        peer = message.name
+        differs = message.merges_by_key and message.digests.get(FEATURE, "") != self._registry.ledger.hash
+        has_room = peer not in self._reconciling and len(self._reconciling) < RECONCILIATIONS_MAX
+        if differs and has_room and self.running and self.is_signed():
+            self._reconciling.add(peer)
+            reconciling = Deferred.fromCoroutine(self._reconcile(peer)).addErrback(self._failed, peer)
+            self._in_flight.add(reconciling.addBoth(lambda _: self._reconciling.discard(peer)))
+
+    async def receive(self, body: bytes) -> bytes:
+        """Merge a peer's entries, and respond once they are on disk with those that the peer may lack."""
+        if not self.is_signed():
+            raise NotReadyError(NEEDS_KEY, 60.0)
+        entries, hashes = _parse(body)
+        if (error := await self._registry.merge(entries)) is not None and hashes is None:
+            raise error  # a push must not count as stored
+        ledger = self._registry.ledger
+        if hashes is None:
+            return canonical({"entries": {}})
+        return canonical({"entries": {**ledger.differing(hashes, entries.items())}, "hashes": {**ledger.hashes()}})
+
+    async def _reconcile(self, peer: str) -> None:
+        ledger = self._registry.ledger
+        sending: Entries = {}
+        for _ in range(ROUNDS_MAX):
+            before = ledger.hash, sending
+            entries, hashes = await self._call(peer, {"entries": sending, "hashes": ledger.hashes()})
+            self._registry.merge(entries)
+            sending = ledger.differing(hashes or {}, entries.items())
+            if hashes == ledger.hashes() or before == (ledger.hash, sending):  # equal, or a bound prevents progress
+                return
+
+    def _call(self, peer: str, request: Mapping[str, Any]) -> Deferred[tuple[Entries, Mapping[str, str] | None]]:
+        calling = self._calls.call(peer, canonical(dict(request)), once=True)
+        return calling.addTimeout(CALL_TIME_MAX_S, self._reactor).addCallback(_parse)
+
+    def _failed(self, failure: Failure, peer: str) -> None:
+        if self.running:
+            self._failures.info("cannot sync tokens with {peer}: {why}", peer=shown(peer), why=repr(failure.value))
+
+
+def _parse(body: bytes) -> tuple[Entries, Mapping[str, str] | None]:
+    message = load_json(body, "a message about tokens")
+    if not isinstance(message, dict) or not isinstance(hashes := message.get("hashes"), dict | None):
+        raise RemoteProtocolError("a message about tokens must be an object with entries and hashes")
+    entries = parse_entries(message.get("entries"))
+    return entries, None if hashes is None else {bucket: str(each) for bucket, each in hashes.items()}

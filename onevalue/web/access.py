@@ -1,0 +1,211 @@
+"""Bearer tokens: which token each route requires, and who the client of a request is."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import replace
+from enum import Enum
+from typing import NamedTuple
+
+from twisted.logger import Logger
+from twisted.web.iweb import IRequest
+
+from onevalue.common.addresses import HttpAddress
+from onevalue.common.secret_files import Right, Tokens, agree, digest_of
+from onevalue.common.signals import Signal
+from onevalue.store.authorization import Authorizer, Unauthorized
+from onevalue.web.responses import ProblemError
+
+REALM = 'Bearer realm="onevalue"'
+
+_OPEN = (b"/healthz", b"/readyz")
+_PAGE = re.compile(rb"/(?:page/[^/]+)?")  # static files, without any data
+_NODES = re.compile(rb"/strict(?:/[^/]+)?|/peer/[^/]+|/notify(?:/[^/]+/[^/]+)?")  # signed with the cluster key instead
+_PRIVATE = re.compile(rb"/v1/(?:keys|tokens)(?:/.*)?", re.DOTALL)  # only administrators may even read these
+_VALUE = re.compile(rb"/v1/(?:value|undo|dismiss|rollout(?:/[^/]+)?)|/set/[^/]+")  # the writer checks the scope
+_APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
+_HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
+FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
+_BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
+
+
+class Need(Enum):
+    """The token that a request requires, if the node has tokens."""
+
+    NOTHING = "nothing"
+    READ = "read"
+    WRITE = "write"
+
+
+class IssuedToken(NamedTuple):
+    """A token that is not in the token file. It may use no privileged route, and its writes have an authorizer."""
+
+    right: Right
+    name: str
+    authorizer: Authorizer
+
+
+class Access:
+    """Checks the bearer token of a request (RFC 6750).
+
+    Attributes:
+        changed: sent after each change of `tokens`.
+    """
+
+    _log = Logger(namespace="onevalue.web")
+
+    def __init__(self, tokens: Tokens | None = None) -> None:
+        self.changed: Signal[[]] = Signal(lambda _: self._log.failure("internal error after a change of the tokens"))
+        self._tokens = tokens
+        self._issued: Mapping[bytes, IssuedToken] = {}
+
+    @property
+    def tokens(self) -> Tokens | None:
+        """The valid tokens; None if the node has no token file, and then every request passes."""
+        return self._tokens
+
+    @tokens.setter
+    def tokens(self, in_file: Tokens | None) -> None:
+        issued = {digest: (each.right, each.name) for digest, each in self._issued.items()}
+        self._tokens = in_file and replace(in_file, issued=issued)
+        self.changed.send()
+
+    def issue(self, issued: Mapping[bytes, IssuedToken]) -> None:
+        """Replace the issued tokens, which are keyed by digest."""
+        self._issued = dict(issued)
+        self.tokens = self._tokens
+
+    def authorizer_for(self, digest: bytes) -> Authorizer | None:
+        """Return the authorizer of the token with this digest; None if its writes are unrestricted."""
+        if self._tokens is None or self._tokens.rights.get(digest) is Right.WRITE:
+            return None
+        return self._issued[digest].authorizer if digest in self._issued else Unauthorized()
+
+    def authorizer_of(self, request: IRequest) -> Authorizer | None:
+        """Return the authorizer of a request's token; None if its writes are unrestricted."""
+        return None if self._tokens is None else self.authorizer_for(_digest_of(request))
+
+    def scope_of(self, request: IRequest) -> Authorizer | None:
+        """Return the authorizer of a request's token if that is an issued token, and otherwise None."""
+        issued = None if self._tokens is None else self._issued.get(_digest_of(request))
+        return issued and issued.authorizer
+
+    def __call__(self, request: IRequest) -> None:
+        """Authorize a request.
+
+        Raises:
+            ProblemError: 401 if the token is missing or unknown, 403 if it does not permit the request.
+        """
+        if (tokens := self.tokens) is None:
+            return
+        path = routed_path(request)
+        need = need_of(request.method, path)
+        if need is Need.NOTHING or tokens.permits(None, Right(need.value)):
+            return
+        bearer = _bearer_of(request)
+        if bearer is None and path.startswith(FLAGS_PREFIX):
+            bearer = request.getHeader(b"X-API-Key")  # OFREP's alternative to a bearer token
+        right = None if bearer is None else tokens.right_of(bearer)
+        if right is None:
+            sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
+            raise _unauthorized(need, sent_one=bearer is not None or len(sent) > 1)
+        if not tokens.permits(right, Right(need.value)):
+            raise _forbidden("this token is read-only; use a write token")
+        if need is Need.WRITE and not _VALUE.fullmatch(path) and self.authorizer_of(request) is not None:
+            raise _forbidden("this token may only read and write the value; use a write token from the token file")
+
+    def may_write(self, request: IRequest) -> bool:
+        """Return whether the client that sent a request could also write."""
+        bearer = _bearer_of(request)
+        return self.tokens is None or (bearer is not None and self.tokens.right_of(bearer) is Right.WRITE)
+
+    def is_anonymous(self, request: IRequest) -> bool:
+        """Return whether the node has tokens and the request carries no valid one."""
+        bearer = _bearer_of(request)
+        return self.tokens is not None and (bearer is None or self.tokens.right_of(bearer) is None)
+
+    def comment_on(self, request: IRequest) -> str:
+        """Return the comment of the token in a request; "" if there is none."""
+        if self.tokens is None or (bearer := _bearer_of(request)) is None:
+            return ""
+        return self.tokens.comment_of(bearer)
+
+    def agrees(self, before: Tokens | None, request: IRequest) -> bool:
+        """Return whether a request's token has the same rights now as under the previous set of tokens."""
+        return agree(before, self.tokens, _digest_of(request))
+
+
+def need_of(method: bytes, path: bytes) -> Need:
+    """Return the kind of token that a request requires. Routes not listed here require a write token.
+
+    Args:
+        method: the request's method.
+        path: the path as the routes see it (`routed_path`).
+    """
+    if path in _OPEN or _NODES.fullmatch(path):
+        return Need.NOTHING
+    if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
+        return Need.NOTHING
+    # /get reads with any method, as in the original Go program
+    if path in (b"/get", _APPLIED, _HEARTBEAT) or path.startswith(FLAGS_PREFIX):
+        return Need.READ
+    if method in (b"GET", b"HEAD") and path == b"/metrics":
+        return Need.READ
+    if method in (b"GET", b"HEAD") and path.startswith(b"/v1/") and not _PRIVATE.fullmatch(path):
+        return Need.READ
+    return Need.WRITE
+
+
+def routed_path(request: IRequest) -> bytes:
+    """Return the path as Klein matches it: fully decoded, including `%2F`, with one leading slash."""
+    return b"/" + b"/".join(request.postpath).lstrip(b"/")
+
+
+def _bearer_of(request: IRequest) -> bytes | None:
+    """Return a request's bearer token; None if there are two headers, since a proxy might use the other one."""
+    sent = request.requestHeaders.getRawHeaders(b"Authorization", [])
+    found = _BEARER.fullmatch(sent[0]) if len(sent) == 1 else None
+    return None if found is None else found[1]
+
+
+def _digest_of(request: IRequest) -> bytes:
+    bearer = _bearer_of(request)
+    return b"" if bearer is None else digest_of(bearer)
+
+
+def _forbidden(detail: str) -> ProblemError:
+    return ProblemError(403, detail, {"WWW-Authenticate": f'{REALM}, error="insufficient_scope"'})
+
+
+def _unauthorized(need: Need, *, sent_one: bool) -> ProblemError:
+    """Return the 401 error. Its challenge has an error code only if the request had a token (RFC 6750, 3.1)."""
+    if sent_one:
+        detail = "unknown, expired or revoked token; ask an administrator for a new one"
+        return ProblemError(401, detail, {"WWW-Authenticate": f'{REALM}, error="invalid_token"'})
+    detail = f"a {need.value} token is required: send the header Authorization: Bearer TOKEN"
+    return ProblemError(401, detail, {"WWW-Authenticate": REALM})
+
+
+def http_exposure(http: HttpAddress, tokens: Tokens | None, *, nodes_sign: bool) -> list[str]:
+    """Return a warning for each way in which the HTTP service is unprotected.
+
+    Args:
+        http: the service's address.
+        tokens: the valid tokens; None if there is no token file.
+        nodes_sign: the cluster has a key, so requests to /notify are signed.
+    """
+    if tokens is None:
+        warning = f"HTTP on {http} is open: anyone who reaches it can read and write the value"
+        return [f"{warning}. Create tokens with `onevalue init`"] if http.open_to_others else []
+    warnings = []
+    if not nodes_sign:  # on loopback too: there, tokens protect against other users of this host
+        warnings.append(
+            f"HTTP on {http} has tokens, but /notify, /strict and /strict/tasks are unauthenticated, so anyone who"
+            " reaches it can write. Give the cluster a key (--key-file) to protect these routes"
+        )
+    if http.open_to_others and not tokens.count(Right.READ):
+        warnings.append(f"HTTP on {http} allows anonymous reads. Add a read token to the token file to require one")
+    if http.open_to_others and http.scheme != "https":
+        warnings.append(
+            f"HTTP on {http} is not encrypted: an eavesdropper can read the tokens. Use ssl:... to encrypt it"
+        )
+    return warnings

@@ -1,0 +1,170 @@
+"""`onevalue token`, its routes, and what `status` reports."""
+
+import json
+from dataclasses import replace
+from types import SimpleNamespace
+
+from onevalue.common.members import KEYS_TAG, Status
+from onevalue.common.secret_files import parse_tokens
+from onevalue.common.signals import Signal, reraise
+from onevalue.features.tokens import routes
+from onevalue.features.tokens.feature import load_ledger
+from onevalue.features.tokens.grants import Grant
+from onevalue.gossip.wire.encryption import Envelope
+from onevalue.store.journal.identity import DirectoryIdentity
+from onevalue.store.journal.records import Row
+from onevalue.store.journal.sqlite_rows import read_feature_rows
+from onevalue.web.access import Access
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.fakes import make_member
+from tests.support.golden import check_wording
+from tests.unit.features.tokens.node import ADMIN, SecuredNode
+
+
+class TokenTestCase(CommandTestCase):
+    """An administrator at a single node."""
+
+    def setUp(self):
+        super().setUp()
+        self.node = SecuredNode()
+        self.environ["ONEVALUE_TOKEN"] = ADMIN
+
+    def create(self, *words):
+        status, out, err = self.run_("token", "create", *words)
+        assert status == 0, err
+        return out.strip()
+
+    def reads(self, token, node=None):
+        return (node or self.node).call(token, "GET /v1/value").status == 200
+
+    def rows(self):
+        return self.successResultOf(self.node.journal.read(read_feature_rows))
+
+
+class CommandTests(TokenTestCase):
+    """Create, list and revoke."""
+
+    def test_the_life_of_a_token(self):
+        token = self.create("support", "--write", ".shop.banner", "--write", ".pay", "--expires", "90d")
+        self.create("ci", "--rollout", ".shop.release")
+        assert (self.reads(token), token[4:] in repr(self.rows())) == (True, False)
+        check_wording(self.run_("token", "list")[1])
+        assert (self.run_("token", "revoke", "support")[0], self.reads(token)) == (0, False)
+        assert [each["name"] for each in json.loads(self.run_("token", "list", "--json")[1])["tokens"]] == ["ci"]
+        assert self.run_("token", "revoke", "support")[0] == 1
+
+    def test_a_name_is_free_again_when_its_token_has_expired(self):
+        old = self.create("ann", "--expires", "1h")
+        assert self.run_("token", "create", "ann")[0] == 1
+        self.node.clock.pump([3599.0])
+        assert self.reads(old)
+        self.node.clock.pump([1.0])
+        assert (self.reads(old), "expired" in self.run_("token", "list")[1]) == (False, True)
+        assert self.reads(self.create("ann"))
+
+    def test_revocation_and_expiry_end_streams_and_cached_reads(self):
+        tokens = [self.create("revoked"), self.create("expires", "--expires", "5s"), self.create("stays")]
+        for token in tokens:
+            self.node.start_request("GET", "/v1/watch", headers={"Authorization": f"Bearer {token}"})
+            assert self.reads(token)
+        self.run_("token", "revoke", "revoked")
+        assert (self.node.site.traffic.watchers, self.reads(tokens[0])) == (2, False)
+        self.node.clock.pump([1.0] * 6)
+        assert self.node.site.traffic.watchers == 1
+
+    def test_a_reload_of_the_token_file_keeps_scoped_tokens(self):
+        token = self.create("ann")
+        self.node.context.access.tokens = parse_tokens(f"read {'r' * 16}")
+        assert self.reads(token)
+
+    def test_hosts_that_are_not_reached_are_named(self):
+        self.node.peers["n2"] = n2 = SecuredNode()
+        tags = {"http": "http:8080", KEYS_TAG: "1"}
+        self.node.set_members(
+            *(make_member(n, **tags) for n in ("n1", "n2", "n3")), make_member("n4", status=Status.FAILED, **tags)
+        )
+        status, token, err = self.run_("token", "create", "ann", "--write", ".shop.baner")
+        assert (status, self.reads(token.strip(), n2)) == (0, True)
+        check_wording(err)
+        status, _, err = self.run_("token", "revoke", "ann")
+        assert (status, self.reads(token.strip(), n2)) == (4, False)
+        check_wording(err)
+
+    def test_a_failed_disk(self):
+        token = self.create("ann")
+        self.node.journal.close()
+        assert self.node.call(ADMIN, "POST /v1/tokens", {"name": "bob"}).status == 504
+        status, out, _ = self.run_("token", "revoke", "ann", "--json")
+        assert (status, json.loads(out)["unreached"], self.reads(token)) == (4, ["n1"], False)
+
+    def test_tokens_need_a_key_and_a_token_file(self):
+        for self.node in (SecuredNode(envelope=Envelope()), SecuredNode(access=Access())):
+            status, _, err = self.run_("token", "create", "ann")
+            assert (status, self.rows()) == (1, ())
+            check_wording(err)
+
+    def test_at_the_bound_only_revocations_fit(self):
+        self.patch(routes, "ISSUED_MAX", 1)
+        self.create("ann")
+        assert [self.run_("token", *words)[0] for words in (["create", "bob"], ["revoke", "ann"])] == [1, 0]
+
+    def test_bad_input_changes_nothing(self):
+        for words in (["create"], ["list", "a"], ["revoke", "a", "--write", ".a"], ["create", "a", "--expires", "1M"]):
+            self.usage("token", *words)
+        for status, fields in (
+            (400, {"name": "a b"}),
+            (400, {"name": "a", "write": ["shop"]}),
+            (400, {"name": "a", "expires_s": 0}),
+            (413, {"name": "a", "write": [f".{'k' * 1024}"]}),
+        ):
+            assert self.node.call(ADMIN, "POST /v1/tokens", fields).status == status
+        assert self.rows() == ()
+
+    def test_an_older_node(self):
+        self.script["GET /v1/tokens"] = [answer(404, {"detail": "no such path"})]
+        check_wording(self.run_("token", "list")[2])
+
+
+class HealthTests(TokenTestCase):
+    """Hosts on which tokens work differently."""
+
+    def test_they_are_named_once_a_token_exists(self):
+        self.create("ann")
+        [own] = (each() for each in self.node.health.digests)
+        files = {"n2": own, "n3": {"token-file": "0badf00d"}, "n4": {"token-file": "none"}, "old": {}}
+        self.others_answer(**{name: {"digests": digests} for name, digests in files.items()})
+        members = self.node.membership.members()
+        self.node.set_members(*(m if m.name == "old" else replace(m, tags={**m.tags, KEYS_TAG: "1"}) for m in members))
+        problems = self.node.call(ADMIN, "GET /v1/fleet").json["health"]["troubles"]
+        assert len(problems) == 3
+        check_wording("\n".join(f"{each['text']}: {each['mend']}" for each in problems))
+
+
+class CopiedDirectoryTests(TokenTestCase):
+    """A data directory that was last used by another node, perhaps of another cluster."""
+
+    def load(self, copied):
+        rows = (Row("tokens", "a" * 64, Grant(name="staging").text), Row("tokens", "b" * 64, "revoked"))
+        journal = self.node.journal
+        journal.save_rows(rows)
+        journal.contents = replace(journal.contents, rows=rows, home=DirectoryIdentity("staging-1").text)
+        load_ledger(
+            self.node.registry,
+            SimpleNamespace(home=DirectoryIdentity("n1")),
+            SimpleNamespace(journal=journal, copied=copied),
+        )
+        assert self.node.registry.ledger.entries == {"b" * 64: "revoked"}
+
+    def test_its_grants_are_used_with_its_value(self):
+        self.load(copied := SimpleNamespace(concluded=Signal(reraise)))
+        copied.concluded.send(True)
+        assert (len(self.node.registry.grants), len(self.rows())) == (1, 2)
+
+    def test_its_grants_are_deleted_with_its_value(self):
+        self.load(copied := SimpleNamespace(concluded=Signal(reraise)))
+        copied.concluded.send(False)
+        assert (len(self.node.registry.grants), len(self.rows())) == (0, 1)
+
+    def test_without_a_value_its_grants_are_deleted(self):
+        self.load(None)
+        assert len(self.rows()) == 1

@@ -1,0 +1,124 @@
+"""The ledger as a CRDT, its bounds, and its replication."""
+
+import json
+from dataclasses import replace
+from hashlib import sha256
+
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import JournalError, NotReadyError, RemoteProtocolError
+from onevalue.features.tokens import ledger
+from onevalue.features.tokens.grants import Grant, parse_grant
+from onevalue.features.tokens.ledger import REVOKED, Ledger
+from onevalue.gossip.wire.encryption import Envelope
+from onevalue.replication.sync_messages import decode_sync_message, encode_sync_message
+from tests.support.strategies import LAW
+from tests.unit.features.tokens.node import SecuredNode
+
+
+def digest(number):
+    """Return the digest of a made-up token."""
+    return sha256(b"%d" % number).hexdigest()
+
+
+def grants(numbers):
+    """Return an entry for each of these tokens."""
+    return {digest(each): Grant(name=f"t{each}", write=(("shop", "a.b"),)).text for each in numbers}
+
+
+batches = st.lists(st.dictionaries(st.integers(0, 5).map(digest), st.sampled_from(["a", "z", REVOKED])), max_size=5)
+
+
+class LedgerTests(SynchronousTestCase):
+    """One replica."""
+
+    @LAW
+    @given(batches, st.randoms())
+    def test_any_order_gives_the_same_ledger_and_revocations_win(self, merged, random):
+        one, other = Ledger(), Ledger()
+        for each in merged:
+            one.merge(each)
+        for each in random.sample(merged * 2, 2 * len(merged)):
+            other.merge(each)
+        assert (one.entries, one.hash, one.hashes()) == (other.entries, other.hash, other.hashes())
+        assert all(one.entries[key] == REVOKED for each in merged for key, text in each.items() if text == REVOKED)
+
+    def test_a_full_ledger_takes_revocations_but_no_grants(self):
+        self.patch(ledger, "GRANTS_MAX", 2)
+        full = Ledger()
+        assert len(full.merge(grants(range(3)))) == 2
+        assert len(full.merge({digest(0): REVOKED, digest(9): REVOKED})) == 2
+
+    def test_only_a_well_formed_grant_grants_anything(self):
+        grant = Grant(name="ci", write=((), ("a.b",)), rollout=(("c",),), expires=5, created=1, created_by="ann")
+        assert parse_grant(grant.text) == grant
+        wrong = [{"name": "a b"}, {"write": ["a"]}, {"expires": "never"}, {"only_from": "10.0.0.1"}]
+        assert [parse_grant(json.dumps(grant.to_json() | each)) for each in wrong] == [None] * 4
+        assert parse_grant("{") is None
+
+
+class SyncTests(SynchronousTestCase):
+    """Two nodes."""
+
+    def setUp(self):
+        self.one, self.other = SecuredNode(hosts=2), SecuredNode(hosts=2)
+        self.one.peers["n2"] = self.other
+
+    def exchange(self, **changes):
+        """Deliver a sync message of the other node."""
+        message = replace(self.other.replicator.sync_message(), name="n2", **changes)
+        self.one.replicator.receive_sync_message(decode_sync_message(encode_sync_message(message)), 0.0)
+
+    def test_large_ledgers_are_reconciled_in_both_directions(self):
+        self.one.registry.merge(grants(range(2000)) | {digest(0): REVOKED})
+        self.other.registry.merge(grants([0, *range(1500, 4000)]) | {digest(1): REVOKED})
+        assert self.one.replicator.ack_digest != self.other.replicator.ack_digest
+        self.exchange()
+        assert self.one.registry.ledger.entries == self.other.registry.ledger.entries
+        assert (len(self.one.registry.grants), self.one.replicator.ack_digest) == (
+            3998,
+            self.other.replicator.ack_digest,
+        )
+
+    def test_a_cluster_without_tokens_sends_nothing_more(self):
+        self.one.peers.clear()
+        self.one.call_member = lambda *_: self.fail("a call")
+        self.exchange()
+        assert self.one.replicator.ack_digest == self.one.store.current.digest.encode()
+        assert b"digests" not in encode_sync_message(self.one.replicator.sync_message())
+        assert [each() for each in self.one.health.digests] == [{}]
+
+    def test_an_older_node_is_not_called(self):
+        self.one.registry.merge(grants([1]))
+        self.exchange(merges_by_key=False)
+        assert not self.other.registry.grants
+
+    def test_a_failed_reconciliation_is_tried_again(self):
+        self.other.registry.merge(grants([1]))
+        peers, self.one.peers = self.one.peers, {}
+        self.exchange()
+        self.one.peers = peers
+        self.exchange()
+        assert list(self.one.registry.grants) == [digest(1)]
+
+    def test_bad_calls_change_nothing(self):
+        push = json.dumps({"entries": grants([1])}).encode()
+        without_key = SecuredNode(envelope=Envelope())
+        self.failureResultOf(Deferred.fromCoroutine(without_key.sync.receive(push)), NotReadyError)
+        for body in (
+            b"[]",
+            b'{"entries": {"00": "x"}}',
+            b'{"entries": {}, "hashes": 1}',
+            push.replace(b"t1", b"t" * 2000),
+        ):
+            self.failureResultOf(Deferred.fromCoroutine(self.one.sync.receive(body)), RemoteProtocolError)
+        assert (without_key.registry.grants, self.one.registry.grants) == ({}, {})
+
+    def test_a_push_that_is_not_stored_takes_effect_but_is_not_confirmed(self):
+        self.one.journal.close()
+        push = json.dumps({"entries": grants([1])}).encode()
+        self.failureResultOf(Deferred.fromCoroutine(self.one.sync.receive(push)), JournalError)
+        assert self.one.registry.grants

@@ -1,0 +1,269 @@
+"""Every write path, with every kind of token."""
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+from onevalue.common.errors import ForbiddenError
+from onevalue.common.members import QueryResult
+from onevalue.common.secret_files import digest_of
+from onevalue.common.types import Generation
+from onevalue.document.paths import patched
+from onevalue.store.crdt.local_writes import Intent, apply_write
+from onevalue.store.schema import Schema
+from onevalue.store.state import State
+from onevalue.store.store import Source
+from tests.support.golden import check_wording
+from tests.support.redis_node import TurnReactor, connect, make_service
+from tests.unit.features.tokens.node import ADMIN, READER, VALUE, SecuredNode
+
+BANNER, CHECKOUT, RELEASE = {"shop": {"banner": "b"}}, {"shop": {"checkout": False}}, {"shop": {"release": "v2"}}
+RPS = {"pay": {"rps": 1}}
+
+GRANTS = {
+    "all": {"write": ["."]},
+    "shop": {"write": [".shop"]},
+    "support": {"write": [".shop.banner"]},
+    "ci": {"write": [".shop"], "rollout": [".shop.release"]},
+    "dashboard": {},
+    "expired": {"write": ["."], "expires_s": 1},
+    "revoked": {"write": ["."]},
+}
+
+
+def start(patch, *hosts, rollout_id="r1"):
+    """Return the request that starts a rollout."""
+    body = {"on": list(hosts or ["n1"]), "next": patched(VALUE, patch)}
+    return "PUT /v1/rollout", body | ({"id": rollout_id} if rollout_id else {})
+
+
+def patch_of(patch, query=""):
+    """Return the request for a merge patch."""
+    return f"PATCH /v1/value{query}", patch
+
+
+def put_of(patch, query=""):
+    """Return the request that writes the whole value with a patch applied."""
+    return f"PUT /v1/value{query}", patched(VALUE, patch)
+
+
+UNDO = "POST /v1/undo", {}
+PROMOTE = "POST /v1/rollout/promote", {"id": "r1"}
+ADD_HOSTS = "PATCH /v1/rollout", {"id": "r1", "on": ["n5", "n6"]}
+ROLL_BACK = "DELETE /v1/rollout", None
+
+WRITES = [
+    # what the administrator does first, the request, and the scoped tokens that may make it
+    ([], patch_of(BANNER), "all shop support ci"),
+    ([], patch_of(BANNER, "?for=60"), "all shop support ci"),
+    ([], put_of(BANNER), "all shop support ci"),
+    ([], patch_of({"shop": {"banner": None}}), "all shop support ci"),
+    ([], patch_of(CHECKOUT), "all shop ci"),
+    ([], put_of(CHECKOUT, "?force=true"), "all shop ci"),
+    ([], patch_of({"shop": {"banner": "b", "checkout": True}}), "all shop ci"),  # names a key without changing it
+    ([], patch_of({"shop": {"banners": 1}}), "all shop ci"),
+    ([], patch_of({**BANNER, **RPS}), "all"),
+    ([], patch_of(RELEASE), "all shop"),
+    ([], put_of(RELEASE), "all shop"),
+    ([], patch_of({"shop": None}), "all shop"),
+    ([], patch_of({"shop": 0}, "?for=60"), "all shop"),
+    ([], ("PUT /v1/value", 0), "all"),
+    ([], ("GET /set/0", None), "all"),
+    ([patch_of({"shop": None})], patch_of(BANNER), "all shop support ci"),  # creates the parent
+    ([patch_of({"shop": 5})], patch_of(BANNER), "all shop"),  # would destroy the parent
+    ([patch_of({"shop": 5}), patch_of(BANNER, "?for=60")], patch_of(BANNER), "all shop"),  # the same, hidden
+    ([patch_of(CHECKOUT, "?for=60")], patch_of(CHECKOUT), "all shop ci"),  # makes an override permanent
+    ([patch_of(BANNER)], UNDO, "all shop support ci"),
+    ([patch_of(RELEASE)], UNDO, "all shop"),
+    ([patch_of(RPS)], UNDO, "all"),
+    ([patch_of(RPS, "?for=60"), patch_of(RPS, "?for=600")], UNDO, "all"),  # changes only a TTL
+    ([], start(BANNER, "n1", "n2", "n3"), "all shop support ci"),
+    ([], start(RELEASE, "n1", "n2"), "all shop ci"),
+    ([], start(RELEASE, "n1", "n2", "n3"), "all shop"),
+    ([], start({**RELEASE, **RPS}), "all"),
+    ([start(RELEASE)], patch_of(BANNER), "all shop support ci"),
+    ([start(RELEASE)], ROLL_BACK, "all shop ci"),
+    ([start(RELEASE)], UNDO, "all shop ci"),
+    ([start(RELEASE)], put_of({}), "all shop ci"),  # how earlier releases roll back
+    ([start(RELEASE)], patch_of({"shop": {"release": "v1"}}), "all shop"),
+    ([start(RELEASE)], ADD_HOSTS, "all shop"),
+    ([start(RELEASE)], PROMOTE, "all shop"),
+    ([start(RELEASE)], start(BANNER, rollout_id=""), "all shop"),  # replaces it
+    ([start(RPS)], ADD_HOSTS, "all"),
+    ([start(RPS)], PROMOTE, "all"),
+    ([start(RPS)], patch_of({"$rollout": None}), "all"),
+    ([start({**BANNER, **RPS})], patch_of({"shop": {"banner": "c"}}), "all"),  # ends it as a side effect
+    ([start(RPS, rollout_id="")], patch_of(BANNER), "all"),  # the same: any write ends a rollout without an id
+]
+
+ADMIN_ONLY = (
+    *("GET /v1/tokens", "POST /v1/tokens", "DELETE /v1/tokens/all", "GET /v1/keys", "POST /v1/keys/use"),
+    *("POST /v1/force-leave", "POST /v1/event", "POST /v1/query", "POST /v1/tasks", "POST /v1/new"),
+)
+
+
+class LocalVoters:
+    """Decides the writes of a strict cluster at once."""
+
+    not_ready = None
+
+    def __init__(self, store):
+        self._store = store
+
+    async def write(self, draft, _condition):
+        self._store.merge(draft.changed(generation=Generation(self._store.current.generation + 1)), Source.VOTE)
+        return self._store.current
+
+    async def change(self, make, condition):
+        return await self.write(make(self._store.current), condition)
+
+
+class ScopeTestCase(SynchronousTestCase):
+    """A node of eight hosts, with one token of each kind."""
+
+    def setUp(self):
+        self.node = node = SecuredNode(hosts=8, clock=TurnReactor())
+        self.tokens = {name: node.create(name, **fields) for name, fields in GRANTS.items()}
+        self.tokens |= {"admin": ADMIN, "reader": READER, "nobody": ""}
+        node.call(ADMIN, "DELETE /v1/tokens/revoked")
+        node.clock.advance(2)
+
+    def status(self, name, request):
+        """Send a request, which must change nothing unless it succeeds."""
+        before = self.node.store.current
+        response = self.node.call(self.tokens[name], *request)
+        assert response.status == 200 or self.node.store.current is before
+        self.detail = response.body
+        return response.status
+
+    def prepare(self, requests):
+        for request in [("PUT /v1/value", 0), put_of({}), *requests]:
+            assert self.status("admin", request) == 200, (request, self.detail)
+
+
+class TableTests(ScopeTestCase):
+    """Who may do what."""
+
+    def check_table(self, rows):
+        refused = {"expired": 401, "revoked": 401, "nobody": 401}
+        for first, request, allowed in rows:
+            self.prepare(first)
+            for name in self.tokens:
+                expected = 200 if name in {"admin", *allowed.split()} else refused.get(name, 403)
+                assert self.status(name, request) == expected, (name, first, request, self.detail)
+                if expected == 200:
+                    assert self.node.store.current.author == ("root" if name == "admin" else name)
+                    self.prepare(first)
+
+    def test_http(self):
+        self.check_table(WRITES)
+
+    def test_a_strict_cluster(self):
+        self.node.context.writer.voters = LocalVoters(self.node.store)
+        self.check_table(row for row in WRITES if "for=" not in repr(row))
+
+    def test_redis(self):
+        service = make_service(self.node.clock, self.node, lambda: self.node.context.access.tokens, 10_000)
+        banner = '{"shop": {"banner": "b", "checkout": true, "release": "v1"}, "pay": {"rps": 10}}'
+        for text, allowed in ((banner, "admin all shop support ci"), ("0", "admin all")):
+            for name in ("admin", "reader", "all", "shop", "support", "ci", "dashboard"):
+                for is_conditional in (False, True):
+                    self.prepare([])
+                    client = connect(service)
+                    assert client.ask("AUTH", self.tokens[name]) == b"+OK\r\n"
+                    condition = ("IFEQ", self.node.store.current.text) if is_conditional else ()
+                    reply = client.ask("SET", "value", text, *condition)
+                    assert reply.startswith(b"+OK" if name in allowed.split() else b"-NOPERM"), (name, text, reply)
+                    assert (self.node.store.current.value == VALUE) == (name not in allowed.split())
+        assert connect(service).ask("AUTH", self.tokens["revoked"]).startswith(b"-WRONGPASS")
+
+    def test_other_privileged_routes_are_denied(self):
+        for route in ADMIN_ONLY:
+            assert {self.status(name, (route, {})) for name in ("all", "ci", "dashboard", "reader")} == {403}, route
+
+    def test_every_valid_token_reads(self):
+        readers = [name for name in self.tokens if self.status(name, ("GET /v1/value", None)) == 200]
+        assert readers == ["all", "shop", "support", "ci", "dashboard", "admin", "reader"]
+
+    def test_a_failure_report_needs_scope_over_the_rollout(self):
+        self.prepare([start(RELEASE)])
+        report = "POST /v1/applied", {"etag": self.node.store.current.stage.next_tag, "ok": False}
+        assert [self.status(name, report) for name in ("support", "dashboard", "ci")] == [403, 403, 200]
+
+    def test_a_dismissal_needs_scope_over_its_path(self):
+        self.prepare([])
+        base = self.node.store.current
+        self.status("admin", patch_of(RPS))
+        draft = State(Generation(base.generation + 1), patched(VALUE, {"pay": {"rps": 2}}), "n2", base.time - 1)
+        self.node.store.merge(apply_write(base, draft, "n2~1", Intent(at=base.time - 1)), Source.EVENT)
+        dismiss = "POST /v1/dismiss", {"names": ["pay"]}
+        assert [self.status(name, dismiss) for name in ("shop", "all")] == [403, 200]
+
+    def test_refusals_name_the_key_and_the_scope(self):
+        self.prepare([start(RELEASE)])
+        for name, request in (("support", patch_of(RPS)), ("support", ROLL_BACK), ("ci", PROMOTE)):
+            check_wording(self.node.call(self.tokens[name], *request).json["detail"])
+        self.prepare([])
+        for request in (patch_of(RELEASE), start(RELEASE, "n1", "n2", "n3")):
+            check_wording(self.node.call(self.tokens["ci"], *request).json["detail"])
+
+    def test_a_token_that_is_revoked_during_its_request_writes_nothing(self):
+        authorizer = self.node.context.access.authorizer_for(digest_of(self.tokens["revoked"].encode()))
+        writing = Deferred.fromCoroutine(self.node.context.writer.change(lambda _: 0, authorizer=authorizer))
+        self.failureResultOf(writing, ForbiddenError)
+
+
+class SchemaTests(ScopeTestCase):
+    """A schema that allows only the empty banner."""
+
+    def test_force_is_ignored_and_a_forbidden_write_is_403(self):
+        schema = b'{"type": "object", "properties": {"shop": {"properties": {"banner": {"const": ""}}}}}'
+        self.node.context.writer.schema = Schema(schema, "schema.json")
+        staged = start(BANNER)
+        for request in (
+            patch_of(BANNER, "?force=true"),
+            put_of(BANNER, "?force=true"),
+            (f"{staged[0]}?force=true", staged[1]),
+        ):
+            assert self.status("support", request) == 422
+        assert self.status("support", ("PUT /v1/value", 0)) == 403
+        assert [self.status("admin", each) for each in (patch_of(BANNER, "?force=true"), put_of({}))] == [200, 200]
+        assert [self.status(name, UNDO) for name in ("support", "admin")] == [422, 200]
+
+
+class StageTests(ScopeTestCase):
+    """The token `ci`, which may change the release only in stages."""
+
+    def statuses_after(self, seconds, *requests):
+        self.node.clock.advance(seconds)
+        return [self.status("ci", request) for request in requests]
+
+    def test_stages_and_the_promotion_are_a_minute_apart(self):
+        assert self.statuses_after(0, start(RELEASE)) == [200]
+        assert self.statuses_after(59, ADD_HOSTS, patch_of(BANNER)) == [403, 200]
+        assert self.statuses_after(1, ADD_HOSTS, PROMOTE) == [200, 403]
+        assert self.statuses_after(60, PROMOTE, UNDO) == [200, 403]
+        assert self.node.store.current.value["shop"]["release"] == "v2"
+
+    def test_a_restarted_rollout_waits_again(self):
+        self.statuses_after(0, start(RELEASE))
+        assert self.statuses_after(60, ROLL_BACK, start(RELEASE), PROMOTE) == [200, 200, 403]
+
+    def test_the_final_write_is_exactly_the_pending_value(self):
+        self.statuses_after(0, start(RELEASE))
+        other = {"shop": {"release": "v3"}}
+        requests = put_of(other), put_of(RELEASE, "?for=60"), start(other, rollout_id=""), put_of(RELEASE)
+        assert self.statuses_after(60, *requests) == [403, 403, 403, 200]
+
+    def test_a_rollout_of_another_key_does_not_unlock_the_release(self):
+        self.statuses_after(0, start(BANNER))
+        assert self.statuses_after(60, patch_of({"shop": {"banner": "b", "release": "v1"}}), PROMOTE) == [403, 200]
+
+    def test_a_rollout_without_an_id(self):
+        first, second = start(RELEASE, rollout_id=""), start(RELEASE, "n1", "n2", "n3", rollout_id="")
+        assert self.statuses_after(0, first, second) == [200, 403]
+        assert self.statuses_after(60, second, put_of(RELEASE)) == [200, 403]
+        assert self.statuses_after(60, put_of(RELEASE)) == [200]
+
+    def test_the_command_can_query_the_hosts(self):
+        self.node.membership.query = lambda _: succeed(QueryResult((), []))
+        assert [self.status(name, ("POST /v1/rollout/hosts", {})) for name in ("ci", "dashboard")] == [200, 403]
