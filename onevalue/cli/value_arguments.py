@@ -70,6 +70,8 @@ def typed_value(text: str, stored: object = ABSENT, path: Path = (), err: TextIO
         raise UsageError(error) from None
     if isinstance(stored, str) and _loses_spelling(text, value):
         return text.strip()
+    if _loses_spelling(text, value) and err is not None and "." in text and type_name(stored) != "a number":
+        err.write(f"onevalue: {text.strip()} is the number {canonical(value).decode()}. A version needs quotes\n")
     if isinstance(value, dict | list):
         warn_about_lost_digits(text, key_name(path), err)
     return unwrapped(value, err)
@@ -116,7 +118,9 @@ def _string(text: str, stored: object, path: Path, error: NoJsonError) -> str:
         what = f"{name} ({kind})" if path and kind != "null" else name
         raise UsageError(f"{error.in_file(what)}{lost_quotes}")
     if kind != "null":
-        other = "" if path else ". To set a key, use .PATH=VALUE; to replace it with a string, --string"
+        other = ". To set a key, use .PATH=VALUE; to replace it with a string, --string"
+        if path:  # a version that was once set as a number must be able to become a string again
+            other = """. A string needs quotes: '"v1"'""" if kind == "a number" else ""
         raise UsageError(f"{name} is {kind}: use {_FORMS.get(kind, 'JSON or @FILE')}{other}")
     if _KEYWORD.fullmatch(word):
         raise UsageError(f"""{word} is ambiguous for {name}: use true or false, or '"{word}"' for a string""")

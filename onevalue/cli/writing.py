@@ -53,7 +53,8 @@ def add_message_option(parser: argparse.ArgumentParser) -> None:
 def message(text: str) -> str:
     """Validate a write's message. Nodes accept only one line, so lines are joined."""
     text = re.sub(r"\s*[\t\r\n]\s*", " ", text.strip("\r\n"))
-    size = len(text.encode(errors="replace"))
+    text = text.encode(errors="replace").decode()  # `cut -c` may have split a character
+    size = len(text.encode())
     if size > MESSAGE_SIZE_MAX:
         raise ArgumentTypeError(f"must be at most {MESSAGE_SIZE_MAX} bytes, not {size}")
     return text

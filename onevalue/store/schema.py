@@ -2,7 +2,7 @@
 
     Schema(b'{"properties": {"percent": {"maximum": 100}}}').refusal({"percent": 250})
 
-returns `.percent must be at most 100, not 250 (schema). To write it anyway, use onevalue set --force`.
+returns `.percent must be at most 100, not 250 (schema). To write it anyway, add --force`.
 """
 
 from collections.abc import Callable
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from jsonschema_rs import ValidationError, Validator, ValidatorMap
 
     _Fault = tuple[Path, ValidationError]  # a path in the value, and its violation
+
+FORCE_ADVICE = ". To write it anyway, add --force"
 
 FAULT_LENGTH_MAX = 300
 """The longest description of a violation, in characters."""
@@ -119,9 +121,7 @@ class Schema:
         return ("" if stage is None else "the value before the rollout: ") + self._refusal_of(plain(value))
 
     def _refusal_of(self, value: Value) -> str:
-        return (
-            f"{ellipsized(self._why(value), FAULT_LENGTH_MAX)} (schema). To write it anyway, use onevalue set --force"
-        )
+        return f"{ellipsized(self._why(value), FAULT_LENGTH_MAX)} (schema){FORCE_ADVICE}"
 
     def _why(self, value: Value) -> str:
         """Describe the violation in an invalid value.

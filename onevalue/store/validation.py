@@ -9,7 +9,7 @@ from onevalue.store.crdt.local_writes import Intent, apply_write
 from onevalue.store.crdt.overrides import check_flags, check_limits, ttl_note
 from onevalue.store.crdt.rebasing import carry_over
 from onevalue.store.crdt.two_level_ttls import check_two_level_limits
-from onevalue.store.schema import Schema
+from onevalue.store.schema import FORCE_ADVICE, Schema
 from onevalue.store.state import MESSAGE_SIZE_MAX, State, context_of, shortened
 from onevalue.store.timer_changes import timer_changes
 
@@ -20,15 +20,16 @@ IGNORED = "(schema ignored)"
 """The suffix added to a write's message if its value was forced past the schema."""
 
 
-def schema_checked(draft: State, schema: Schema | None, *, force: bool) -> State:
+def schema_checked(draft: State, schema: Schema | None, *, force: bool, may_force: bool = True) -> State:
     """Return the draft if it satisfies the schema.
 
-    Otherwise raise SchemaError. With `force`, note the violation in the draft's message instead of raising.
+    Otherwise raise SchemaError, which suggests `--force` if the client may use it. With `force`, note the violation in
+    the draft's message instead of raising.
     """
     if schema is None or (refusal := schema.refusal(draft.whole)) is None:
         return draft
     if not force:
-        raise SchemaError(refusal)
+        raise SchemaError(refusal if may_force else refusal.removesuffix(FORCE_ADVICE))
     return _with_note(draft, IGNORED)
 
 

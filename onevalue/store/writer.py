@@ -298,7 +298,7 @@ class Writer:
             return complete(schema_checked(draft, self.schema, force=write.force))
         state = complete(draft)
         write.authorizer.check(base, state, write.intent if write.dismisses is None else Intent([write.dismisses]))
-        schema_checked(draft, self.schema, force=write.force)  # second, so that a forbidden write always gets 403
+        schema_checked(draft, self.schema, force=write.force, may_force=False)  # last, so that 403 precedes 422
         return state
 
     def _with_rollout(self, base: State, draft: State, intent: Intent) -> State:

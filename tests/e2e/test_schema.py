@@ -6,7 +6,7 @@ from tests.support.command_process import run
 from tests.support.harness import Sandbox
 from tests.support.waiting import ensure_deferred, eventually
 
-REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). To write it anyway, use onevalue set --force\n"
+REFUSAL = "onevalue: 422 .percent must be at most {}, not 250 (schema). To write it anyway, add --force\n"
 
 
 def limited_to(percent: int) -> str:

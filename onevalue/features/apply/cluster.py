@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from onevalue.cli.changes import changed_at
-from onevalue.cli.fleet import FleetReport, fleet_of
+from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.history import LIMIT_MAX, with_states_before
 from onevalue.cli.subcommand import CommandError
 from onevalue.client.nodes import Nodes
@@ -14,14 +14,11 @@ from onevalue.client.responses import Reading, document_of, reading
 from onevalue.common.errors import ClientError, RemoteProtocolError
 from onevalue.document.paths import Path, path_of
 from onevalue.document.values import Value
-from onevalue.features.rollouts.hosts import members_of
+from onevalue.features.rollouts.hosts import QUERIES_MAX, members_of, query_statuses
 from onevalue.store.crdt.rebasing import overlaps, owned_registers
 
 STALE_MAX_S = 10
 """A node that has had no contact with a peer for this long, or cannot fetch a newer state, is out of contact."""
-
-POLLS_MAX = 3
-"""How often to poll the hosts. While others write, a host that responds may not be confirmed as in sync."""
 
 
 class SetBy(NamedTuple):
@@ -68,26 +65,26 @@ def read_live(nodes: Nodes) -> Live:
     )
 
 
-def require_contact(nodes: Nodes) -> None:
-    """Raise CommandError unless the node is in contact with most hosts. Otherwise it may lack a recent change."""
+def require_contact(nodes: Nodes, *, queries: bool = False) -> None:
+    """Raise CommandError unless the node is in contact with most hosts. Otherwise it may lack a recent change.
+
+    With `queries`, which needs a write token, the hosts must respond now. Gossip takes seconds to notice a partition.
+    """
     try:
         reading(nodes.read(f"/v1/value?max_stale={STALE_MAX_S}"))  # fails over to a node that is in contact
     except ClientError as error:
         nodes.whole()  # if this fails too, contact is not the problem
         raise _out_of_contact(str(error)) from None
-    up = sum("http" in each["tags"] and each["status"] in {"alive", "leaving"} for each in members_of(nodes))
-    for _ in range(POLLS_MAX):
-        fleet = fleet_of(nodes)
-        missing = max(0, fleet.expected - max(up, 1)) + _silent(fleet) * up // max(fleet.asked, 1)
-        if 2 * missing < fleet.expected:
-            return
-    raise _out_of_contact(f"{missing} of {fleet.expected} hosts are down or unreachable")
-
-
-def _silent(fleet: FleetReport) -> int:
-    """Return how many of the polled hosts did not respond. Nodes before 0.2.0 do not poll."""
-    behind = sum(each["condition"] == "behind" for each in fleet.document["members"])
-    return 0 if fleet.have is None else max(0, fleet.asked - fleet.have - behind)
+    expected = fleet_of(nodes, QUICK_SETTLE_TIME_S).expected
+    members = members_of(nodes)
+    up = {each["name"] for each in members if "http" in each["tags"] and each["status"] in {"alive", "leaving"}}
+    reached = set() if queries else up
+    for _ in range(QUERIES_MAX if queries and expected > 1 else 0):
+        reached |= query_statuses(nodes).keys()
+        if 2 * len(reached) > expected:
+            break
+    if expected > 1 and 2 * len(reached) <= expected:
+        raise _out_of_contact(f"{expected - len(reached)} of {expected} hosts are down or unreachable")
 
 
 def _out_of_contact(why: str) -> CommandError:

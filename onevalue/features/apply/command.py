@@ -28,6 +28,7 @@ from onevalue.features.apply.plan import Action, Policy, Step, merge_patch_of, p
 from onevalue.features.apply.report import Report
 from onevalue.features.rollouts.runner import BACK, RunningRollout, add_stage_options
 from onevalue.store.crdt.rebasing import overlaps
+from onevalue.store.crdt.registers import is_within
 
 
 def add_apply_options(parser: argparse.ArgumentParser) -> None:
@@ -72,7 +73,7 @@ def apply(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     file = read_file(options.file, options.at, err)
     base = ABSENT if options.base is None else read_file(options.base, (), err)
     nodes = nodes_of(options, writes=not options.dry_run)
-    require_contact(nodes)
+    require_contact(nodes, queries=not options.dry_run)
     asks = base is ABSENT and sys.stdin.isatty() and out.isatty() and not options.json and options.file != "-"
     return _Apply(nodes, file, base, options, asks, out, err).run()
 
@@ -91,12 +92,17 @@ class _Apply:
 
     def run(self) -> int:
         report = self._show(*self._plan())
+        for path in self.options.overwrite or ():
+            if not any(is_within(step.path, [path]) for step in report.steps):
+                self.err.write(f"onevalue: --overwrite {printable(path_text(path))} matches no key of the plan\n")
         for _ in range(ATTEMPTS_MAX):
             if conflicts := [step.path for step in report.steps if step.action is Action.CONFLICT]:
                 return self._finish(report, Exit.CONDITION, self._conflict_advice(conflicts))
             if not any(step.writes for step in report.steps):
                 return self._finish(report, Exit.DONE, "Nothing to write")
             if self.options.dry_run:
+                old = report.live.value_for(self.file)
+                warn_about_flags(result_of(old, report.steps), "planned", self.err, before=old)
                 return self._finish(report, Exit.DONE, f"Would write {_count(report.steps)}")
             if self.asks and ask(f"Write {_count(report.steps)}? [y/N]", self.err) != "y":
                 raise CommandError("nothing was written")
@@ -165,8 +171,7 @@ class _Apply:
         if not isinstance(new, dict) or not isinstance(before.value, dict):
             raise CommandError("only an object can be rolled out in stages. Apply the file without --stages")
         _require_visible(report.steps, "in a rollout")
-        options = argparse.Namespace(**vars(self.options) | {"json": False})
-        running = RunningRollout.prepare(self.nodes, before, new, options, self.err)
+        running = RunningRollout.prepare(self.nodes, before, new, self.options, self.err)
         warn_about_flags(new, "rolling out", self.err, before=before.value)
         status = running.run()
         return self._finish(

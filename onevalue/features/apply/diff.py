@@ -54,14 +54,16 @@ def diff(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         connection = {"url": [options.against], "token_file": options.against_token_file or options.token_file}
         others = nodes_of(argparse.Namespace(**vars(options) | connection))
         _warn_if_out_of_contact(others, f"{printable(options.against)}: ", err)
-        other = others.whole().value
+        there = read_live(others)
+        other = {} if there.is_blank else there.reading.value
     _warn_if_out_of_contact(nodes, "", err)
     live = read_live(nodes)
     value = live.value_for(other)
     require_subtree(options.at, value, other)
     if value_at(value, options.at) is value_at(other, options.at) is ABSENT:
         raise CommandError(f"neither cluster has the key {printable(path_text(options.at))}")
-    steps = plan(value, other, ABSENT, Policy(at=options.at, prune=True, overwrite=[()]))
+    # As if the other side had made every change. During a rollout, some hosts differ even if the values are equal.
+    steps = plan(value, other, value, Policy(at=options.at, prune=True, overwrite=[()], held=live.rolling_out))
     report = Report(steps, live, last_writes(nodes, [step.path for step in steps]))
     if options.json:
         write_json(report.to_json(), out)

@@ -100,8 +100,8 @@ class _Planner:
         file_changed = not self.has_base or not is_same(base, file)
         # An override would revert a value that the file is just making permanent, so equal values are not enough.
         if is_same(live, file) and not (is_held and file_changed):
-            return None
-        if file is ABSENT and not policy.prune:
+            return Action.KEEP if is_held else None
+        if not policy.prune and (file is ABSENT or replaces_group(path, live, file)):
             return None if live is ABSENT else Action.KEEP
         if not is_within(path, policy.overwrite):
             if not file_changed:
@@ -109,6 +109,11 @@ class _Planner:
             if is_held or not is_same(base, live):
                 return Action.CONFLICT
         return Action.REMOVE if file is ABSENT else Action.ADD if live is ABSENT else Action.CHANGE
+
+
+def replaces_group(path: Path, live: Any, file: Any) -> bool:
+    """Return whether the file has a single value in place of a group of keys, as an emptied YAML section does."""
+    return is_map(live, path) and bool(live) and file is not ABSENT and not is_map(file, path)
 
 
 def result_of(live: Value, steps: Sequence[Step]) -> Value:

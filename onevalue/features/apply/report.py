@@ -8,10 +8,11 @@ from typing import Any, TextIO
 from onevalue.cli.changes import VALUE_SHOWN_MAX, brief
 from onevalue.cli.subcommand import json_text, printable
 from onevalue.cli.terminal import Style, ago, span, styled
+from onevalue.cli.value_arguments import type_name
 from onevalue.document.paths import ABSENT, Path, differences, path_text
 from onevalue.document.values import is_same
 from onevalue.features.apply.cluster import Live, SetBy
-from onevalue.features.apply.plan import Action, Step
+from onevalue.features.apply.plan import Action, Step, replaces_group
 from onevalue.store.crdt.rebasing import overlaps
 
 MARKS = {Action.ADD: "+", Action.CHANGE: "~", Action.REMOVE: "-", Action.KEEP: "=", Action.CONFLICT: "!"}
@@ -61,16 +62,10 @@ class Report:
         if step.writes and is_same(step.live, step.file):
             return f"keeps its value permanently{note}"
         if step.writes:
-            return ("changes" if _has_details(step) else _change(step.live, step.file)) + note
+            return ("changes" if _has_details(step) else _change(step.live, step.file)) + _new_type(step) + note
         verb = "stays" if step.action is Action.KEEP else "is"
-        if _has_details(step):
-            return f"{verb} different{note}; the file would change:"
-        live = "absent" if step.live is ABSENT else brief(step.live)
-        if step.file is not ABSENT:
-            return f"{verb} {live}{note}; the file says {json_text(step.file)}"
-        if step.action is Action.CONFLICT:
-            return f"{verb} {live}{note}; the file removes it"
-        return f"{verb} {live}{note}; not in the file" + ("" if step.base is ABSENT else ", and removals need --prune")
+        live = "different" if _has_details(step) else "absent" if step.live is ABSENT else brief(step.live)
+        return f"{verb} {live}{note}; {_in_file(step)}"
 
     def _note(self, path: Path, verb: str) -> str:
         """Return who set a key and what holds it, such as " (set by ann 6 h ago: INC-412)"."""
@@ -85,6 +80,25 @@ class Report:
 
     def _deadline(self, path: Path) -> float | None:
         return min((until for key, until in self.live.overrides.items() if overlaps([key], [path])), default=None)
+
+
+def _in_file(step: Step) -> str:
+    """Say what the file wants for a key that is not written."""
+    is_kept = step.action is Action.KEEP
+    if step.file is ABSENT and not is_kept:
+        return "the file removes it"
+    if step.file is ABSENT:
+        return "not in the file" + ("" if step.base is ABSENT else ", and removals need --prune")
+    if _has_details(step):
+        return "the file would change:"
+    needs_prune = is_kept and replaces_group(step.path, step.live, step.file)
+    return f"the file says {json_text(step.file)}" + (", which needs --prune" if needs_prune else "")
+
+
+def _new_type(step: Step) -> str:
+    """Point out a change of type: in YAML, `no` is a string, which most programs read as true."""
+    old, new = type_name(step.live), type_name(step.file)
+    return f", from {old} to {new}" if old != new and "null" not in {old, new} else ""
 
 
 def _has_details(step: Step) -> bool:

@@ -13,6 +13,7 @@ from onevalue.cli.nodes import add_node_options, nodes_of
 from onevalue.cli.shell_syntax import split_command
 from onevalue.cli.sources import STANDARD_INPUT
 from onevalue.cli.subcommand import CommandError, Exit, Subcommand, UsageError
+from onevalue.cli.terminal import write_json
 from onevalue.cli.value_arguments import FILE_MARK, typed_value
 from onevalue.cli.write_warnings import add_yes_option, confirm_removals, key_warnings
 from onevalue.cli.writing import add_message_option, author
@@ -94,7 +95,10 @@ def rollout(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
         confirm_removals(before.value, new, out, err)
     running = RunningRollout.prepare(nodes, before, new, options, err)
     _warn(keys, before.value, running.new, err)
-    return running.run()
+    status = running.run()
+    if options.json and running.promoted is not None:
+        write_json(running.promoted.document, out)
+    return status
 
 
 def roll_back(nodes: Nodes, message: str | None) -> None:

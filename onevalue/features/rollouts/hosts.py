@@ -27,12 +27,17 @@ def members_of(nodes: Nodes) -> list[Document]:
 
 def query_hosts(nodes: Nodes) -> dict[str, HostStatus]:
     """Query all members, and return the status of those that support rollouts. Raises the errors of `Nodes.ask`."""
+    return {name: each for name, each in query_statuses(nodes).items() if each.knows_stages}
+
+
+def query_statuses(nodes: Nodes) -> dict[str, HostStatus]:
+    """Query all members, and return the status of each node that responds. This needs a write token."""
     response = nodes.ask("/v1/rollout/hosts", {}, QUERY_TIME_S)
     if response.status == 404:  # a release before 0.3.0
         response = nodes.ask("/v1/query", {"name": EVENT_NAME, "timeout_s": QUERY_TIME_S}, QUERY_TIME_S)
     statuses = document_of(response).get("answers") or ()
     found = {str(each.get("from")): decode_host_status(each.get("payload") or "") for each in statuses}
-    return {name: each for name, each in found.items() if each is not None and each.knows_stages}
+    return {name: each for name, each in found.items() if each is not None}
 
 
 def query_hosts_repeatedly(nodes: Nodes, names: Collection[str]) -> dict[str, HostStatus]:

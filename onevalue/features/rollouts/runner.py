@@ -16,7 +16,7 @@ from onevalue.cli.exec_errors import why_failed, why_missing, why_not_started
 from onevalue.cli.fleet import QUICK_SETTLE_TIME_S, fleet_of
 from onevalue.cli.program_runner import handling, inherited
 from onevalue.cli.subcommand import CommandError, Exit, UsageError, printable, seconds
-from onevalue.cli.terminal import span, write_json
+from onevalue.cli.terminal import span
 from onevalue.client.nodes import Nodes
 from onevalue.client.responses import Reading, document_of, reading, reading_of
 from onevalue.common.errors import (
@@ -222,10 +222,8 @@ class RunningRollout:
         return written.tag
 
     def _finish(self) -> int:
-        written = self.promoted = self.writes.finish(self._message("rollout: all hosts"))
+        self.promoted = self.writes.finish(self._message("rollout: all hosts"))
         self._print("All hosts have the new value")
-        if self.options.json:
-            write_json(written.document, sys.stdout)
         return Exit.DONE
 
     @property
@@ -246,6 +244,7 @@ class RunningRollout:
             ended = subprocess.run(  # noqa: S603  # the user names the program
                 check,
                 env={**inherited(), "ONEVALUE_HOSTS": " ".join(self.on)},
+                stdout=sys.__stderr__ if self.options.json else None,  # standard output is for the result
                 timeout=time_max_s,
                 check=False,
             )

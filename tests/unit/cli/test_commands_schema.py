@@ -13,7 +13,7 @@ from tests.support.scripted_node import state_json
 from tests.unit.cli.test_commands_undo import PromptTestCase
 
 SCHEMA = '{"type": "object", "properties": {"percent": {"maximum": 100}}}'
-REFUSAL = ".percent must be at most 100, not 250 (schema). To write it anyway, use onevalue set --force\n"
+REFUSAL = ".percent must be at most 100, not 250 (schema). To write it anyway, add --force\n"
 
 
 class SchemaTestCase(PromptTestCase):

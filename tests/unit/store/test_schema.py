@@ -20,7 +20,7 @@ from onevalue.store.schema_files import SCHEMA_SIZE_MAX
 from onevalue.store.stage import Stage, staged
 from tests.support.golden import check_wording
 
-ADVICE = " (schema). To write it anyway, use onevalue set --force"
+ADVICE = " (schema). To write it anyway, add --force"
 
 RULE = {"$ref": "#/$defs/rule"}
 

@@ -7,6 +7,7 @@ from klein.resource import KleinResource
 from twisted.trial.unittest import SynchronousTestCase
 
 from onevalue.common.addresses import HttpAddress, http_at
+from onevalue.common.members import QueryResult
 from onevalue.common.secret_files import Tokens, parse_tokens
 from onevalue.web.access import REALM, Access, Need, http_exposure, need_of
 from onevalue.web.security import Guard
@@ -89,6 +90,8 @@ def path_of(rule: str) -> str:
 def ask(node: WebNode, method: str, path: str, *authorization: str) -> Response:
     """Send a request with these headers, and return the response."""
     wire = node.start_request(method, path, headers=dict(zip(["Authorization"], authorization, strict=False)))
+    if path == "/v1/rollout/hosts" and node.membership.queries:
+        node.membership.query_result.callback(QueryResult((), []))
     head, _, body = wire.take_bytes().partition(b"\r\n\r\n")  # some go on without end
     first, *lines = head.decode().split("\r\n")
     headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}

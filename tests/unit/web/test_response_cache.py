@@ -32,7 +32,7 @@ from tests.fuzz.fuzz_reads import BARE, GET, OTHERS, PUT, SET, VALUE
 from tests.support.fakes import FakeMembership, make_member
 from tests.support.journals import SlowJournal
 from tests.support.skips import takes_long
-from tests.support.web_node import PausingWire, Response, WebNode, Wire, logged_errors, start_service
+from tests.support.web_node import PausingWire, Response, WebNode, Wire, logged_errors
 from tests.support.web_twins import Twins
 
 HOST = "192.168.1.1"
@@ -435,7 +435,6 @@ class DocumentTests(SynchronousTestCase):
         ann, bob = "a" * 16, "b" * 16
         access = Access(parse_tokens(f"read {ann}\nread {bob}"))
         self.node = WebNode(state=State(Generation(1), self.DOCUMENT), access=access)
-        service = start_service(self.node)
         assert self.cached(self.LIMIT, Authorization=f"Bearer {ann}").json == 1
         assert self.node.get(self.LIMIT).status == 401
         assert self.node.get(self.LIMIT, Authorization=f"Bearer {'c' * 16}").status == 401

@@ -125,6 +125,13 @@ class ApplyTests(ApplyTestCase):
         path = {"path": ".limits.rps", "names": ["limits", "rps"]}
         assert changed == {"action": "change", **path, "old": 10, "new": 25, "base": 10}
 
+    def test_a_dry_run_points_out_likely_mistakes(self):
+        patch = {"checkout": "no", "limits": 0, "flags": {"sale": {"defaultVariant": "maybe"}}}
+        check_wording("".join(self.apply(patch, "--dry-run", "--overwrite", ".flags.sale.state")[1:]))
+
+    def test_a_message_with_a_split_character_is_accepted(self):
+        assert (self.apply(FASTER, "-m", "Gr\udcc3")[0], self.node.store.current.message) == (0, "Gr?")
+
     def test_a_missing_base_is_an_error(self):
         self.asked.clear()
         check_wording(self.usage("apply", self.file(BASE), "--base", str(self.directory / "gone.json")))
@@ -205,6 +212,11 @@ class ConcurrencyTests(ApplyTestCase):
         self.roll_out({"release": "v2"})
         assert self.apply({"release": "v3"})[0] == 3
 
+    def test_a_rollout_is_named_even_if_the_file_has_the_old_value(self):
+        self.roll_out({"release": "v2"})
+        check_wording(self.apply({})[1])
+        assert self.run_("diff", self.file(BASE))[0] == 7
+
     def test_a_rollout_that_any_write_would_end_is_left_running(self):
         whole = staged(BASE, Stage(("n1",), patched(BASE, {"release": "v2"})))
         self.node.store.merge(State(Generation(9), whole, "n2", self.node.store.current.time), Source.EVENT)
@@ -219,7 +231,8 @@ class ContactTests(ApplyTestCase):
         self.node.membership.set_members(make_member("n1", http="http:8080"), *others)
 
     def test_a_node_in_contact_is_used(self):
-        self.others_answer(n2={}, n3={})
+        self.others_answer(n1={}, n2={}, n3={})
+        self.members(n2=Status.ALIVE, n3=Status.ALIVE)
         assert self.apply(FASTER)[1].endswith("3 of 3 hosts\n")
 
     def test_an_isolated_node_is_refused_but_can_be_compared(self):
@@ -235,10 +248,10 @@ class ContactTests(ApplyTestCase):
     def test_the_minority_side_of_a_partition_is_refused(self):
         self.others_answer(n2={})
         self.members(n2=Status.ALIVE, n3=Status.FAILED, n4=Status.FAILED, n5=Status.FAILED)
-        assert (self.apply(FASTER)[0], self.value) == (1, BASE)
+        assert [self.apply(FASTER, *words)[0] for words in ([], ["--dry-run"])] == [1, 1]
 
     def test_a_partition_is_noticed_before_the_members_fail(self):
-        self.others_answer()
+        self.others_answer(n1={})
         self.members(n2=Status.ALIVE, n3=Status.ALIVE)
         assert (self.apply(FASTER)[0], self.value) == (1, BASE)
 

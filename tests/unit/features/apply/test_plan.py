@@ -55,7 +55,7 @@ class PlanTests(SynchronousTestCase):
     def test_a_held_key_counts_as_changed_whatever_its_value(self):
         for live in (1, 2):
             assert actions({"a": live}, {"a": 2}, {"a": 1}, held=[("a",)]) == {".a": "conflict"}
-        assert actions({"a": 1}, {"a": 1}, {"a": 1}, held=[("a",)]) == {}
+        assert actions({"a": 1}, {"a": 1}, {"a": 1}, held=[("a",)]) == {".a": "keep"}
 
     def test_overwrite_covers_conflicts_and_kept_keys_of_its_subtree(self):
         base, file = {"t": {"a": 1, "b": 1}, "c": 1}, {"t": {"a": 2, "b": 1}, "c": 1}
@@ -77,6 +77,10 @@ class PlanTests(SynchronousTestCase):
         base = {"t": {"a": 1}}
         assert actions({"t": False}, base, base) == {".t": "keep"}
         assert actions({"t": False}, {"t": {"a": 1, "b": 1}}, base) == {".t": "conflict"}
+
+    def test_replacing_a_group_needs_prune(self):
+        base = {"t": {"a": 1}}
+        assert [actions(base, {"t": None}, base, prune=each)[".t"] for each in (False, True)] == ["keep", "change"]
 
     def test_other_subtrees_are_ignored(self):
         live, file = {"shop": {"a": 1}, "pay": 1}, {"shop": {"b": 1}, "pay": 2}

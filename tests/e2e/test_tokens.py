@@ -1,0 +1,94 @@
+"""Scoped tokens on real nodes."""
+
+import json
+
+import pytest
+
+from tests.support.command_process import Command, printed, run
+from tests.support.releases import TWO_LEVEL, code_of
+from tests.support.waiting import ensure_deferred, eventually
+
+ADMIN = "the-administrators-token"
+VALUE = '{"shop": {"banner": "", "release": "v1"}, "pay": {"rps": 10}}'
+
+
+def token_file(sandbox, name, text):
+    """Write a token file, and return the option that names it."""
+    path = sandbox.folder / f"{name}.tokens"
+    path.touch(0o600)
+    path.write_text(text)
+    return ["--token-file", str(path)]
+
+
+def bearer(token):
+    """Return the headers for a token."""
+    return {"Authorization": f"Bearer {token.strip()}"}
+
+
+async def secured(sandbox, *options):
+    """Start three nodes with a value. Return them, and the option with the administrator's token."""
+    admin = token_file(sandbox, "admin", f"write {ADMIN} root\n")
+    nodes = await sandbox.cluster(3, options=[*admin, *options])
+    await printed(nodes[0], sandbox, "set", VALUE, "--ack", "all", *admin)
+    return nodes, admin
+
+
+async def writes(node, token, patch=b'{"shop": {"banner": "b"}}'):
+    """Return the status of a write."""
+    return (await node.call("PATCH", "/v1/value", data=patch, headers=bearer(token))).status
+
+
+@pytest.mark.parametrize("options", [(), ("--voters", "n1,n2,n3")], ids=["open", "strict"])
+@ensure_deferred
+async def test_a_token_works_on_all_hosts_until_it_is_revoked(sandbox, options):
+    """A host that was down learns of the revocation when it returns, and keeps it through a crash."""
+    (n1, n2, n3), admin = await secured(sandbox, *options)
+    token = await printed(n1, sandbox, "token", "create", "support", "--write", ".shop.banner", *admin)
+    assert [await writes(node, token) for node in (n1, n2, n3)] == [200] * 3
+    assert (await writes(n3, token, b'{"pay": {"rps": 0}}'), (await n3.value())["author"]) == (403, "support")
+    await n3.kill()
+    status, _, errors = await run(n2, sandbox, "token", "revoke", "support", *admin)
+    assert (status, "n3" in errors, [await writes(node, token) for node in (n1, n2)]) == (4, True, [401, 401])
+    await n3.start()
+
+    async def is_stored():
+        journal = (await n3.call("GET", "/v1/status")).json()["journal"]
+        return await writes(n3, token, b"{}") == 401 and not journal["behind"]
+
+    await eventually(is_stored, 10, "n3 has the revocation")
+    for node in (n1, n2):
+        await node.kill()
+    await n3.stop()
+    await n3.start(ready=False)
+    assert await writes(n3, token) == 401
+
+
+@ensure_deferred
+async def test_status_names_an_older_node_and_another_token_file(sandbox):
+    """The older node keeps replicating the value."""
+    admin, other = token_file(sandbox, "admin", f"write {ADMIN}\n"), token_file(sandbox, "other", f"write {'x' * 16}\n")
+    n1, _ = await sandbox.cluster(2, options=admin)
+    await sandbox.node("odd", join=[n1], options=other).start()
+    old = await sandbox.node("old", join=[n1], options=admin, environ={"PYTHONPATH": code_of(TWO_LEVEL)}).start()
+    await n1.sees({"odd": "alive", "old": "alive"})
+    token = await printed(n1, sandbox, "token", "create", "ann", "--write", ".", *admin)
+    assert (await n1.call("PUT", "/v1/value?ack=all", data=b"7", headers=bearer(token))).status == 200
+    assert (await old.get(), await writes(old, token)) == ("7", 401)
+    problems = [each["text"] for each in (await n1.call("GET", "/v1/fleet")).json()["health"]["troubles"]]
+    assert [any(name in text for text in problems) for name in ("on old", "on odd")] == [True, True], problems
+
+
+@pytest.mark.extended
+@ensure_deferred
+async def test_a_pipeline_releases_in_stages_of_a_minute(sandbox):
+    """A faster rollout is rolled back."""
+    (n1, _, n3), admin = await secured(sandbox)
+    token = await printed(
+        n1, sandbox, "token", "create", "ci", "--write", ".shop", "--rollout", ".shop.release", *admin
+    )
+    rollout = ("rollout", ".shop.release=v2", "--stages", "25%", "--check", "true", *token_file(sandbox, "ci", token))
+    status, _, errors = await run(n1, sandbox, *rollout, "--every", "1s")
+    assert (status, "a minute apart" in errors, json.loads(await n1.get())) == (1, True, json.loads(VALUE))
+    command = Command(n3.url, sandbox.folder, *rollout)
+    assert await command.ended(150) == 0, command.errors
+    assert json.loads(await n3.get())["shop"]["release"] == "v2"
