@@ -1,7 +1,7 @@
 """Group commit: writes queue up while the disk is busy, and are then committed together in one transaction."""
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from twisted.internet.defer import Deferred, succeed
@@ -25,6 +25,7 @@ from onevalue.store.authorization import Authorizer
 from onevalue.store.crdt.local_writes import PERMANENT, Intent
 from onevalue.store.crdt.merging import leads_to
 from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import OwnWrite
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
 
@@ -158,9 +159,10 @@ class WriteQueue:
     async def _commit(self) -> None:
         """Make the waiting writes durable in one transaction, then continue with those that arrived meanwhile."""
         batch, failure = self._next_batch(), None
-        if made := [outcome for _, outcome in batch if isinstance(outcome, State)]:
+        if writes := _accepted(self._store.current, batch):
+            made = [write.state for write in writes]
             try:
-                await self._journal.commit(made)
+                await self._journal.commit(made, writes)
                 self._store.merge(made[-1], Source.SET)
             except JournalError as error:
                 failure = error
@@ -222,3 +224,13 @@ class WriteQueue:
 
     def _log_bug(self, failure: Failure) -> None:
         self._log.failure("internal error while committing writes", failure=failure)
+
+
+def _accepted(base: State, batch: Iterable[tuple[WaitingWrite, State | Exception]]) -> list[OwnWrite]:
+    """Return the accepted writes of a batch, each with the state before it. The first was applied to `base`."""
+    writes = []
+    for write, outcome in batch:
+        if isinstance(outcome, State):
+            writes.append(OwnWrite(base, outcome, write.intent, write.dismisses, write.made))
+            base = outcome
+    return writes

@@ -69,7 +69,7 @@ def _merge_within_bounds(self: Store, state: State, source: Source) -> bool:
     return state.generation <= self.current.generation + GENERATION_LEAP_MAX and _merge(self, state, source)
 
 
-def _commit_and_say_so(self: Journal, states: Sequence[State]) -> Any:
+def _commit_and_say_so(self: Journal, states: Sequence[State], *_: object) -> Any:
     if self._next_commit is None:  # else the states of this commit are lost, as the bug would have it
         _commit(self, states)
     return succeed(None)

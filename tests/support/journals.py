@@ -1,6 +1,6 @@
 """In-memory journals whose commits and reads complete under the test's control."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
 from weakref import finalize
 
@@ -40,7 +40,7 @@ class SlowJournal(MemoryJournal):
         self.commits: list[Deferred[None]] = []
         self.waits: list[tuple[State, Deferred[None]]] = []
 
-    def commit(self, states: Sequence[State]) -> Deferred[None]:  # noqa: ARG002  # nothing is kept
+    def commit(self, *_: object) -> Deferred[None]:  # type: ignore[override]  # nothing is kept
         """See Journal."""
         self.commits.append(Deferred())
         return self.commits[-1]

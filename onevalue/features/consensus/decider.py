@@ -35,6 +35,7 @@ from onevalue.features.consensus.rounds import Chosen, Operation, OperationResul
 from onevalue.features.consensus.voting import Calls, Voting
 from onevalue.replication.feature_calls import CALL_TIME_MAX_S
 from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import OwnWrite
 from onevalue.store.state import State
 from onevalue.store.store import Condition, Source, Store
 
@@ -406,14 +407,14 @@ class Decider(Service):
     def _learn(self, ended: Iterable[tuple[Waiting, OperationResult | Exception | None]], newest: State) -> list[State]:
         """Merge the latest state into the store. Record this node's own writes in the history, and return them."""
         own = [
-            outcome.state
+            OwnWrite(outcome.before, outcome.state)
             for each, outcome in ended
             if isinstance(outcome, OperationResult) and not (outcome.refusal or each.operation.reads or each.taken)
         ]
         if own:
             self._journal.learn_decided(own)
         self._store.merge(newest, Source.VOTE)
-        return own
+        return [write.state for write in own]
 
     # Timers -----------------------------------------------------------------------------------------------------------
 

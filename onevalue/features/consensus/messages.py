@@ -28,6 +28,7 @@ from onevalue.features.consensus.register import (
 from onevalue.features.consensus.rounds import OPERATIONS_MAX, Operation, OperationResult
 from onevalue.replication.feature_calls import ANSWER_SIZE_MAX
 from onevalue.replication.sync_messages import load_json
+from onevalue.store.crdt.registers import diff, overlay, patch_from_json, patch_to_json
 from onevalue.store.state import (
     ERA_SIZE,
     GENERATION_MAX,
@@ -40,6 +41,9 @@ from onevalue.store.store import Condition
 
 TAGS_MAX = 20
 """Maximum number of tags in the condition of a forwarded write."""
+
+PATCHES_SIZE_MIN = 4096
+"""Bytes for reverse patches that fit beside the largest value, in a response that every release accepts."""
 
 _Object: TypeAlias = dict[str, Value]
 
@@ -144,11 +148,19 @@ def encode_outcomes(turn: str, found: Sequence[OperationResult | Exception] | No
 
     `found` is None if the nonce was wrong and nothing was done.
     """
-    ends: list[Value] | None = None if found is None else [_result_json(each) for each in found]
-    return canonical({"turn": turn, "outcomes": ends, "state": current.to_json()})
+    ends: list[Value] = []
+    room = max(PATCHES_SIZE_MIN, VALUE_SIZE_MAX - len(current.text))
+    for each in found or ():
+        ends.append(end := _result_json(each))
+        if isinstance(each, OperationResult) and each.before is not None:
+            # Only the leader knows what the write replaced, and the write's origin must record that.
+            patch = patch_to_json(diff(each.state.whole, each.before.whole))
+            if (size := len(canonical(patch))) <= room:
+                end["before"], room = patch, room - size
+    return canonical({"turn": turn, "outcomes": None if found is None else ends, "state": current.to_json()})
 
 
-def _result_json(found: OperationResult | Exception) -> Value:
+def _result_json(found: OperationResult | Exception) -> _Object:
     match found:
         case OperationResult(state, ""):
             return {"generation": state.generation}
@@ -181,7 +193,11 @@ def _result(obj: _Object, operation: Operation, current: State) -> OperationResu
     if "generation" in obj:
         if operation.reads:
             return OperationResult(current)
-        return OperationResult(operation.state_at(Generation(_number(obj, "generation"))))
+        state, patch = operation.state_at(Generation(_number(obj, "generation"))), obj.get("before")
+        if not isinstance(patch, dict):
+            return OperationResult(state)
+        before = State(Generation(state.generation - 1), overlay(state.whole, patch_from_json(patch)))
+        return OperationResult(state, before=before)
     if "refused" in obj:
         return OperationResult(current, _string(obj, "refused"))
     if obj.get("open") is True:

@@ -54,10 +54,12 @@ class OperationResult:
     Attributes:
         state: the state that was written or read, or the state against which the condition failed.
         refusal: why the write was rejected, or "".
+        before: the state that a successful write replaced, without its metadata; None if the leader did not report it.
     """
 
     state: State
     refusal: str = ""
+    before: State | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,4 +219,4 @@ def _apply(operation: Operation, state: State) -> tuple[OperationResult, State]:
     if refusal is not None:
         return OperationResult(state, refusal), state
     new = operation.state_at(Generation(state.generation + 1))
-    return OperationResult(new), new
+    return OperationResult(new, before=state), new

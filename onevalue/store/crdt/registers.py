@@ -86,7 +86,7 @@ def changed_registers(old: Any, new: Any, path: Path = (), *, deep: bool = True)
         return []
     here, there = (each if is_map(each, path, deep=deep) else {} for each in (old, new))
     found = [] if here is old and there is new else [path]
-    for name in _candidates(here, there):
+    for name in differing_names(here, there):
         found += changed_registers(here.get(name, ABSENT), there.get(name, ABSENT), (*path, name), deep=deep)
     return found
 
@@ -103,7 +103,7 @@ def restored(document: Value, encoded: Mapping[Path, bytes], *, deep: bool = Tru
     return document
 
 
-def _candidates(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object]:
+def differing_names(old: dict[str, Any], new: dict[str, Any]) -> Mapping[str, object]:
     """Return the field names whose values may differ between two objects."""
     # A patch leaves most of a large document shared, and identity is the cheapest comparison.
     names = {name: None for name in old | new if old.get(name, ABSENT) is not new.get(name, ABSENT)}
@@ -142,7 +142,7 @@ def diff(old: Any, new: Any, path: Path = ()) -> dict[Path, bytes]:
     if not (isinstance(old, dict) and isinstance(new, dict)):
         return {leaf: b"" if each is ABSENT else canonical(each) for leaf, each in leaves(new, path)}
     patch: dict[Path, bytes] = {}
-    for name in _candidates(old, new):
+    for name in differing_names(old, new):
         patch |= diff(old.get(name, ABSENT), new.get(name, ABSENT), (*path, name))
     return patch
 

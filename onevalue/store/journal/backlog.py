@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 
-from onevalue.store.journal.records import Action, HistoryEntry, LamportClocks, Peer, Row, Transaction
+from onevalue.store.crdt.attribution import as_news, changes_of_others
+from onevalue.store.journal.records import Action, HistoryEntry, LamportClocks, OwnWrite, Peer, Row, Transaction
+from onevalue.store.state import State
 
 DECIDED_MAX = 256
 """Maximum number of consensus-decided local writes waiting to be added to the history. The oldest are dropped."""
@@ -16,7 +18,7 @@ class Backlog:
     Attributes:
         learnt: the highest-sorting state received from other nodes.
         peers: the known members.
-        decided: all local writes that voters have decided.
+        decided: all local writes that voters have decided, and `dropped` the number beyond DECIDED_MAX.
         home: the data directory's identity, as JSON.
         countdown: the remaining time of each TTL, as JSON.
         enforced: the cluster name that the node enforces.
@@ -26,7 +28,8 @@ class Backlog:
     learnt: HistoryEntry | None = None
     peers: tuple[Peer, ...] | None = None
     clocks: LamportClocks | None = None
-    decided: tuple[HistoryEntry, ...] = ()
+    decided: tuple[OwnWrite, ...] = ()
+    dropped: int = 0
     home: str | None = None
     countdown: str | None = None
     enforced: str | None = None
@@ -40,9 +43,23 @@ class Backlog:
         """Combine this backlog with an older backlog. Newer fields win, but sequences of changes are concatenated."""
         newer = {each.name: value for each in fields(self) if (value := getattr(self, each.name)) is not None}
         both = {"rows": older.rows + self.rows, "actions": older.actions + self.actions}
-        return replace(older, **newer | both | {"decided": (*older.decided, *self.decided)[-DECIDED_MAX:]})
+        decided = older.decided + self.decided
+        dropped = older.dropped + self.dropped + max(0, len(decided) - DECIDED_MAX)
+        return replace(older, **newer | both | {"decided": decided[-DECIDED_MAX:], "dropped": dropped})
 
-    def transaction(self, entries: Sequence[HistoryEntry], vote: str | None, *, replaces: bool) -> Transaction:
-        """Return the transaction for this backlog. `entries` must include its states."""
-        rest = self.countdown, self.enforced, self.rows, self.actions
+    def transaction(
+        self, entries: Sequence[HistoryEntry], writes: Sequence[OwnWrite], vote: str | None, *, replaces: bool
+    ) -> Transaction:
+        """Return the transaction for this backlog and for further local `writes`. `entries` must include all states."""
+        rest = self.countdown, self.enforced, self.rows, self.actions, (*writes, *self.decided), self.dropped
         return Transaction(entries, self.peers, self.clocks, vote, self.home, replaces, *rest)
+
+
+def attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
+    """Annotate each history entry with the keys that other writes changed, if this node never saw those writes."""
+    return [
+        entry
+        if entry.state == older  # from `explain`: the history already has it, with its changes
+        else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
+        for older, entry in zip([written, *(entry.state for entry in entries)], entries, strict=False)
+    ]

@@ -1,5 +1,6 @@
 """The callers of `Journal.when_durable`, which wait until a state is on disk."""
 
+from collections.abc import Container
 from typing import NoReturn
 
 from twisted.internet.defer import Deferred, fail
@@ -38,9 +39,9 @@ class DurableWaiters:
         self._states[waiter] = state
         return waiter.addTimeout(self._timeout_s, self._reactor, self._time_out)
 
-    def fire(self, durable: State) -> None:
-        """Fire the Deferreds that are waiting for the given state or for any lower-sorting state."""
-        for waiter in [waiter for waiter, state in self._states.items() if state <= durable]:
+    def fire(self, durable: State, but: Container[State]) -> None:
+        """Fire the Deferreds that are waiting for the given state or any lower-sorting state, except those in `but`."""
+        for waiter in [waiter for waiter, state in self._states.items() if state <= durable and state not in but]:
             if self._states.pop(waiter, None) is not None:  # a callback may have cancelled another waiter
                 waiter.callback(None)
 

@@ -24,9 +24,8 @@ from onevalue.common.metrics import Histogram
 from onevalue.common.scheduler import cancel
 from onevalue.common.signals import Signal
 from onevalue.common.types import Reactor
-from onevalue.store.crdt.attribution import as_news, changes_of_others
 from onevalue.store.journal import sqlite_file
-from onevalue.store.journal.backlog import Backlog
+from onevalue.store.journal.backlog import Backlog, attributed
 from onevalue.store.journal.durable_waiters import DurableWaiters
 from onevalue.store.journal.history_reads import HistoryReads
 from onevalue.store.journal.records import (
@@ -35,7 +34,9 @@ from onevalue.store.journal.records import (
     Action,
     Contents,
     HistoryEntry,
+    Hook,
     LamportClocks,
+    OwnWrite,
     Peer,
     Row,
 )
@@ -83,6 +84,7 @@ class Journal:
         history_max: number of accepted states that are kept.
         problem: why the last transaction failed, as a sentence; None after a successful transaction.
         commit_times: seconds that each successful transaction took.
+        hooks: the features' additions to every transaction.
     """
 
     _log = Logger()
@@ -100,6 +102,7 @@ class Journal:
         self.history_max = storage.history_max
         self.problem: str | None = None
         self.commit_times = Histogram()
+        self.hooks: list[Hook] = []
         self._storage = storage
         self._reactor = reactor
         self._path = path
@@ -109,6 +112,8 @@ class Journal:
         self._replaces = False  # the stored state is distrusted; see `doubt`
         self._decided: State | None = None  # the greatest state passed to `learn_decided`
         self._states: Sequence[State] = ()  # local writes for the next transaction, which fires `_next_commit`
+        self._writes: Sequence[OwnWrite] = ()  # their details
+        self._unsaved: set[State] = set()  # decided local writes in the backlog or in the transaction in progress
         self._next_commit: Deferred[None] | None = None
         self._backlog = Backlog()
         self._in_progress: Deferred[None] | None = None  # `_next_commit` of the transaction in progress
@@ -140,17 +145,17 @@ class Journal:
             return f"{self._name}: the journal is closed"
         return self.problem if self._stalled else None
 
-    def commit(self, states: Sequence[State]) -> Deferred[None]:
+    def commit(self, states: Sequence[State], writes: Sequence[OwnWrite] = ()) -> Deferred[None]:
         """Write local states to disk in one transaction. The Deferred fires once they are durable.
 
         Only one call may be outstanding. On JournalError none of the states is kept, unless the error has `in_doubt`
         set, in which case all of them might reappear after a power failure. A running transaction has no deadline,
-        since only the disk knows its outcome.
+        since only the disk knows its outcome. `writes` describes the states for the hooks.
         """
         assert self._next_commit is None, "one commit at a time"
         if self.refusal is not None:
             return fail(JournalError(self.refusal))
-        self._states, self._next_commit = states, Deferred()
+        self._states, self._writes, self._next_commit = states, writes, Deferred()
         committed = self._next_commit
         self._flush()
         return committed
@@ -174,10 +179,12 @@ class Journal:
         if all(each is None or each < state for each in known):
             self._add(Backlog(learnt=HistoryEntry(state, source)))
 
-    def learn_decided(self, states: Sequence[State]) -> None:
+    def learn_decided(self, writes: Sequence[OwnWrite]) -> None:
         """Schedule saving local writes that consensus has decided. All enter the history, not just the greatest."""
+        states = [write.state for write in writes]
+        self._unsaved.update(states)
         self._decided = max(states) if self._decided is None else max(self._decided, *states)
-        self._add(Backlog(decided=tuple(HistoryEntry(state, Source.VOTE) for state in states)))
+        self._add(Backlog(decided=tuple(writes)))
 
     def explain(self, state: State) -> None:
         """Save the author, message and causal context of a state that was passed to the journal earlier."""
@@ -225,10 +232,12 @@ class Journal:
     def when_durable(self, state: State) -> Deferred[None]:
         """Fire when `state` or a greater one is on disk. The caller must also pass the state to `learn` or `commit`.
 
+        A state from `learn_decided` must be on disk itself, even if gossip has delivered a greater one.
+
         Fail with JournalError if a transaction fails or stalls meanwhile, the journal closes, DURABLE_TIME_MAX_S
         passes, or DURABLE_WAITERS_MAX callers are already waiting. The state may still become durable later.
         """
-        if self._written is not None and state <= self._written:
+        if self._written is not None and state <= self._written and state not in self._unsaved:
             return succeed(None)
         return self._waiters.add(state) if self.refusal is None else fail(JournalError(self.refusal))
 
@@ -317,6 +326,7 @@ class Journal:
         cancel(self._timer)
         self._timer, self._is_due = None, False
         entries = [HistoryEntry(state, Source.SET) for state in self._states]
+        writes, self._writes = self._writes if entries else (), ()
         self._in_progress, self._states, self._next_commit = self._next_commit, (), None
         backlog, self._backlog = self._backlog, Backlog()
         if entries and backlog.learnt is not None and entries[-1].state < backlog.learnt.state:
@@ -326,15 +336,17 @@ class Journal:
         voted, self._vote_waiter = self._vote_waiter, None
         row_waiters, self._row_waiters = self._row_waiters, Waiters()
         learnt = () if backlog.learnt is None else (backlog.learnt,)
+        decided = [HistoryEntry(write.state, Source.VOTE) for write in backlog.decided]
         # Sort, because a learned state may fall between two local writes, and all three belong in the history.
-        entries = sorted([*entries, *backlog.decided, *learnt], key=lambda entry: entry.state)
+        entries = sorted([*entries, *decided, *learnt], key=lambda entry: entry.state)
         began_s = self._reactor.seconds()
         stall = self._reactor.callLater(STALL_S, self._stall)
         error: JournalError | None = None
         try:
-            entries = _attributed(self._written, entries)
+            entries = attributed(self._written, entries)
             vote = None if voted is None else self._vote
-            await self._storage.write(backlog.transaction(entries, vote, replaces=self._replaces))
+            transaction = backlog.transaction(entries, writes, vote, replaces=self._replaces)
+            await self._storage.write(replace(transaction, hooks=tuple(self.hooks)))
         except Exception as reason:  # noqa: BLE001  # a bug must not stop the journal either
             self._stalled = False
             error = self._failed(reason, backlog)
@@ -352,10 +364,11 @@ class Journal:
             if self._written is None or self._written <= entry.state:
                 self._written = entry.state
             self._replaces &= not entry.state.generation
+        self._unsaved = {write.state for write in self._backlog.decided}
         self._backoff.reset()
         self._set_problem(None)
         if self._written is not None:
-            self._waiters.fire(self._written)
+            self._waiters.fire(self._written, but=self._unsaved)
 
     def _failed(self, error: Exception, backlog: Backlog) -> JournalError:
         """Handle a failed transaction: keep its backlog for the next one, and return the error to report to writers."""
@@ -363,6 +376,7 @@ class Journal:
             self._log_bug(Failure(error))
         self._failures += 1
         self._backlog = Backlog() if self._closing else self._backlog.over(backlog)
+        self._unsaved = {write.state for write in self._backlog.decided}
         self._backoff.failed()
         remedy = RESTART if isinstance(error, GoneError) else _REPAIR
         if sqlite_file.is_busy(error):
@@ -433,16 +447,6 @@ class Journal:
 
     def _log_bug(self, failure: Failure) -> None:
         self._log.failure("internal error in the journal", failure=failure)
-
-
-def _attributed(written: State | None, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
-    """Annotate each history entry with the keys that other writes changed, if this node never saw those writes."""
-    return [
-        entry
-        if entry.state == older  # from `explain`: the history already has it, with its changes
-        else HistoryEntry(as_news(older, entry.state), entry.source, changes_of_others(older, entry.state))
-        for older, entry in zip([written, *(entry.state for entry in entries)], entries, strict=False)
-    ]
 
 
 def _end(waits: Deferred[None] | None, error: JournalError | None) -> None:

@@ -1,13 +1,15 @@
 """The journal's record types and their limits."""
 
 import json
-from collections.abc import Mapping, Sequence
+import sqlite3
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from onevalue.document.paths import Path
 from onevalue.document.values import Value
 from onevalue.store.crdt.causal import CausalContext
+from onevalue.store.crdt.local_writes import PERMANENT, Intent
 from onevalue.store.crdt.stamps import Stamp
 from onevalue.store.state import State, state_from_json
 from onevalue.store.store import Source
@@ -76,6 +78,27 @@ class Action(NamedTuple):
     new: Value
 
 
+class OwnWrite(NamedTuple):
+    """A write by a client of this node.
+
+    Attributes:
+        before: the state to which the write was applied; None if the voter that decided the write did not report it.
+        intent: the keys that the write names, and its TTL. Unknown in a strict cluster.
+        dismisses: the path at or below which the write dismisses conflicts, if it does.
+        retries: the state of an earlier attempt at this write, which was committed and then superseded.
+    """
+
+    before: State | None
+    state: State
+    intent: Intent = PERMANENT
+    dismisses: Path | None = None
+    retries: State | None = None
+
+
+Hook: TypeAlias = Callable[[sqlite3.Connection, "Transaction"], None]
+"""Writes a feature's own tables as part of a transaction, in the journal's thread. An exception fails the commit."""
+
+
 @dataclass(frozen=True, slots=True)
 class Contents:
     """What a node loads at startup. Everything is empty in a new journal.
@@ -138,6 +161,9 @@ class Transaction:
         replaces: whether the stored state is untrusted. If so, even lower-sorting entries replace it.
         rows: the rows to add, replace or delete, in order.
         actions: what clients did to cause those changes of rows.
+        writes: the local writes among `entries`, in order.
+        dropped: the number of earlier local writes that voters decided, but that never reached this disk.
+        hooks: run at the end of the transaction. Storage without SQLite ignores them.
     """
 
     entries: Sequence[HistoryEntry] = ()
@@ -150,3 +176,6 @@ class Transaction:
     enforced: str | None = None
     rows: Sequence[Row] = ()
     actions: Sequence[Action] = ()
+    writes: Sequence[OwnWrite] = ()
+    dropped: int = 0
+    hooks: Sequence[Hook] = field(default=(), compare=False)

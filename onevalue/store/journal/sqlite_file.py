@@ -165,6 +165,8 @@ def write(connection: sqlite3.Connection, transaction: Transaction, history_max:
             columns = f"one INTEGER PRIMARY KEY CHECK (one = 1), {name} TEXT NOT NULL"
             connection.execute(f"CREATE TABLE IF NOT EXISTS {name} ({columns})")
             connection.execute(f"INSERT OR REPLACE INTO {name} VALUES (1, ?)", (text,))  # noqa: S608  # a constant
+    for hook in transaction.hooks:
+        hook(connection, transaction)
     if replace(transaction, replaces=False) == Transaction():
         connection.execute(_TOUCH)
 

@@ -23,7 +23,7 @@ from onevalue.store.journal.durable_waiters import DURABLE_WAITERS_MAX
 from onevalue.store.journal.history_reads import HISTORY_READS_MAX
 from onevalue.store.journal.journal import LAZY_S, STALL_S, Journal
 from onevalue.store.journal.opening import MEMORY_HISTORY_MAX, memory_journal, open_journal
-from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, Peer, Row
+from onevalue.store.journal.records import HISTORY_MAX_DEFAULT, PEERS_MAX, Contents, LamportClocks, OwnWrite, Peer, Row
 from onevalue.store.journal.sqlite_file import FILE_NAME, open_file
 from onevalue.store.state import State, with_context
 from onevalue.store.store import Source
@@ -254,7 +254,7 @@ class CommitTests(Opened):
         """Gossip may bring one of them before the answer of the voters."""
         self.journal.learn(state(2), Source.EVENT)
         yield self.journal.when_durable(state(2))
-        self.journal.learn_decided([state(1), state(2), state(3)])
+        self.journal.learn_decided([OwnWrite(None, state(number)) for number in (1, 2, 3)])
         self.journal.learn(state(3), Source.VOTE)
         yield self.journal.when_durable(state(3))
         yield self.quiet()
