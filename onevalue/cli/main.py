@@ -33,6 +33,7 @@ SUBCOMMANDS: dict[str, tuple[str, str, str]] = {
     "get": ("onevalue.cli.get", "GET", "print the value, or one key"),
     "set": ("onevalue.cli.set", "SET", "write the value, or some keys"),
     "history": ("onevalue.cli.history", "HISTORY", "show who changed what, when and why"),
+    "audit": ("onevalue.features.audit.command", "AUDIT", "list the changes of each key on all hosts"),
     "edit": ("onevalue.cli.edit", "EDIT", "change the value in your editor"),
     "rollout": ("onevalue.features.rollouts.command", "ROLLOUT", "roll out a change to some hosts first"),
     "diff": ("onevalue.features.apply.diff", "DIFF", "compare the cluster with a file or another cluster"),

@@ -16,7 +16,7 @@ from onevalue.common.packages import INSTALL_ALL
 from onevalue.node.config import OPTIONS, NodeConfig
 from onevalue.web.extension import Extension
 
-EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page")
+EVERY_NODE = ("ttl", "rollouts", "tokens", "metrics", "page", "audit")
 """The features that are always enabled."""
 
 

@@ -239,6 +239,7 @@ class WebNode:
             envelope=envelope or Envelope(),
             access=more.setdefault("access", Access()),
             connections_max=100,
+            new_id=lambda: "0" * 16,
             home=DirectoryIdentity("n1"),
             call_member=lambda contact, body, **_: self.call_member(contact.name, body),
         )

@@ -195,6 +195,7 @@ COMMANDS = (
     "client",
     "cli",
     "features.apply",
+    *(f"features.audit.{name}" for name in ("command", "cursor_file", "records")),
     "features.tokens.command",
     *(f"features.rollouts.{name}" for name in ("command", "hosts", "runner", "writes", "writes_by_id")),
 )

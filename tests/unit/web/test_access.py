@@ -45,6 +45,8 @@ NEEDS: dict[tuple[str, str], Need] = {
     ("GET", "/"): Need.NOTHING,
     ("GET", "/page/<name>"): Need.NOTHING,
     ("GET", "/v1/history"): Need.READ,
+    ("GET", "/v1/audit"): Need.READ,
+    ("POST", "/peer/audit"): Need.NOTHING,
     ("GET", "/v1/openapi.json"): Need.READ,
     ("GET", "/v1/members"): Need.READ,
     ("GET", "/v1/fleet"): Need.READ,

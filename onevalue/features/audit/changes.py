@@ -1,0 +1,174 @@
+"""Break a write down into what it did to each key. A key is a leaf of the document; a list counts as one key."""
+
+import json
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from onevalue.document.paths import ABSENT, Path, path_text
+from onevalue.document.values import Value, canonical, is_same
+from onevalue.features.audit.records import Event
+from onevalue.store.crdt.registers import asserted, differing_names, is_within, value_at
+from onevalue.store.journal.records import Action, OwnWrite
+from onevalue.store.stage import Stage, is_same_stage
+from onevalue.store.state import State
+from onevalue.store.timer_changes import timer_changes
+
+KEYS_MAX = 1000
+"""The most keys logged for one event of a write. Beyond that, the objects that contain them are logged instead."""
+
+KEY_SIZE_MAX = 1024
+"""The longest path of an entry, in characters. For a longer one, an object that contains the key is logged."""
+
+TEXT_SIZE_MAX = 4096
+"""The most bytes of JSON logged for a value. Of a longer one, the part around the first difference is kept."""
+
+HOSTS_MAX = 16
+"""The most host names logged for a rollout stage. `hosts_count` has the full number."""
+
+_CONTEXT_SIZE = 20
+"""Bytes before the first difference that an excerpt includes."""
+
+
+class Change(NamedTuple):
+    """The fields of an `Entry` that differ between the keys of one write.
+
+    Attributes:
+        encloses: whether the change may affect keys below `key` that have no entry of their own.
+    """
+
+    key: str
+    event: Event
+    old: str | None
+    new: str | None
+    details: str
+    encloses: bool
+
+
+class _Effect(NamedTuple):
+    """An event that applies to some keys of a write, with the documents in which to look up their values."""
+
+    event: Event
+    old: Any
+    new: Any
+    details: tuple[tuple[str, Value], ...] = ()
+
+
+def changes_of(write: OwnWrite) -> list[Change]:
+    """Return what a write did to each key. Every write has at least one change."""
+    before, state = write.before, write.state
+    if before is None:
+        return [_change((), _Effect(Event.UNKNOWN, ABSENT, state.value), encloses=True)]
+    if write.dismisses is not None:
+        return [_change(_shortened(write.dismisses), _Effect(Event.DISMISS, ABSENT, ABSENT), encloses=True)]
+    written = _written(write, before)
+    found = [*_rollout_steps(before, state, written), *_grouped(written)]
+    changes = [change for effect, paths in found for change in _bounded(effect, paths)]
+    return changes or [_change((), _Effect(Event.UNCHANGED, ABSENT, ABSENT), encloses=False)]
+
+
+def change_of(action: Action) -> Change:
+    """Return the change that describes an action."""
+    old, new = (ABSENT if each is None else each for each in (action.old, action.new))
+    return _change((), _Effect(Event.ACTION, old, new), encloses=False)._replace(key=action.subject)
+
+
+def _written(write: OwnWrite, before: State) -> dict[Path, _Effect]:
+    """Return the effect on each key that a write changes, names, or whose TTL it starts or ends."""
+    old, new, intent = before.value, write.state.value, write.intent
+    changed = _Effect(Event.SET if intent.expires is None else Event.EXPIRE, old, new)
+    effects = dict.fromkeys(_changed_keys(old, new), changed)
+    for timer in timer_changes(before, write.state):
+        if timer.new is not None:
+            event = Event.EXTEND if timer.old is not None and timer.keeps_value else Event.OVERRIDE
+            effect = _Effect(event, old, new, (("ttl", timer.new.for_s),))
+        else:
+            effect = changed._replace(event=Event.PERMANENT) if timer.keeps_value and not intent.expires else changed
+        # An override of an object, such as its removal, applies to each key in it.
+        below = _changed_keys(value_at(old, timer.path), value_at(new, timer.path), timer.path)
+        effects |= dict.fromkeys([*below] or [timer.path], effect)
+    named = [path for path in asserted(new, intent.named) if not is_within(path, effects)]
+    unchanged = [path for path in named if is_same(value_at(old, path), value_at(new, path))]
+    return effects | dict.fromkeys(unchanged, changed._replace(event=Event.UNCHANGED))
+
+
+def _rollout_steps(before: State, state: State, written: dict[Path, _Effect]) -> Iterator[tuple[_Effect, list[Path]]]:
+    """Yield the end of the previous rollout and the new stage, if any. Remove the promoted keys from `written`."""
+    old, new = before.stage, state.stage
+    if old is not None and (new is None or new.key != old.key):
+        pending = [*_changed_keys(before.value, before.newest)]
+        promoted = {path: None for path in pending if is_same(value_at(state.value, path), value_at(old.next, path))}
+        for path in promoted:
+            if path in written and written[path].event is Event.SET:
+                written[path] = _Effect(Event.PROMOTE, before.value, state.value, _identity(old))
+        reverted = [path for path in pending if path not in promoted]
+        yield _Effect(Event.ROLLBACK, before.newest, state.value, _identity(old) + _hosts(old)), reverted
+    if new is not None and not is_same_stage(old, new):
+        pending = [*_changed_keys(state.value, state.newest)]
+        yield _Effect(Event.STAGE, state.value, state.newest, _identity(new) + _hosts(new)), pending
+
+
+def _identity(stage: Stage) -> tuple[tuple[str, Value], ...]:
+    return (("rollout", stage.id),) if stage.id else ()
+
+
+def _hosts(stage: Stage) -> tuple[tuple[str, Value], ...]:
+    return ("hosts", [*stage.on[:HOSTS_MAX]]), ("hosts_count", len(stage.on))
+
+
+def _grouped(effects: Mapping[Path, _Effect]) -> list[tuple[_Effect, list[Path]]]:
+    """Return each distinct effect with its keys. All effects must have the same documents."""
+    groups: dict[object, tuple[_Effect, list[Path]]] = {}
+    for path, effect in effects.items():
+        groups.setdefault((effect.event, effect.details), (effect, []))[1].append(path)
+    return [*groups.values()]
+
+
+def _changed_keys(old: Any, new: Any, path: Path = ()) -> Iterator[Path]:
+    """Yield the leaves that differ, including each leaf of an object that is new or gone."""
+    if is_same(old, new):
+        return
+    here, there = (each if isinstance(each, dict) else {} for each in (old, new))
+    if not ((here is old and there is new) or (old is ABSENT and there) or (new is ABSENT and here)):
+        yield path
+    for name in differing_names(here, there):
+        yield from _changed_keys(here.get(name, ABSENT), there.get(name, ABSENT), (*path, name))
+
+
+def _bounded(effect: _Effect, paths: list[Path]) -> Iterator[Change]:
+    """Yield a change for each key, or for enclosing objects if the keys exceed a limit."""
+    kept = {_shortened(path): None for path in paths}
+    while len(kept) > KEYS_MAX:
+        depth = max(map(len, kept)) - 1
+        kept = {path[:depth]: None for path in kept}
+    enclosing = kept.keys() & {path[:end] for path in paths if path not in kept for end in range(len(path))}
+    return (_change(path, effect, encloses=path in enclosing) for path in sorted(kept))
+
+
+def _shortened(path: Path) -> Path:
+    while sum(map(len, path)) + len(path) > KEY_SIZE_MAX:
+        path = path[:-1]
+    return path
+
+
+def _change(path: Path, effect: _Effect, *, encloses: bool) -> Change:
+    values = value_at(effect.old, path), value_at(effect.new, path)
+    old, new = (None if each is ABSENT else canonical(each) for each in values)
+    texts = {"old_size": old or b"", "new_size": new or b""}
+    sizes = {name: len(text) for name, text in texts.items() if len(text) > TEXT_SIZE_MAX}
+    start = _excerpt_start(*texts.values()) if sizes else 0
+    details = json.dumps(dict(effect.details) | sizes) if effect.details or sizes else ""
+    encloses = encloses or any(isinstance(each, list) for each in values)
+    return Change(path_text(path), effect.event, _excerpt(old, start), _excerpt(new, start), details, encloses)
+
+
+def _excerpt_start(old: bytes, new: bytes) -> int:
+    """Return the offset at which excerpts start: shortly before the first byte that differs."""
+    same = next((at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), 0)
+    return max(0, same - _CONTEXT_SIZE)
+
+
+def _excerpt(text: bytes | None, start: int) -> str | None:
+    if text is None or len(text) <= TEXT_SIZE_MAX:
+        return None if text is None else text.decode()
+    end = start + TEXT_SIZE_MAX
+    return ("…" if start else "") + text[start:end].decode(errors="ignore") + ("…" if end < len(text) else "")

@@ -1,0 +1,196 @@
+"""The `audit` subcommand: who changed which key, on any host."""
+
+import argparse
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import islice
+from typing import TextIO
+from urllib.parse import urlencode
+
+from onevalue.cli.nodes import add_node_options, nodes_of
+from onevalue.cli.subcommand import (
+    CommandError,
+    Exit,
+    Subcommand,
+    UsageError,
+    add_path,
+    json_text,
+    path_in,
+    printable,
+    seconds,
+    shortened,
+    table,
+    utc,
+    within,
+)
+from onevalue.client.nodes import Nodes
+from onevalue.client.responses import Document, document_of
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.paths import path_text
+from onevalue.features.audit.cursor_file import CursorFile, split_id
+from onevalue.features.audit.records import LIMIT_MAX, POSITIONS_PER_S, TIME_MAX_S, Event
+
+VALUE_SHOWN_MAX = 40
+"""Maximum length of a value in the table, in characters. `--json` prints all that was logged."""
+
+HOSTS_SHOWN_MAX = 3
+"""Hosts of a rollout stage that the table names. The rest are counted."""
+
+_NOTES: Mapping[str, str] = {
+    Event.UNCHANGED: "unchanged",
+    Event.OVERRIDE: "override",
+    Event.EXTEND: "override renewed",
+    Event.PERMANENT: "made permanent",
+    Event.EXPIRE: "expiry",
+    Event.STAGE: "rollout: pending on {hosts}",
+    Event.PROMOTE: "rollout: promoted",
+    Event.ROLLBACK: "rollout: rolled back on {hosts}",
+    Event.DISMISS: "conflicts dismissed",
+    Event.UNKNOWN: "previous value unknown",
+    Event.LOST: "gap",
+}
+
+
+def add_audit_options(parser: argparse.ArgumentParser) -> None:
+    """Add the description and the options of `audit`."""
+    parser.usage = "%(prog)s [PATH] [options]"
+    parser.description = """\
+List the changes made on all hosts, one line per key, newest first. Hosts and periods that could not be covered are \
+reported on standard error. With --json, print one JSON object per line.
+
+  onevalue audit .payments --since 7d --author ann
+  onevalue audit --since 2026-03-03 --until 2026-03-04   one day, in UTC
+  onevalue audit --json --cursor-file audit.cursor       only what is new since the last run"""
+    add_path(parser, "list only this key and the keys below it")
+    parser.add_argument("--since", type=moment, metavar="TIME", help="an age such as 7d, or an ISO 8601 date or time")
+    parser.add_argument("--until", type=moment, metavar="TIME", help="list only changes before this time")
+    parser.add_argument("--author", metavar="NAME", help="list only changes by NAME, or by NAME@ any host")
+    parser.add_argument("--limit", type=within(int, 1, 10**9), metavar="N", help="list at most N changes")
+    parser.add_argument(
+        "--cursor-file",
+        type=path_in,
+        metavar="FILE",
+        help="list only changes after those recorded in FILE, host by host and oldest first; then update FILE",
+    )
+    add_node_options(parser)
+
+
+def moment(text: str) -> float:
+    """Parse an age or an ISO 8601 time, which is in UTC unless it has an offset. Return seconds since 1970."""
+    with suppress(ValueError, OverflowError):
+        parsed = datetime.fromisoformat(text)
+        return min(max(0.0, parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()), TIME_MAX_S)
+    if not text.replace(".", "").isdigit():  # a bare number could be an age, a year or a Unix time
+        with suppress(argparse.ArgumentTypeError):
+            return max(0.0, time.time() - seconds(text))
+    forms = "an age such as 30m or 7d, a date such as 2026-03-03, or a time such as 2026-03-03T14:00+01:00"
+    raise argparse.ArgumentTypeError(f"invalid time {text!r}: expected {forms}")
+
+
+def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
+    """List the entries of the audit trail, and report its gaps."""
+    if options.since is not None and options.until is not None and options.since >= options.until:
+        raise UsageError("--since must be earlier than --until")
+    filters = {
+        "path": path_text(options.path),
+        "since": options.since,
+        "until": options.until,
+        "author": options.author,
+    }
+    reader = _Reader(nodes_of(options), filters, min(options.limit or LIMIT_MAX, LIMIT_MAX))
+    if options.cursor_file is None:
+        count = _print(islice(reader.entries("cursor", ""), options.limit), out, as_json=options.json)
+    else:
+        with CursorFile(options.cursor_file) as cursor:
+            # Fetch everything first, so that a failed request leaves nothing printed and unrecorded.
+            entries = [*islice(reader.entries_after(cursor.positions), options.limit)]
+            count = _print(entries, out, as_json=options.json)
+            cursor.advance((entry["id"] for entry in entries), out)
+    if not count and not options.json:
+        err.write("onevalue: no matching changes\n")
+    for gap in reader.gaps.values():
+        period = f"writes until {utc(gap['until'])}" if gap.get("until") else "writes"
+        err.write(f"onevalue: {period} may be missing: {printable(gap['text'])}\n")
+    return Exit.DONE
+
+
+class _Reader:
+    """Reads the pages of `GET /v1/audit`.
+
+    Attributes:
+        gaps: the gaps that any page has reported.
+    """
+
+    def __init__(self, nodes: Nodes, filters: Mapping[str, object], limit: int) -> None:
+        self.gaps: dict[tuple[str, str], Document] = {}
+        self._nodes = nodes
+        self._filters = {name: each for name, each in filters.items() if each is not None}
+        self._limit = limit
+
+    def entries(self, parameter: str, start: str | None) -> Iterator[Document]:
+        """Yield the entries of all pages. `parameter` is `cursor` or `after`, and `start` its first value."""
+        while start is not None:
+            page = self._page(limit=self._limit, **{parameter: start})
+            yield from page["entries"]
+            start = page["next"]
+
+    def entries_after(self, positions: Mapping[str, int]) -> Iterator[Document]:
+        """Yield each host's entries after the given position, oldest first."""
+        newest = self._page(limit=1)["newest"]
+        # A gap that ended before a host's last exported entry was reported by an earlier run.
+        self.gaps = {key: gap for key, gap in self.gaps.items() if not _is_before(gap, positions.get(gap["host"], 0))}
+        for host, last in map(split_id, newest):
+            if last > (position := positions.get(host, 0)):
+                yield from self.entries("after", f"{position}@{host}")
+
+    def _page(self, **parameters: object) -> Document:
+        response = self._nodes.read(f"/v1/audit?{urlencode({**self._filters, **parameters})}")
+        if response.status == 404:
+            raise CommandError("this node runs a release without an audit trail. Upgrade it, or use `onevalue history`")
+        match page := document_of(response):
+            case {"entries": list(), "next": str() | None, "gaps": list(gaps), "newest": list()}:
+                self.gaps |= {(gap["host"], gap["reason"]): gap for gap in gaps}
+                return page
+        raise RemoteProtocolError("invalid response: expected a page of the audit trail")
+
+
+def _is_before(gap: Document, position: int) -> bool:
+    return gap["until"] is not None and gap["until"] * POSITIONS_PER_S <= position + 1
+
+
+def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
+    """Print entries as JSON lines or as a table, and return their number."""
+    rows = []
+    count = 0
+    for count, entry in enumerate(entries, 1):  # noqa: B007  # it is returned
+        if as_json:
+            out.write(f"{json_text(entry)}\n")
+        else:
+            rows.append(_row(entry))
+    if rows:
+        out.write(table(("TIME", "KEY", "BEFORE", "AFTER", "AUTHOR", "HOST", "MESSAGE"), rows))
+    return count
+
+
+def _row(entry: Document) -> list[str]:
+    old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
+    hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
+    others = entry.get("hosts_count", 0) - len(hosts)
+    named = ", ".join(hosts) + (f" and {others} more" if others else "")
+    note = _NOTES.get(entry["event"], "").format(hosts=named)
+    message = " ".join(filter(None, (note and f"[{note}]", entry["message"])))
+    cells = (entry["key"], old, new, entry["author"], entry["host"], message)
+    return [utc(entry["time"]), *(printable(each) or "-" for each in cells)]
+
+
+def _abbreviated(old: str, new: str) -> list[str]:
+    """Shorten two values to VALUE_SHOWN_MAX characters each, keeping the place where they first differ."""
+    same = next((at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), 0)
+    start = same - VALUE_SHOWN_MAX // 4
+    skips = start > 0 and max(len(old), len(new)) > VALUE_SHOWN_MAX
+    return [shortened(f"...{each[start:]}" if skips else each, VALUE_SHOWN_MAX) for each in (old, new)]
+
+
+AUDIT = Subcommand(add_audit_options, audit)

@@ -1,0 +1,72 @@
+"""The file of `onevalue audit --cursor-file`: a JSON object with the last exported position of each host.
+
+A single time would not do, because a host that was down returns with entries that are older than those of others.
+"""
+
+import json
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Self, TextIO
+
+from onevalue.cli.subcommand import UsageError
+
+FILE_SIZE_MAX = 16 * 1024 * 1024
+"""Bytes of the file to read. A longer file is something else."""
+
+
+def split_id(entry_id: str) -> tuple[str, int]:
+    """Return the host and the position in an entry's id."""
+    position, _, host = entry_id.partition("@")
+    return host, int(position)
+
+
+class CursorFile:
+    """A cursor file, which need not exist yet. Entering it checks that it can be replaced, before anything is printed.
+
+    Attributes:
+        positions: the last exported position of each host.
+
+    Raises:
+        UsageError: the file is not a cursor file.
+        OSError: it cannot be read or replaced.
+    """
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._new = path.with_name(f"{path.name}.new")
+        self.positions = _read(path)
+
+    def __enter__(self) -> Self:
+        self._new.touch()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._new.unlink(missing_ok=True)
+
+    def advance(self, ids: Iterable[str], out: TextIO) -> None:
+        """Record that these entries were written to `out`, once they have left its buffers."""
+        out.flush()
+        with suppress(OSError):  # a pipe or terminal cannot be synced
+            os.fsync(out.fileno())
+        self.positions |= dict(map(split_id, ids))
+        with self._new.open("w", encoding="utf-8") as file:
+            json.dump({"audit": self.positions}, file)
+            file.flush()
+            os.fsync(file.fileno())
+        self._new.replace(self._path)
+
+
+def _read(path: Path) -> dict[str, int]:
+    try:
+        with path.open("rb") as file:
+            data = file.read(FILE_SIZE_MAX)
+    except FileNotFoundError:
+        return {}
+    with suppress(ValueError, RecursionError):
+        match json.loads(data):
+            case {"audit": dict(positions)} if all(type(each) is int and each >= 0 for each in positions.values()):
+                return positions
+    what = f"--cursor-file {path}: this file was not created by `onevalue audit`, or is damaged"
+    raise UsageError(f"{what}. Choose another file, or remove it to start from the oldest entry")

@@ -1,0 +1,93 @@
+"""The OpenAPI description of the audit routes."""
+
+from onevalue.features.audit.coverage import Reason
+from onevalue.features.audit.messages import PATH
+from onevalue.features.audit.records import CURSOR, ID, LIMIT_DEFAULT, LIMIT_MAX, TIME_MAX_S, Event
+from onevalue.replication.signing import NONCE_HEADER, SIGNATURE_HEADER
+from onevalue.web.openapi.components import PARAMETERS, answer
+from onevalue.web.openapi.document import operation
+from onevalue.web.openapi.schemas import (
+    COUNT,
+    OBJECT,
+    SECONDS,
+    SECONDS_OR_NULL,
+    TEXT,
+    Description,
+    Part,
+    listed,
+    number,
+    record,
+    ref,
+    words,
+)
+
+_TIME = number(0, TIME_MAX_S, "number")
+
+_PARAMETERS = {
+    "path": ({**TEXT, "pattern": r"^(\.[A-Za-z0-9_-]+)*$|^\."}, "only this key and those below it: .flags.checkout"),
+    "author": (PARAMETERS["author"][1], "only this author; ann also matches ann@web1"),
+    "since": (_TIME, "only entries from this Unix time on"),
+    "until": (_TIME, "only entries before this Unix time"),
+    "limit": (number(1, LIMIT_MAX, default=LIMIT_DEFAULT), "maximum number of entries"),
+    "cursor": ({**TEXT, "pattern": f"^({CURSOR.pattern})?$"}, "`next` of the previous response"),
+    "after": ({**TEXT, "pattern": f"^({ID.pattern})?$"}, "an entry's id: list its host's later entries, oldest first"),
+}
+
+
+def description() -> Description:
+    """Return the routes and their schemas."""
+    page = record(
+        {
+            "entries": listed(ref("AuditEntry")),
+            "next": {"type": ["string", "null"], "description": "`cursor` or `after` for the next page, if any"},
+            "gaps": listed(ref("AuditGap")),
+            "newest": listed(TEXT, description="the id of each host's last entry, whatever the filters"),
+        }
+    )
+    summary = "List the changes of each key on all hosts, newest first"
+    method, path, audit = operation("GET /v1/audit", "getAudit", summary, answer("a page of entries", page), (503,))
+    audit["parameters"] = [
+        {"name": name, "in": "query", "required": False, "description": text, "schema": schema}
+        for name, (schema, text) in _PARAMETERS.items()
+    ]
+    call = operation(
+        f"POST {PATH}",
+        "callAudit",
+        "Internal: read this node's own audit log",
+        answer("a page of the log", OBJECT),
+        (503,),
+        parameters=(NONCE_HEADER, SIGNATURE_HEADER),
+    )
+    return Description(operations=[(method, path, audit), call], schemas={"AuditEntry": _entry(), "AuditGap": _gap()})
+
+
+def _entry() -> Part:
+    sides: Part = {}
+    for side, when in (("old", "before"), ("new", "after")):
+        sides[side] = {"description": f"the value {when} the write; absent if there is none, or it is too long"}
+        sides[f"{side}_text"] = {**TEXT, "description": f"the JSON of `{side}`, or an excerpt if it is too long"}
+        sides[f"{side}_size"] = {**COUNT, "description": f"the full size in bytes, if `{side}_text` is an excerpt"}
+    return record(
+        {
+            "id": TEXT,
+            "time": SECONDS,
+            "key": {**TEXT, "description": "a path, or the subject of an action"},
+            "event": words(each.value for each in Event),
+            "author": TEXT,
+            "host": TEXT,
+            "message": TEXT,
+            "tag": {**TEXT, "description": "the state that the write produced; empty for an action"},
+        },
+        {
+            **sides,
+            "ttl": SECONDS,
+            "rollout": {**TEXT, "description": "the rollout's id"},
+            "hosts": listed(TEXT, description="the first hosts of the stage"),
+            "hosts_count": COUNT,
+        },
+    )
+
+
+def _gap() -> Part:
+    until = {**SECONDS_OR_NULL, "description": "the time of the last write that may be missing, if known"}
+    return record({"host": TEXT, "reason": words(each.value for each in Reason), "until": until, "text": TEXT})

@@ -1,0 +1,154 @@
+"""The records of the audit trail, and their limits."""
+
+import json
+import re
+from enum import StrEnum
+from typing import NamedTuple
+
+from onevalue.document.paths import Path
+from onevalue.document.values import Value
+
+LIMIT_DEFAULT = 100
+"""The number of entries in a response, unless the client sets `limit`."""
+
+LIMIT_MAX = 1000
+"""The most entries in a response."""
+
+TIME_MAX_S = 2**37
+"""The latest time in a query, in seconds since 1970."""
+
+POSITIONS_PER_S = 1_000_000
+"""An entry's position counts microseconds, so that it keeps growing after a host has lost its disk."""
+
+ID = re.compile(r"([0-9]{1,18})@(.+)", re.DOTALL)
+"""The format of an entry's id: its position and host."""
+
+CURSOR = re.compile(rf"([0-9]{{1,12}}\.[0-9]{{6}})/{ID.pattern}", re.DOTALL)
+"""The format of a cursor: an entry's time and id."""
+
+
+class Event(StrEnum):
+    """What happened to a key. docs/audit.md describes each."""
+
+    SET = "set"
+    UNCHANGED = "unchanged"
+    OVERRIDE = "override"
+    EXTEND = "extend"
+    PERMANENT = "permanent"
+    EXPIRE = "expire"
+    STAGE = "stage"
+    PROMOTE = "promote"
+    ROLLBACK = "rollback"
+    DISMISS = "dismiss"
+    ACTION = "action"
+    UNKNOWN = "unknown"
+    LOST = "lost"
+
+
+class Entry(NamedTuple):
+    """What one write did to one key.
+
+    Attributes:
+        time: seconds since 1970 by the host's clock, rounded to microseconds.
+        host: the node that accepted the write.
+        position: grows with each entry of that host.
+        key: a path such as `.shop.banner`, or the subject of an action.
+        old: the key's JSON before the write, or an excerpt of it; None if the key did not exist.
+        new: the same after the write.
+        tag: the state that the write produced; "" for an action.
+        details: a JSON object with the fields that only some entries have; "" if there are none.
+    """
+
+    time: float
+    host: str
+    position: int
+    key: str
+    event: str
+    old: str | None
+    new: str | None
+    author: str
+    message: str
+    tag: str
+    details: str
+
+    @property
+    def order(self) -> tuple[float, str, int]:
+        """The key by which the entries of all hosts are sorted."""
+        return self[:3]
+
+    @property
+    def id(self) -> str:
+        """The entry's unique id, in the format of ID."""
+        return f"{self.position}@{self.host}"
+
+    @property
+    def cursor(self) -> str:
+        """The cursor of the page that follows this entry, in the format of CURSOR."""
+        return f"{self.time:.6f}/{self.id}"
+
+    def to_json(self) -> dict[str, Value]:
+        """Serialize the entry for clients. Values also appear as text, because browsers round large integers."""
+        details = json.loads(self.details or "{}")
+        fields: dict[str, Value] = {"id": self.id, "time": self.time, "key": self.key, "event": self.event}
+        for side, text in (("old", self.old), ("new", self.new)):
+            if text is not None:
+                fields |= {} if f"{side}_size" in details else {side: json.loads(text)}
+                fields[f"{side}_text"] = text
+        return {**fields, "author": self.author, "host": self.host, "message": self.message, "tag": self.tag, **details}
+
+
+class Run(NamedTuple):
+    """The writes that one process has logged. They show which periods a log covers.
+
+    Attributes:
+        writer: the process's id in version vectors.
+    """
+
+    host: str
+    writer: str
+    first_generation: int
+    last_generation: int
+    first_time: float
+    last_time: float
+
+
+class Query(NamedTuple):
+    """Selects a page of entries.
+
+    Attributes:
+        path: only entries that affect this key.
+        author: only this author, on any host unless it includes `@host`; "" for all.
+        since: the earliest time, inclusive.
+        until: the latest time, exclusive.
+        actions: whether to include actions, such as the creation of tokens.
+        before: only entries whose `order` is lower.
+        after: a host and a position. Selects the later entries of that host, oldest first instead of newest first.
+    """
+
+    path: Path = ()
+    author: str = ""
+    since: float = 0.0
+    until: float = TIME_MAX_S
+    limit: int = LIMIT_DEFAULT
+    actions: bool = False
+    before: tuple[float, str, int] | None = None
+    after: tuple[str, int] | None = None
+
+
+class Page(NamedTuple):
+    """One log's response to a query.
+
+    Attributes:
+        more: whether further entries match.
+        runs: the processes whose writes the log has, including pruned writes.
+        pruned_until: the time of the oldest entry if older ones were pruned; otherwise 0.
+        newest: the last position of each host in the log. A copied data directory has entries of another host.
+        durable: whether the log is on disk.
+    """
+
+    entries: list[Entry]
+    more: bool
+    runs: list[Run]
+    pruned_until: float
+    newest: dict[str, int]
+    durable: bool

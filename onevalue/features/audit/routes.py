@@ -1,0 +1,76 @@
+"""GET /v1/audit."""
+
+from klein import Klein
+from twisted.web.iweb import IRequest
+
+from onevalue.document.paths import PathError, path_of
+from onevalue.features.audit.records import CURSOR, ID, LIMIT_DEFAULT, LIMIT_MAX, TIME_MAX_S, Query
+from onevalue.features.audit.trail import Trail
+from onevalue.store.state import AUTHOR_SIZE_MAX
+from onevalue.web.context import Context
+from onevalue.web.requests import Parameters, integer, note, seconds, text
+from onevalue.web.responses import ProblemError, respond_json
+
+AUDITS_MAX = 8
+"""The most audits that a node runs at a time. Further requests get status 503."""
+
+
+class AuditRoutes:
+    """GET /v1/audit: a page of the cluster's audit trail."""
+
+    def __init__(self, context: Context, trail: Trail) -> None:
+        self._access = context.access
+        self._trail = trail
+        self._running = 0
+
+    def add_to(self, app: Klein) -> None:
+        """Register the route on `app`."""
+        app.route("/v1/audit", methods=["GET"])(self.audit)
+
+    async def audit(self, request: IRequest) -> bytes:
+        """Respond with the matching entries, and with the hosts and periods that they do not cover."""
+        is_administrator = self._access.may_write(request) and self._access.authorizer_of(request) is None
+        query = _query_of(request.args)._replace(actions=is_administrator)
+        if self._running >= AUDITS_MAX:
+            raise ProblemError(503, "too many concurrent audit requests; retry", {"Retry-After": "1"})
+        self._running += 1
+        try:
+            audit = await self._trail.audit(query)
+        finally:
+            self._running -= 1
+        last = audit.entries[-1] if audit.more else None
+        request.setHeader(b"Cache-Control", b"no-store")
+        return respond_json(
+            request,
+            {
+                "entries": [entry.to_json() for entry in audit.entries],
+                "next": last and (last.cursor if query.after is None else last.id),
+                "gaps": [gap.to_json() for gap in audit.gaps],
+                "newest": [f"{position}@{host}" for host, position in sorted(audit.newest.items())],
+            },
+        )
+
+
+def _query_of(args: Parameters) -> Query:
+    """Parse the parameters. Raise ProblemError (400) if one is invalid."""
+    try:
+        path = path_of(text(args, "path") or ".")
+    except PathError as error:
+        raise ProblemError(400, str(error)) from None
+    since, until = (seconds(args, name, 0, TIME_MAX_S) for name in ("since", "until"))
+    limit = integer(args, "limit", 1, LIMIT_MAX) or LIMIT_DEFAULT
+    query = Query(
+        path, note(args, "author", AUTHOR_SIZE_MAX), since or 0.0, TIME_MAX_S if until is None else until, limit
+    )
+    cursor, after = text(args, "cursor"), text(args, "after")
+    if cursor and after:
+        raise ProblemError(400, "cursor and after are mutually exclusive")
+    if cursor:
+        if (found := CURSOR.fullmatch(cursor)) is None:
+            raise ProblemError(400, "cursor must be the field `next` of the previous response")
+        return query._replace(before=(float(found[1]), found[3], int(found[2])))
+    if after:
+        if (found := ID.fullmatch(after)) is None:
+            raise ProblemError(400, "after must be the id of an entry, or 0@HOST for all entries of a host")
+        return query._replace(after=(found[2], int(found[1])))
+    return query

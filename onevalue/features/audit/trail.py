@@ -1,0 +1,155 @@
+"""Query the audit logs of all hosts, and merge their responses into one page."""
+
+import sqlite3
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from twisted.internet.defer import Deferred, DeferredList, DeferredSemaphore, TimeoutError  # noqa: A004  # Twisted's own
+
+from onevalue.common.errors import JournalError, NotReadyError
+from onevalue.common.logs import reason
+from onevalue.common.members import HAS_LEFT, HTTP_TAG, KEYS_TAG, Member, Status
+from onevalue.common.secret_files import Right
+from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes
+from onevalue.features.audit.log import AuditLog
+from onevalue.features.audit.messages import PATH, decode_page, decode_query, encode_page, encode_query
+from onevalue.features.audit.records import Entry, Page, Query
+from onevalue.node.assembly import Parts
+from onevalue.node.world import World
+from onevalue.store.journal.sqlite_rows import from_blob
+
+CALLS_MAX = 64
+"""The most hosts that one audit calls at a time."""
+
+CALL_TIME_MAX_S = 2.0
+"""How long a host may take to respond."""
+
+AUDIT_TIME_MAX_S = 6.0
+"""After this time an audit calls no further hosts, so that it ends before its client gives up."""
+
+
+class Audit(NamedTuple):
+    """A page of the cluster's audit trail.
+
+    Attributes:
+        more: whether further entries match.
+        newest: the last position of each host that has entries.
+    """
+
+    entries: list[Entry]
+    more: bool
+    gaps: list[Gap]
+    newest: dict[str, int]
+
+
+class Trail:
+    """Answers queries from the logs of all hosts, and the calls of other nodes from this node's log."""
+
+    def __init__(self, log: AuditLog, world: World, parts: Parts) -> None:
+        self._log = log
+        self._world = world
+        self._parts = parts
+
+    async def receive(self, body: bytes) -> bytes:
+        """Answer another node's query. Raise JournalError if the log is unreadable."""
+        query, name, tokens = decode_query(body), self._parts.store.host, self._world.access.tokens
+        if tokens is not None and not self._world.envelope.requires_encryption:
+            # Anyone can make an unsigned call, so it gets only what an anonymous client gets.
+            if not tokens.permits(None, Right.READ):
+                return encode_page(name, None)
+            query = query._replace(actions=False)
+        return encode_page(name, await self._parts.journal.read(partial(self._log.read, query)))
+
+    async def audit(self, query: Query) -> Audit:
+        """Return the first page of entries that match a query. A host that does not respond becomes a gap."""
+        parts, reactor = self._parts, self._world.reactor
+        name, context, history = parts.store.host, parts.store.current.context, []
+        merged, silent = _Merge(query), self._missing_hosts()
+        try:
+            history = await parts.journal.read(_history)
+            merged.add(name, await parts.journal.read(partial(self._log.read, query)))
+        except JournalError as error:
+            silent.append(Gap(name, Reason.UNREACHABLE, error=str(error)))
+        known = known_writes(context, history, self._world.wall_clock())
+        body, deadline = encode_query(query, self._world.new_id()), reactor.seconds() + AUDIT_TIME_MAX_S
+
+        async def call(member: Member) -> None:
+            page = await self._call(member, body, min(CALL_TIME_MAX_S, deadline - reactor.seconds()))
+            silent.append(page) if isinstance(page, Gap) else merged.add(member.name, page)
+
+        slots = DeferredSemaphore(CALLS_MAX)
+        calls = [slots.run(lambda member: Deferred.fromCoroutine(call(member)), each) for each in self._callees(query)]
+        await DeferredList(calls, fireOnOneErrback=True, consumeErrors=True)
+        return Audit(merged.entries, merged.more, gaps_of(query, merged.pages, silent, known), merged.newest)
+
+    def _callees(self, query: Query) -> Sequence[Member]:
+        """Return the other nodes to call. All may have entries, as actions and strict writes leave no other trace."""
+        present = [each for each in self._parts.membership.members() if each.is_present and HTTP_TAG in each.tags]
+        wanted = [each for each in present if query.after is not None and each.name == query.after[0]]
+        return [each for each in wanted or present if each.name != self._parts.store.host]
+
+    def _missing_hosts(self) -> list[Gap]:
+        """Return a gap for each host that is expected, but not present."""
+        membership = self._parts.membership
+        reasons = {name: Reason.LEFT if why == HAS_LEFT else Reason.DOWN for name, why in membership.absent().items()}
+        reasons |= {member.name: Reason.DOWN for member in membership.lost()}
+        for member in membership.members():
+            if member.is_present:
+                reasons.pop(member.name, None)
+            elif HTTP_TAG in member.tags:
+                reasons[member.name] = Reason.LEFT if member.status is Status.LEFT else Reason.DOWN
+        return [Gap(name, why) for name, why in reasons.items()]
+
+    async def _call(self, member: Member, body: bytes, time_max_s: float) -> Page | Gap:
+        name, contact = member.name, self._parts.replicator.contact_of(member.name)
+        if contact is None or time_max_s <= 0:
+            return Gap(name, Reason.UNREACHABLE, error="it cannot be called" if contact is None else "timed out")
+        try:
+            # Not on a persistent connection: an audit must not leave one open to each host of a large fleet.
+            calling = self._world.call_member(contact, body, once=True, path=PATH)
+            return decode_page(name, await calling.addTimeout(time_max_s, self._world.reactor)) or Gap(
+                name, Reason.NO_KEY
+            )
+        except TimeoutError:
+            return Gap(name, Reason.UNREACHABLE, error="timed out")
+        except Exception as error:  # noqa: BLE001  # whatever one host does, the others' entries are still wanted
+            is_older = isinstance(error, NotReadyError) and KEYS_TAG not in member.tags
+            return Gap(name, Reason.OLDER) if is_older else Gap(name, Reason.UNREACHABLE, error=reason(error))
+
+
+class _Merge:
+    """Merges pages as they arrive, and keeps no more entries than fit in the result.
+
+    Attributes:
+        pages: the pages by host, without their entries.
+    """
+
+    def __init__(self, query: Query) -> None:
+        self.entries: list[Entry] = []
+        self.more = False
+        self.pages: dict[str, Page] = {}
+        self.newest: dict[str, int] = {}
+        self._query = query
+
+    def add(self, host: str, page: Page) -> None:
+        """Add a host's page. An entry that a copied data directory has duplicated is kept once."""
+        # Beyond the end of an incomplete page, that host's entries are unknown, so the result must end there.
+        ends = [entries[-1] for entries, more in ((self.entries, self.more), (page.entries, page.more)) if more]
+        entries = self._sorted({each.id: each for each in (*page.entries, *self.entries)}.values())
+        ids = [each.id for each in entries]
+        count = min([self._query.limit, *(ids.index(each.id) + 1 for each in ends)])
+        self.entries, self.more = entries[:count], bool(ends) or count < len(entries)
+        self.pages[host] = page._replace(entries=[])
+        self.newest |= {name: max(last, self.newest.get(name, 0)) for name, last in page.newest.items()}
+
+    def _sorted(self, entries: Iterable[Entry]) -> list[Entry]:
+        if self._query.after is not None:
+            return sorted(entries, key=lambda each: each.position)
+        return sorted(entries, key=lambda each: each.order, reverse=True)
+
+
+def _history(connection: sqlite3.Connection) -> list[KnownWrite]:
+    """Return the writes in this node's history whose origin is known."""
+    rows = connection.execute("SELECT origin, generation, time FROM history WHERE length(origin) AND generation")
+    return [KnownWrite(from_blob(origin), "", generation, time or None) for origin, generation, time in rows]

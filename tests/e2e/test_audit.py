@@ -1,0 +1,102 @@
+"""The audit trail with real processes."""
+
+import json
+import time
+from base64 import b64encode
+
+from twisted.internet.defer import Deferred, gatherResults
+
+from tests.e2e.test_page_below_a_path import KINDS_OF_UPSTREAMS, NGINX
+from tests.support.command_process import printed, run
+from tests.support.harness import Node, Sandbox, free_address, request
+from tests.support.page_blocks import blocks_of
+from tests.support.processes import Process
+from tests.support.skips import demand
+from tests.support.waiting import ensure_deferred, eventually
+
+WRITES = 1000
+CLIENTS = 25
+
+
+async def write(nodes: list[Node], numbers: range) -> None:
+    """Write each number to a key, from concurrent clients on all nodes."""
+
+    async def client(index: int) -> None:
+        for number in numbers[index::CLIENTS]:
+            patch = json.dumps({f"k{index}": number}).encode()
+            response = await nodes[index % len(nodes)].call("PATCH", "/v1/value", data=patch)
+            assert response.status == 200, response.text
+
+    await gatherResults([Deferred.fromCoroutine(client(index)) for index in range(CLIENTS)], consumeErrors=True)
+
+
+@ensure_deferred
+async def test_every_host_lists_every_write_once(sandbox: Sandbox) -> None:
+    """After 1,000 writes with a restart and a crash. An export catches up with the host that was down."""
+    nodes = first, second, third = await sandbox.cluster(3)
+    export = ("audit", "--json", "--cursor-file", str(sandbox.folder / "cursor"))
+    await first.call("PUT", "/v1/value?ack=all", data=b"{}")
+    await write(nodes, range(400))
+    await second.stop()
+    await write([first, third], range(400, 600))
+    await second.start()
+    await write(nodes, range(600, 800))
+    await third.kill()
+    await write([first, second], range(800, WRITES))
+    _, exported, errors = await run(first, sandbox, *export)
+    assert "may be missing: n3" in errors
+    await third.start()
+    for node in nodes:
+        await node.sees({each.name: "alive" for each in nodes})
+
+    exported += await printed(first, sandbox, *export)
+    outputs, times_s = [], []
+    for node in nodes:
+        began_s = time.monotonic()
+        status, output, errors = await run(node, sandbox, "audit", "--json")
+        times_s.append(time.monotonic() - began_s)
+        assert (status, errors) == (0, "")
+        outputs.append(output)
+    assert min(times_s) < 1  # the fastest, because the machine may be busy
+    assert outputs == [outputs[0]] * 3
+    entries = [json.loads(line) for line in outputs[0].splitlines()[:-1]]  # the oldest is the empty document
+    assert sorted(entry["new"] for entry in entries) == [*range(WRITES)]
+    assert sorted(exported.splitlines()) == sorted(outputs[0].splitlines())
+
+
+@ensure_deferred
+async def test_the_user_of_a_login_proxy_is_the_author(sandbox: Sandbox) -> None:
+    """With the configuration in docs/audit.md. A user without a token of their own can only read."""
+    demand(None if NGINX else "install Debian's package nginx")
+    tokens = sandbox.folder / "proxy-tokens"
+    tokens.touch(0o600)
+    tokens.write_text(f"write {'a' * 32} ann\nread {'r' * 32}\n")
+    node = await sandbox.node("n1", options=["--token-file", str(tokens)]).start()
+    address = f"{free_address()}:8443"
+    [block] = [block.code for block in blocks_of("docs/audit.md") if block.language == "nginx"]
+    names = {"ANNS_TOKEN": "a" * 32, "READ_TOKEN": "r" * 32, "8443": address, "http://127.0.0.1:8080": node.url}
+    for name, text in names.items():
+        block = block.replace(name, text)
+    folders = "".join(f"{kind}_temp_path {kind};\n" for kind in KINDS_OF_UPSTREAMS)
+    (sandbox.folder / "nginx.conf").write_text(
+        f"pid nginx.pid;\nevents {{}}\nhttp {{ access_log off;\n{folders}{block}}}"
+    )
+    (sandbox.folder / "users.htpasswd").write_text("ann:{PLAIN}secret\nbob:{PLAIN}secret\n")
+    options = ["-p", str(sandbox.folder), "-e", "stderr", "-c", "nginx.conf", "-g", "daemon off; master_process off;"]
+    nginx = Process("nginx", [str(NGINX), *options], {}, sandbox.folder)
+
+    def login(user: bytes) -> dict[str, str]:
+        return {"Authorization": f"Basic {b64encode(user + b':secret').decode()}"}
+
+    async def asks_for_a_login() -> bool:
+        return (await request("GET", f"http://{address}/")).status == 401
+
+    try:
+        await eventually(asks_for_a_login, 20, "nginx is up")
+        for user, status in ((b"bob", 403), (b"ann", 200)):
+            written = await request("PUT", f"http://{address}/v1/value?author=eve", data=b"7", headers=login(user))
+            assert written.status == status
+        audit = await request("GET", f"http://{address}/v1/audit", headers=login(b"bob"))
+        assert [(entry["author"], entry["new"]) for entry in audit.json()["entries"]] == [("ann", 7)]
+    finally:
+        await nginx.kill()

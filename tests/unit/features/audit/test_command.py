@@ -1,0 +1,107 @@
+"""`onevalue audit`."""
+
+import json
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from onevalue.common.members import Status
+from onevalue.common.types import Generation
+from onevalue.features.audit import command
+from onevalue.store.state import State
+from tests.support.command_in_memory import CommandTestCase, answer
+from tests.support.fakes import make_member
+from tests.support.web_node import WebNode
+
+
+class AuditCommandTests(CommandTestCase):
+    """The command against one node."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.node = WebNode(state=State(Generation(1), {"n": 0}))
+        self.patch(command, "LIMIT_MAX", 2)
+        directory = TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.cursor = Path(directory.name) / "cursor"
+
+    def write(self, patch: object, query: str = "") -> None:
+        """Write a merge patch, a minute after the last."""
+        self.node.clock.advance(60)
+        assert self.node.request("PATCH", f"/v1/value?{query}", json.dumps(patch).encode()).status == 200
+
+    def new_values(self, *arguments: str) -> list[Any]:
+        """Return the new value in each JSON line."""
+        status, out, err = self.run_("audit", "--json", *arguments)
+        assert (status, err) == (0, "")
+        return [json.loads(line)["new"] for line in out.splitlines()]
+
+    def test_the_table(self) -> None:
+        """Control characters are escaped, and long values are shown where they differ."""
+        self.write({"s": "x" * 60 + "1"}, "author=ann&message=INC-4")
+        self.write({"s": "x" * 60 + "2", "n": "\x9b"}, "for=90")
+        self.node.request("PUT", "/v1/rollout", b'{"on": ["n1", "a", "b", "c"], "next": {"n": "\\u009b", "s": 1}}')
+        _, out, _ = self.run_("audit")
+        rows = [[cell.strip() for cell in line.split("  ") if cell][1:] for line in out.splitlines()]
+        long = '"' + "x" * 36 + "..."
+        assert rows == [
+            ["KEY", "BEFORE", "AFTER", "AUTHOR", "HOST", "MESSAGE"],
+            [".s", long, "1", "-", "n1", "[rollout: pending on n1, a, b and 1 more]"],
+            [".s", '...xxxxxxxxxx1"', '...xxxxxxxxxx2"', "-", "n1", "[override] (for 90 s)"],
+            [".n", "0", '"\\u009b"', "-", "n1", "[override] (for 90 s)"],
+            [".s", "-", long, "ann", "n1", "INC-4"],
+        ]
+
+    def test_filters_and_pages(self) -> None:
+        """Without --limit, all pages are read."""
+        for number in range(1, 6):
+            self.write({"n": number}, f"author={'ann' if number % 2 else 'bob'}")
+        assert self.new_values(".n") == [5, 4, 3, 2, 1]
+        assert self.new_values("--limit", "3") == [5, 4, 3]
+        assert self.new_values("--author", "bob") == [4, 2]
+        assert self.new_values("--since", "2023-11-14T22:15", "--until", "2023-11-14T23:17+01:00") == [3, 2]
+        assert self.run_("audit", "--since", "7d") == (0, "", "onevalue: no matching changes\n")
+
+    def test_invalid_times(self) -> None:
+        """A bare number is ambiguous."""
+        for text in ("7", "tuesday", "2026-13-01"):
+            assert "invalid time" in self.usage("audit", "--since", text)
+        assert "earlier" in self.usage("audit", "--since", "1h", "--until", "2h")
+
+    def test_gaps_go_to_standard_error_once(self) -> None:
+        """Every page reports them."""
+        self.write({"a": 1, "b": 2, "c": 3})
+        self.node.membership.set_members(make_member("n2", status=Status.FAILED, http="http:8080"))
+        status, out, err = self.run_("audit", "--json")
+        assert (status, len(out.splitlines()), err.count("\n"), "n2 is down" in err) == (0, 3, 1, True)
+
+    def test_an_older_or_foreign_node(self) -> None:
+        """Both are errors."""
+        self.script["GET /v1/audit"] = [answer(404, {}), answer(200, {})]
+        for words in ("Upgrade it", "invalid response"):
+            status, _, err = self.run_("audit")
+            assert (status, words in err) == (1, True)
+
+    def test_an_export_continues_where_it_stopped(self) -> None:
+        """Also after --limit, and after a run that failed."""
+        export = ("--cursor-file", str(self.cursor))
+        for number in range(1, 6):
+            self.write({"n": number})
+        assert self.new_values(*export, "--limit", "1") == [1]
+        first_page = self.node.get("/v1/audit").json
+        self.script["GET /v1/audit"] = [
+            answer(200, first_page),
+            answer(200, {**first_page, "next": "1@n1"}),
+            answer(400, {}),
+        ]
+        assert self.run_("audit", *export)[:2] == (1, "")
+        assert self.new_values(*export) == [2, 3, 4, 5]
+        assert self.new_values(*export) == []
+        assert [each.name for each in self.cursor.parent.iterdir()] == ["cursor"]
+
+    def test_an_unusable_cursor_file_stops_the_export_before_it_prints(self) -> None:
+        """Another program's file is left alone."""
+        self.write({"n": 1})
+        self.cursor.write_text("notes")
+        assert "not created by" in self.usage("audit", "--cursor-file", str(self.cursor))
+        assert self.run_("audit", "--cursor-file", str(self.cursor.parent / "no" / "cursor"))[:2] == (1, "")
