@@ -101,7 +101,7 @@ def audit(options: argparse.Namespace, out: TextIO, err: TextIO) -> int:
     }
     reader = _Reader(nodes_of(options), filters, min(options.limit or LIMIT_MAX, LIMIT_MAX))
     if options.cursor_file is None:
-        count = _print(islice(reader.entries("cursor", ""), options.limit), out, as_json=options.json)
+        count = _print(islice(reader.entries(), options.limit), out, as_json=options.json)
     else:
         with CursorFile(options.cursor_file) as cursor:
             # Fetch everything first, so that a failed request leaves nothing printed and unrecorded.
@@ -129,12 +129,13 @@ class _Reader:
         self._filters = {name: each for name, each in filters.items() if each is not None}
         self._limit = limit
 
-    def entries(self, parameter: str, start: str | None) -> Iterator[Document]:
-        """Yield the entries of all pages. `parameter` is `cursor` or `after`, and `start` its first value."""
-        while start is not None:
-            page = self._page(limit=self._limit, **{parameter: start})
+    def entries(self, **parameters: str) -> Iterator[Document]:
+        """Yield the entries of all pages."""
+        cursor = ""
+        while cursor is not None:
+            page = self._page(limit=self._limit, cursor=cursor, **parameters)
             yield from page["entries"]
-            start = page["next"]
+            cursor = page["next"]
 
     def entries_after(self, positions: Mapping[str, int]) -> Iterator[Document]:
         """Yield each host's entries after the given position, oldest first."""
@@ -143,7 +144,7 @@ class _Reader:
         self.gaps = {key: gap for key, gap in self.gaps.items() if not _is_before(gap, positions.get(gap["host"], 0))}
         for host, last in map(split_id, newest):
             if last > (position := positions.get(host, 0)):
-                yield from self.entries("after", f"{position}@{host}")
+                yield from self.entries(after=f"{position}@{host}")
 
     def _page(self, **parameters: object) -> Document:
         response = self._nodes.read(f"/v1/audit?{urlencode({**self._filters, **parameters})}")

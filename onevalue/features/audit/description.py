@@ -24,7 +24,7 @@ from onevalue.web.openapi.schemas import (
 _TIME = number(0, TIME_MAX_S, "number")
 
 _PARAMETERS = {
-    "path": ({**TEXT, "pattern": r"^(\.[A-Za-z0-9_-]+)*$|^\."}, "only this key and those below it: .flags.checkout"),
+    "path": ({**TEXT, "pattern": r"^(\.|$)"}, "only this key and those below it: .flags.checkout"),
     "author": (PARAMETERS["author"][1], "only this author; ann also matches ann@web1"),
     "since": (_TIME, "only entries from this Unix time on"),
     "until": (_TIME, "only entries before this Unix time"),
@@ -39,7 +39,7 @@ def description() -> Description:
     page = record(
         {
             "entries": listed(ref("AuditEntry")),
-            "next": {"type": ["string", "null"], "description": "`cursor` or `after` for the next page, if any"},
+            "next": {"type": ["string", "null"], "description": "the `cursor` of the next page, if any"},
             "gaps": listed(ref("AuditGap")),
             "newest": listed(TEXT, description="the id of each host's last entry, whatever the filters"),
         }

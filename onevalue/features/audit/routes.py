@@ -38,13 +38,12 @@ class AuditRoutes:
             audit = await self._trail.audit(query)
         finally:
             self._running -= 1
-        last = audit.entries[-1] if audit.more else None
         request.setHeader(b"Cache-Control", b"no-store")
         return respond_json(
             request,
             {
                 "entries": [entry.to_json() for entry in audit.entries],
-                "next": last and (last.cursor if query.after is None else last.id),
+                "next": audit.entries[-1].cursor if audit.more else None,
                 "gaps": [gap.to_json() for gap in audit.gaps],
                 "newest": [f"{position}@{host}" for host, position in sorted(audit.newest.items())],
             },
@@ -63,14 +62,13 @@ def _query_of(args: Parameters) -> Query:
         path, note(args, "author", AUTHOR_SIZE_MAX), since or 0.0, TIME_MAX_S if until is None else until, limit
     )
     cursor, after = text(args, "cursor"), text(args, "after")
-    if cursor and after:
-        raise ProblemError(400, "cursor and after are mutually exclusive")
     if cursor:
         if (found := CURSOR.fullmatch(cursor)) is None:
             raise ProblemError(400, "cursor must be the field `next` of the previous response")
-        return query._replace(before=(float(found[1]), found[3], int(found[2])))
+        query = query._replace(before=(float(found[1]), found[3], int(found[2])))
     if after:
         if (found := ID.fullmatch(after)) is None:
             raise ProblemError(400, "after must be the id of an entry, or 0@HOST for all entries of a host")
-        return query._replace(after=(found[2], int(found[1])))
+        position = int(found[1]) if query.before is None else query.before[2]
+        query = query._replace(before=None, after=(found[2], position))
     return query

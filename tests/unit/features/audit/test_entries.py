@@ -282,7 +282,7 @@ class QueryTests(AuditTestCase):
 
     def test_invalid_parameters_are_refused(self) -> None:
         """With status 400."""
-        for query in ("path=x", "since=7d", "limit=0", "cursor=x", "after=n1", "cursor=1.000000/1@a&after=1@a"):
+        for query in ("path=x", "since=7d", "limit=0", "cursor=x", "after=n1"):
             assert self.node.get(f"/v1/audit?{quote(query, '=&')}").status == 400, query
 
     def test_concurrent_audits_are_bounded(self) -> None:
