@@ -8,6 +8,8 @@ import json
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from itertools import chain
+from typing import NamedTuple
 
 from onevalue.document.paths import Path, path_of, path_text, text_at
 from onevalue.features.audit.changes import Change, change_of, changes_of
@@ -27,6 +29,12 @@ PAGE_SIZE_MAX = 192 * 1024
 
 RUNS_MAX = WRITERS_MAX
 """The most runs that a log remembers. A version vector names no more."""
+
+SCAN_ROWS_MAX = 20_000
+"""About the most entries that one read examines. Commits wait meanwhile, so a longer search takes several reads."""
+
+_ROWS_PER_INSERT = 64
+"""Rows are inserted together, because the thread must regain the GIL after each statement. SQLite binds 999 values."""
 
 _ROW_OVERHEAD = 80
 """Bytes of numbers, headers and index that SQLite needs for an entry besides its strings."""
@@ -55,6 +63,8 @@ _PRUNE_RUNS = (
     "DELETE FROM audit_runs WHERE position < (SELECT position FROM audit_runs ORDER BY 1 DESC LIMIT 1 OFFSET ?)"
 )
 
+_SCAN_END = "SELECT time FROM audit WHERE time >= ? AND time < ? ORDER BY time DESC LIMIT 1 OFFSET ?"
+
 _SELECT = """SELECT * FROM audit WHERE time >= :since AND time < :until AND {page} AND (event = 'lost' OR (
     (:actions OR event != 'action')
     AND (:author = '' OR author = :author OR substr(author, 1, length(:author) + 1) = :author || '@')
@@ -68,6 +78,13 @@ _NEWEST_FIRST = _SELECT.format(
 _OF_ONE_HOST = _SELECT.replace(" audit ", " audit NOT INDEXED ").format(
     page="host = :host AND position > :position", order="position"
 )
+
+
+class Search(NamedTuple):
+    """An unfinished search: the query for the remaining period, and the entries found so far."""
+
+    query: Query
+    found: Sequence[Entry] = ()
 
 
 class AuditLog:
@@ -103,7 +120,7 @@ class AuditLog:
             size = _ROW_OVERHEAD + len("".join(filter(None, (self._host, self._host, *strings))).encode())
             rows.append((round(time, 6), self._host, position, *strings, change.encloses, end, size))
             end += size
-        connection.executemany("INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+        _insert(connection, rows)
         self._extend_run(connection, transaction.writes, [row[0] for row in rows], position)
         self._prune(connection, end - self._size_max)
 
@@ -124,11 +141,18 @@ class AuditLog:
             first_kept = "SELECT position FROM audit WHERE start >= ? ORDER BY position LIMIT 1"
             connection.execute(f"DELETE FROM audit WHERE position < ({first_kept})", (start,))  # noqa: S608  # a constant
 
-    def read(self, query: Query, connection: sqlite3.Connection) -> Page:
-        """Return the first page of entries that match a query."""
+    def read(self, query: Query, found: Sequence[Entry], connection: sqlite3.Connection) -> Page | Search:
+        """Return the first page of entries that match a query, or the arguments with which to continue the search."""
         if not has_table(connection, "audit"):
             return Page([], False, [], 0.0, {}, self._durable)
-        entries, more = _select(connection, query)
+        if query.before:  # SQLite starts its index scan at `until`
+            query = query._replace(until=min(query.until, query.before[0] + 1))
+        end = (
+            None if query.after else connection.execute(_SCAN_END, (query.since, query.until, SCAN_ROWS_MAX)).fetchone()
+        )
+        entries, more = _select(connection, query._replace(since=end[0]) if end else query, found)
+        if end and not more:
+            return Search(query._replace(until=end[0]), entries)
         runs = connection.execute("SELECT * FROM audit_runs ORDER BY position").fetchall()
         start, time = connection.execute("SELECT start, time FROM audit ORDER BY position LIMIT 1").fetchone()
         newest = {run[0]: run[-1] for run in runs}
@@ -146,15 +170,19 @@ def _changes_in(transaction: Transaction) -> Iterator[tuple[float, str, str, str
     yield from ((each.time, each.author, each.message, "", change_of(each)) for each in transaction.actions)
 
 
-def _select(connection: sqlite3.Connection, query: Query) -> tuple[list[Entry], bool]:
-    """Return the first entries that match, and whether more do."""
+def _insert(connection: sqlite3.Connection, rows: Sequence[Sequence[object]]) -> None:
+    for start in range(0, len(rows), _ROWS_PER_INSERT):
+        batch = rows[start : start + _ROWS_PER_INSERT]
+        values = ",".join([f"({','.join('?' * len(batch[0]))})"] * len(batch))
+        connection.execute(f"INSERT INTO audit VALUES {values}", [*chain(*batch)])  # noqa: S608  # only placeholders
+
+
+def _select(connection: sqlite3.Connection, query: Query, found: Sequence[Entry]) -> tuple[list[Entry], bool]:
+    """Return `found` followed by the first entries that match, and whether more do."""
     time, host, position = (0.0, *query.after) if query.after else query.before or (query.until, "", 0)
     key = path_text(query.path)
     arguments = {**query._asdict(), "key": key, "time": time, "host": host, "position": position}
-    if query.before:  # SQLite starts its index scan at `until`
-        arguments["until"] = min(query.until, time + 1)
-    entries: list[Entry] = []
-    size = 0
+    entries, size = [*found], len(json.dumps(found))
     # An open cursor would block checkpoints.
     with closing(connection.execute(_OF_ONE_HOST if query.after else _NEWEST_FIRST, arguments)) as rows:
         for *fields, encloses, _, _ in rows:

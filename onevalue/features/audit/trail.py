@@ -12,7 +12,7 @@ from onevalue.common.logs import reason
 from onevalue.common.members import HAS_LEFT, HTTP_TAG, KEYS_TAG, Member, Status
 from onevalue.common.secret_files import Right
 from onevalue.features.audit.coverage import Gap, KnownWrite, Reason, gaps_of, known_writes
-from onevalue.features.audit.log import AuditLog
+from onevalue.features.audit.log import AuditLog, Search
 from onevalue.features.audit.messages import PATH, decode_page, decode_query, encode_page, encode_query
 from onevalue.features.audit.records import Entry, Page, Query
 from onevalue.node.assembly import Parts
@@ -59,7 +59,14 @@ class Trail:
             if not tokens.permits(None, Right.READ):
                 return encode_page(name, None)
             query = query._replace(actions=False)
-        return encode_page(name, await self._parts.journal.read(partial(self._log.read, query)))
+        return encode_page(name, await self._read(query))
+
+    async def _read(self, query: Query) -> Page:
+        """Read a page of this node's log."""
+        result: Page | Search = Search(query)
+        while isinstance(result, Search):
+            result = await self._parts.journal.read(partial(self._log.read, result.query, result.found))
+        return result
 
     async def audit(self, query: Query) -> Audit:
         """Return the first page of entries that match a query. A host that does not respond becomes a gap."""
@@ -68,7 +75,7 @@ class Trail:
         merged, silent = _Merge(query), self._missing_hosts()
         try:
             history = await parts.journal.read(_history)
-            merged.add(name, await parts.journal.read(partial(self._log.read, query)))
+            merged.add(name, await self._read(query))
         except JournalError as error:
             silent.append(Gap(name, Reason.UNREACHABLE, error=str(error)))
         known = known_writes(context, history, self._world.wall_clock())

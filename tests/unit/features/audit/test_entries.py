@@ -280,6 +280,16 @@ class QueryTests(AuditTestCase):
             self.write({"later": len(keys)})
         assert keys == [f".k{number}" for number in reversed(range(10))]
 
+    def test_a_long_search_takes_several_reads(self) -> None:
+        """No entry is lost or repeated between them, even if it shares its time with others."""
+        self.patch(log, "SCAN_ROWS_MAX", 2)
+        for number in range(9):
+            self.write({"a": number, "b": number})
+            self.node.clock.advance(number % 2)
+        page = self.audit(path=".a", limit=6)
+        rest = self.audit(path=".a", cursor=page["next"])
+        assert [each["new"] for each in page["entries"] + rest["entries"]] == [*reversed(range(9))]
+
     def test_invalid_parameters_are_refused(self) -> None:
         """With status 400."""
         for query in ("path=x", "since=7d", "limit=0", "cursor=x", "after=n1"):
