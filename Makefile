@@ -17,7 +17,7 @@ run: export XDG_STATE_HOME = $(CURDIR)/demo
 run: $(VENV)/installed ## start one node in the foreground: http://127.0.0.1:8080
 	$(BIN)/onevalue run $(ARGS)
 
-demo: $(VENV)/installed ## start three nodes on 127.0.0.1: http://127.0.0.1:8080 to 8082
+demo: $(VENV)/installed-schema ## start three nodes with example settings on 127.0.0.1: http://127.0.0.1:8080 to 8082
 	$(BIN)/python tools/demo.py
 
 drills: $(VENV)/installed ## failure drills (docs/drills.md); ARGS="kill stop" or ARGS=all, without ARGS a list

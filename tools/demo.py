@@ -1,4 +1,4 @@
-"""`make demo`: run three nodes on different ports of 127.0.0.1 until Ctrl-C."""
+"""`make demo`: run three nodes with example settings on different ports of 127.0.0.1 until Ctrl-C."""
 
 import signal
 import subprocess
@@ -11,12 +11,17 @@ from urllib.request import urlopen
 HTTP_PORTS = {"one": 8080, "two": 8081, "three": 8082}
 GOSSIP = {"one": "127.0.0.1:7946", "two": "127.0.0.1:7947", "three": "127.0.0.1:7948"}
 DIRECTORY = Path("demo")
+SETTINGS, SCHEMA = "tools/example/settings.yaml", "tools/example/schema.yaml"
+ONEVALUE = Path(sys.executable).with_name("onevalue")
 START_TIME_MAX_S = 20.0
 GUIDE = """
-Three nodes share one value. Open http://127.0.0.1:8080/ and watch the page while you run these in another terminal:
+Three nodes share the settings of three teams. Open http://127.0.0.1:8080/ and flip a switch. Then watch the page while
+you run these in another terminal:
 
-    {onevalue} set 43                               # write on node one; it replicates to all three
-    {onevalue} get --url http://127.0.0.1:8082      # read it on node three
+    {onevalue} set .shop.checkout=false --for 10m -m INC-412
+    {onevalue} get .shop.checkout --url 127.0.0.1:8082
+    {onevalue} diff {settings}
+    {onevalue} audit .shop.checkout
 
 Then kill node three and restart it:
 
@@ -29,9 +34,8 @@ Press Ctrl-C here to stop the nodes. Their data and logs remain in {directory}/.
 
 def command(name: str) -> list[str]:
     """Return the command line of one node."""
-    onevalue = str(Path(sys.executable).with_name("onevalue"))
     where = ["--bind", GOSSIP[name], "--http", str(HTTP_PORTS[name]), "--join", ",".join(GOSSIP.values())]
-    return [onevalue, "run", "--name", name, *where, "--data-dir", str(DIRECTORY / name)]
+    return [str(ONEVALUE), "run", "--name", name, *where, "--data-dir", str(DIRECTORY / name), "--schema", SCHEMA]
 
 
 def responds(url: str) -> bool:
@@ -53,6 +57,16 @@ def wait_until_ready(name: str, node: subprocess.Popen[bytes]) -> None:
         time.sleep(0.1)
 
 
+def write_example() -> None:
+    """Write the example's settings, unless an earlier run has left its own."""
+    url = f"http://127.0.0.1:{HTTP_PORTS['one']}"
+    with urlopen(f"{url}/get", timeout=5) as response:
+        if response.read(1) == b"{":
+            return
+    write = [ONEVALUE, "set", f"@{SETTINGS}", "--url", url, "-m", "the example settings"]
+    subprocess.run(write, stdout=subprocess.DEVNULL, check=True)
+
+
 def main() -> None:
     """Start the nodes, print the guide, and wait. Always stop the nodes on exit."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
@@ -67,10 +81,13 @@ def main() -> None:
                 nodes[name] = subprocess.Popen(command(name), stdout=log, stderr=log)
         for name, node in nodes.items():
             wait_until_ready(name, node)
-        onevalue = Path(command("one")[0])
-        shown = onevalue.relative_to(Path.cwd()) if onevalue.is_relative_to(Path.cwd()) else onevalue
+        write_example()
+        shown = ONEVALUE.relative_to(Path.cwd()) if ONEVALUE.is_relative_to(Path.cwd()) else ONEVALUE
         restart = " ".join([str(shown), *command("three")[1:]])
-        print(GUIDE.format(directory=DIRECTORY, onevalue=shown, pid=nodes["three"].pid, restart=restart), flush=True)
+        pid = nodes["three"].pid
+        print(
+            GUIDE.format(directory=DIRECTORY, onevalue=shown, pid=pid, restart=restart, settings=SETTINGS), flush=True
+        )
         for node in nodes.values():
             node.wait()
     except KeyboardInterrupt:

@@ -14,6 +14,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -23,24 +24,26 @@ from urllib.request import Request, urlopen
 from PIL import Image
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
+from onevalue.cli.sources import value_from
 from tests.support.browser import Browser
 
 OUT = Path(tempfile.gettempdir()) / "onevalue-pictures"
 FILM = Path(__file__).parents[1] / "docs" / "live-page.webp"
-FILM_SIZE = (1000, 670)
+FILM_SIZE = (1360, 820)
 HOLD_MS = 2500
-FRAME_MS = 120
 WAIT_MAX_S = 60.0
 SETTLE_S = 1.5
 LAYOUTS = {"light": (1280, False), "dark": (1280, True), "phone": (390, False)}
 WRITE, READ = "write-token-of-pictures", "read-token-of-pictures"
-SHOP = {"release": "v1.2", "percent": 10, "checkout": True}
-WRITES = (
-    (SHOP, "tom", "open the shop again"),
-    (SHOP | {"release": "v1.3"}, "deploy-bot", ""),
-    (SHOP | {"release": "v1.3", "percent": 50}, "deploy-bot", ""),
-    (SHOP | {"release": "v1.3", "percent": 25}, "anna", "INC-412: back to 25 %"),
+EXAMPLE = Path(__file__).with_name("example")
+SCHEMA = ("--schema", str(EXAMPLE / "schema.yaml"))
+SHOP = value_from(str(EXAMPLE / "settings.yaml"))
+PATCHES = (
+    ({"shop": {"limits": {"api_rps": 1200}}}, "ci", "PR 409", None),
+    ({"search": {"spellcheck": False}}, "tom", "INC-398: slow queries", None),
+    ({"payments": {"payouts": False}}, "ann", "INC-411: bank outage", 3600),
 )
+CHECKOUT = "[data-path='.shop.checkout'] [role=switch]"
 LARGE = {
     "flags": {f"feature_{n:03}": {"on": n % 3 == 0, "percent": n % 101, "owner": f"team-{n % 7}"} for n in range(900)},
     "limits": {"api": {"burst": 2400, "per_second": 800}, "login": {"burst": 40, "per_second": 5}},
@@ -88,14 +91,21 @@ class Cluster:
         """Write the value at a node."""
         self.request("PUT", "v1/value", value, author, message, number)
 
+    def open_shop(self) -> None:
+        """Write the example's settings, and a few changes to them."""
+        self.write(SHOP, "ci", "PR 402")
+        for patch, author, message, for_s in PATCHES:
+            self.request("PATCH", "v1/value" + (f"?for={for_s}" if for_s else ""), patch, author, message)
+
     def request(
         self, method: str, path: str, body: object, author: str = "", message: str = "", number: int = 1
-    ) -> None:
-        """Send a request with a JSON body to a node."""
+    ) -> bytes:
+        """Send a request with a JSON body to a node, and return the response."""
         about = urlencode({"author": author, "message": message})
         headers = {"Authorization": f"Bearer {WRITE}", "Content-Type": "application/json"}
-        request = Request(f"{self.url(number)}{path}?{about}", json.dumps(body).encode(), headers, method=method)
-        urlopen(request, timeout=10).close()
+        url = f"{self.url(number)}{path}{'&' if '?' in path else '?'}{about}"
+        with urlopen(Request(url, json.dumps(body).encode(), headers, method=method), timeout=10) as response:
+            return response.read()
 
     def kill(self, *numbers: int) -> None:
         """Kill these nodes with SIGKILL."""
@@ -135,24 +145,56 @@ class Camera:
         print(OUT / f"{name}.png", flush=True)
 
 
+def click(selector: str) -> str:
+    """Return a script that clicks an element."""
+    return f"document.querySelector({json.dumps(selector)}).click();"
+
+
+def fill(selector: str, text: str) -> str:
+    """Return a script that replaces the text in a field."""
+    field = f"document.querySelector({json.dumps(selector)})"
+    return f"{field}.focus(); {field}.value = {json.dumps(text)}; {field}.dispatchEvent(new Event('input'));"
+
+
 def healthy(cluster: Cluster, camera: Camera) -> None:
-    """A healthy cluster, then the dialogs."""
+    """A healthy cluster: the keys, one key, the history, and the dialogs."""
+    cluster.options += SCHEMA
     cluster.start(1, 2, 3)
-    for value, author, message in WRITES:
-        cluster.write(value, author, message)
-        time.sleep(0.3)
-    camera.shoot("healthy", cluster.url(1), "3 of 3 hosts in sync.")
-    camera.shoot("undo", cluster.url(1), "INC-412", "document.querySelector('#history button').click()")
-    camera.shoot("edit", cluster.url(1), "INC-412", "document.querySelector('#edit').click()")
-    cluster.write(42, "anna", "a number alone")
-    camera.shoot("number", cluster.url(1), "a number alone")
+    cluster.open_shop()
+    url = cluster.url(1)
+    camera.shoot("healthy", url, "login_rps")
+    camera.shoot("invalid", f"{url}?q=limits", "login_rps", fill("[data-path='.shop.limits.api_rps'] input", "9000"))
+    camera.shoot("key", f"{url}?key=.payments.payouts", "at web-1")
+    camera.shoot("history", f"{url}?view=history", "at web-1")
+    camera.shoot("json", f"{url}?view=json", "Changed")
+    camera.shoot("confirm", f"{url}?key=.shop.checkout", "place orders", click(CHECKOUT))
+    camera.shoot("rules", f"{url}?key=.shop.flags.new_navigation", "quarter", click("#key-edit"))
+    camera.shoot("add", url, "login_rps", click("#add"))
+    camera.shoot("undo", url, "INC-411", click("#history button"))
+    camera.shoot("edit", url, "INC-411", click("#edit"))
+    camera.browser.open(url)
+    turn_off_checkout(camera, lambda _: None)
+    camera.shoot_current("saved")
+
+
+def turn_off_checkout(camera: Camera, shoot: Callable[[int], None]) -> None:
+    """Flip the kill switch on the open page. `shoot` is called after each step, with how long to show it."""
+    wait_until(camera.shows("login_rps"), "the keys are shown")
+    camera.browser.script(click(CHECKOUT))
+    wait_until(lambda: camera.browser.usable("change-go"), "the change can be confirmed")
+    camera.browser.script(fill("#change-author", "ann") + fill("#change-reason", "INC-412: orders are duplicated"))
+    camera.browser.script("document.querySelector('#change-for').value = '3600'")
+    shoot(HOLD_MS)
+    camera.browser.script(click("#change-go"))
+    wait_until(camera.shows("On 3 of 3 hosts"), "all hosts have the change")
+    time.sleep(SETTLE_S)
+    shoot(2 * HOLD_MS)
 
 
 def suspect(cluster: Cluster, camera: Camera) -> None:
     """A host is suspected, fails and recovers; then this node restarts, is isolated and disconnects."""
     cluster.start(1, 2, 3)
-    for value, author, message in WRITES:
-        cluster.write(value, author, message)
+    cluster.open_shop()
     camera.browser.open(cluster.url(1))
     wait_until(camera.shows("3 of 3 hosts in sync."), "all is well")
     cluster.nodes[3].send_signal(signal.SIGSTOP)
@@ -198,16 +240,18 @@ def single(cluster: Cluster, camera: Camera) -> None:
 
 
 def tokens(cluster: Cluster, camera: Camera) -> None:
-    """The page prompts for a token, then has a read-only one."""
-    file = cluster.directory / "tokens"
-    file.touch(mode=0o600)
-    file.write_text(f"write {WRITE} anna\nread {READ}\n", encoding="ascii")
-    cluster.options = ("--token-file", str(file), *cluster.options)
+    """The page asks for a token, then has a read-only one, and one for some keys."""
+    file, key = cluster.directory / "tokens", cluster.directory / "key"
+    for path, text in ((file, f"write {WRITE} anna\nread {READ}\n"), (key, b64encode(os.urandom(32)).decode())):
+        path.touch(mode=0o600)
+        path.write_text(text, encoding="ascii")
+    cluster.options += ("--token-file", str(file), "--key-file", str(key), *SCHEMA)
     cluster.start(1, join="")
-    cluster.write(SHOP, message="open the shop again")
-    camera.shoot("no-token", cluster.url(1), "asks for a token")
-    give = f"const i = document.querySelector('#gate-token'); i.value = '{READ}'; i.form.requestSubmit()"
-    camera.shoot("read-only", cluster.url(1), "asks for a token", give)
+    cluster.open_shop()
+    scoped = json.loads(cluster.request("POST", "v1/tokens", {"name": "storefront", "write": [".shop"]}))["token"]
+    camera.shoot("no-token", cluster.url(1), "requires a token")
+    for name, token in (("read-only", READ), ("scoped", scoped)):
+        camera.shoot(name, cluster.url(1), "requires a token", fill("#gate-token", token) + click("#gate .primary"))
 
 
 def large(cluster: Cluster, camera: Camera) -> None:
@@ -215,31 +259,27 @@ def large(cluster: Cluster, camera: Camera) -> None:
     cluster.start(1, join="")
     cluster.write(LARGE, "tom", "all flags")
     cluster.write(LARGE | {"primary_db": "10.20.0.8:5432"}, "anna", "INC-413: the other database")
-    camera.shoot("large", cluster.url(1), "primary_db")
-    search = "const s = document.querySelector('#search'); s.value = 'feature_02'; s.dispatchEvent(new Event('input'))"
-    camera.shoot("search", cluster.url(1), "primary_db", search)
+    camera.shoot("large", cluster.url(1), "feature_000")
+    camera.shoot("search", cluster.url(1), "feature_000", fill("#search", "feature_02"))
 
 
 def rollout(cluster: Cluster, camera: Camera) -> None:
-    """A rollout on two of five hosts, a write that would end it, and a failed program."""
+    """A conflict, a rollout on two of five hosts, and a failed program."""
+    cluster.options += SCHEMA
     cluster.start(*range(1, 6))
-    for value, author, message in WRITES:
-        cluster.write(value, author, message)
-    new = SHOP | {"release": "v1.4", "percent": 25, "search": {"engine": "new"}}
-    for on in (["web-2"], ["web-2", "web-4"]):
-        cluster.request("PUT", "v1/rollout", {"on": on, "next": new}, "anna", "INC-413: the new search")
+    cluster.open_shop()
+    time.sleep(SETTLE_S)
+    for number, (author, rps) in enumerate((("ann", 100), ("tom", 2000)), 1):  # each while all others are down
+        cluster.kill(*cluster.nodes)
+        cluster.start(number)
+        cluster.request("PATCH", "v1/value", {"shop": {"limits": {"api_rps": rps}}}, author, number=number)
+    cluster.start(1, 3, 4, 5)
+    wait_until(lambda: b'"lost": [{' in cluster.request("GET", "v1/status", None), "the writes are merged")
+    new = json.loads(cluster.request("GET", "v1/value.json", None))
+    new["search"]["release"] = "v2.0.0"
+    cluster.request("PUT", "v1/rollout", {"id": "r1", "on": ["web-2", "web-4"], "next": new}, "ci", "PR 413")
     camera.shoot("rollout", cluster.url(1), "have the new value")
-    camera.shoot("roll-back", cluster.url(1), "have the new value", "document.querySelector('#roll-back').click()")
-    edit = """
-        document.querySelector('#edit').click();
-        setTimeout(() => {
-          const t = document.querySelector('#writing-text');
-          t.value = t.value.replace('25', '50');
-          t.dispatchEvent(new Event('input'));
-          t.form.requestSubmit();
-        });
-    """
-    camera.shoot("rollout-edit", cluster.url(1), "have the new value", edit)
+    camera.shoot("roll-back", cluster.url(1), "have the new value", click("#roll-back"))
     cluster.request("DELETE", "v1/rollout", None, "anna", "the new search is slow")
     etag = urlopen(f"{cluster.url(3)}v1/value.json", timeout=10).headers["ETag"]
     report = {"etag": etag, "ok": False, "reason": "./apply.sh failed with status 1: no database at 10.20.0.7:5432"}
@@ -316,27 +356,19 @@ class Film:
 
 
 def film(cluster: Cluster, camera: Camera) -> None:
-    """A write at web-2 reaches all three hosts; then web-3 goes down."""
+    """Someone turns off the checkout for an hour, and all three hosts follow."""
+    cluster.options += SCHEMA
     cluster.start(1, 2, 3)
-    for value, author, message in WRITES[:3]:
-        cluster.write(value, author, message)
+    cluster.open_shop()
     driver = camera.browser.driver
     camera.browser.open(cluster.url(1))
     size = {"width": FILM_SIZE[0], "height": FILM_SIZE[1], "deviceScaleFactor": 1, "mobile": False}
     driver.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", size)
-    driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": []})  # enable animations
     wait_until(camera.shows("3 of 3 hosts in sync."), "the page knows three hosts")
     time.sleep(3)
     frames = Film(camera.browser)
     frames.shoot(HOLD_MS)
-    cluster.write(*WRITES[3], number=2)
-    for _ in range(12):
-        frames.shoot(FRAME_MS)
-    frames.shoot(HOLD_MS)
-    cluster.kill(3)
-    wait_until(camera.shows("2 of 3 hosts in sync. web-3"), "the page misses web-3")
-    time.sleep(SETTLE_S)
-    frames.shoot(2 * HOLD_MS)
+    turn_off_checkout(camera, frames.shoot)
     frames.save(FILM)
     print(f"{FILM}: {len(frames.frames)} frames, {FILM.stat().st_size // 1024} KiB")
 

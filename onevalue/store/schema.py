@@ -72,6 +72,7 @@ class Schema:
 
     Attributes:
         facts: the path, title and hash, for /v1/status. The hash covers the referenced files.
+        documents: the schema under the name "", and the files that it references.
         warnings: a warning for each keyword that has no effect, such as the typo `maxium`.
     """
 
@@ -107,6 +108,7 @@ class Schema:
             for name, schema in {path or "the schema": document, **files.schemas}.items()
             for each in unknown_keywords(schema)
         ]
+        self.documents = {"": document, **files.schemas}
         text += b"".join(files.texts[name] for name in sorted(files.texts))
         title = document.get("title") if isinstance(document, dict) else None
         self.facts = {"path": path, "title": title if isinstance(title, str) else None, "hash": tag_of(text)}

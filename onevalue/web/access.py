@@ -24,6 +24,7 @@ _PRIVATE = re.compile(rb"/v1/(?:keys|tokens)(?:/.*)?", re.DOTALL)  # only admini
 _VALUE = re.compile(rb"/v1/(?:value|undo|dismiss|rollout(?:/[^/]+)?)|/set/[^/]+")  # the writer checks the scope
 _APPLIED = b"/v1/applied"  # a reader reports whether it could apply the value
 _HEARTBEAT = b"/v1/heartbeat"  # and whether it makes progress
+_PREVIEW = b"/v1/page/preview"  # computes a patch, and writes nothing
 FLAGS_PREFIX = b"/ofrep/"  # evaluates feature flags by POST, and writes nothing
 _BEARER = re.compile(rb"bearer +([!-~]+) *", re.IGNORECASE)  # RFC 9110, 11.1: the scheme is case-insensitive
 
@@ -146,7 +147,7 @@ def need_of(method: bytes, path: bytes) -> Need:
     if method in (b"GET", b"HEAD") and _PAGE.fullmatch(path):
         return Need.NOTHING
     # /get reads with any method, as in the original Go program
-    if path in (b"/get", _APPLIED, _HEARTBEAT) or path.startswith(FLAGS_PREFIX):
+    if path in (b"/get", _APPLIED, _HEARTBEAT, _PREVIEW) or path.startswith(FLAGS_PREFIX):
         return Need.READ
     if method in (b"GET", b"HEAD") and path == b"/metrics":
         return Need.READ

@@ -183,11 +183,12 @@ class Body:
     Args:
         request: the request.
         admitted: the allowed field names.
+        size_max: the largest object, in bytes of JSON.
     """
 
-    def __init__(self, request: IRequest, admitted: tuple[str, ...]) -> None:
+    def __init__(self, request: IRequest, admitted: tuple[str, ...], size_max: int = FIELDS_SIZE_MAX) -> None:
         require_json(request)
-        fields = parse_value(request.content.read(), FIELDS_SIZE_MAX)
+        fields = parse_value(request.content.read(), size_max)
         if not isinstance(fields, dict):
             raise ProblemError(400, f"the body must be a JSON object with the fields {', '.join(admitted)}")
         unknown = [name for name in fields if name not in admitted]

@@ -1,5 +1,6 @@
 """The OpenAPI description of the page's routes."""
 
+from onevalue.features.page.key_routes import ACTIONS
 from onevalue.features.page.topics import NOTHING_WRONG
 from onevalue.web.openapi.components import answer, text_answer
 from onevalue.web.openapi.document import operation
@@ -7,6 +8,7 @@ from onevalue.web.openapi.schemas import (
     COUNT,
     FLAG,
     NAME,
+    OBJECT,
     SECONDS,
     SECONDS_OR_NULL,
     TEXT,
@@ -14,6 +16,7 @@ from onevalue.web.openapi.schemas import (
     Operation,
     Part,
     credit,
+    fields,
     hosts,
     left_off,
     listed,
@@ -23,12 +26,14 @@ from onevalue.web.openapi.schemas import (
     ref,
     shown,
     temporary,
+    words,
 )
 
 
 def description() -> Description:
     """Return the OpenAPI description of the page's routes and of the events of /v1/live."""
-    return Description(operations=_operations(), schemas=_events())
+    change = fields({"path": {**TEXT, "pattern": r"^\.[a-z]+$"}, "action": words(ACTIONS)}, {"text": TEXT})
+    return Description(operations=_operations(), schemas={**_events(), "KeyChange": change})
 
 
 def _operations() -> list[Operation]:
@@ -49,6 +54,15 @@ def _operations() -> list[Operation]:
                 "text/event-stream",
             ),
             (503,),
+        ),
+        operation("GET /v1/page/keys", "listRows", "Internal: list the page's rows", answer("the rows", OBJECT)),
+        operation(
+            "POST /v1/page/preview",
+            "previewChange",
+            "Internal: preview a change of one key",
+            answer("the merge patch and its effect", OBJECT),
+            (409,),
+            body="KeyChange",
         ),
         operation(
             "GET /",
@@ -97,7 +111,7 @@ def _events() -> Part:
     event = record({"time": SECONDS, **dict.fromkeys(("kind", "text"), TEXT), "times": number(1)})
     return {
         "LiveAccess": record(
-            {"write": FLAG, "author": {**TEXT, "description": "the name or comment of the token"}},
+            {"write": FLAG, "signed_in": FLAG, "author": {**TEXT, "description": "the name or comment of the token"}},
             {"scope": record(dict.fromkeys(("write", "rollout"), listed(listed(TEXT))))},
             description="what the token of the client allows; sent once",
         ),
@@ -110,14 +124,20 @@ def _events() -> Part:
             description="for pages of earlier releases; sent once. LiveHosts has the node's health",
         ),
         "LiveState": record(
-            {**shown(), "lost": lost({**TEXT}), "temporary": temporary({**TEXT}), "left_off": left_off()},
+            {
+                **shown(),
+                "has_keys": FLAG,
+                "lost": lost({**TEXT}),
+                "temporary": temporary({**TEXT}),
+                "left_off": left_off(),
+            },
             {
                 **credit(),
                 "text": {**TEXT, "description": "the value without `$rollout` as JSON, unless it is large"},
                 "rollout": rollout,
             },
         ),
-        "LiveHosts": record(hosts()),
+        "LiveHosts": record({**hosts(), "generation": COUNT}),
         "LiveHistory": record(
             {"states": listed(record(state, {**credit(), "rollout": step})), "events": listed(event)}
         ),

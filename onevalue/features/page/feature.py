@@ -2,6 +2,7 @@
 
 from onevalue.features.page.description import description
 from onevalue.features.page.files import PageRoutes
+from onevalue.features.page.key_routes import KeyRoutes
 from onevalue.features.page.live_feed import LiveFeed
 from onevalue.node.assembly import Parts
 from onevalue.node.config import NodeConfig
@@ -12,6 +13,10 @@ from onevalue.node.world import World
 def feature(_config: NodeConfig, _world: World, _parts: Parts) -> Feature:
     """Return the routes of the live page."""
     return Feature(
-        routes=lambda context, http: [PageRoutes(), LiveFeed(context, http.watchers, http.left_off)],
+        routes=lambda context, http: [
+            PageRoutes(),
+            KeyRoutes(context),
+            LiveFeed(context, http.watchers, http.left_off),
+        ],
         description=description,
     )

@@ -111,8 +111,12 @@ class LiveFeed:
         access = self._context.access
         scope = access.scope_of(request)
         scoped = {} if scope is None else {"scope": scope.describe()}
+        client = {
+            "author": access.comment_on(request),
+            "signed_in": bool(access.tokens) and not access.is_anonymous(request),
+        }
         once = {
-            "access": {"write": access.may_write(request), "author": access.comment_on(request), **scoped},
+            "access": {"write": access.may_write(request), **client, **scoped},
             "node": serialize_node(self._context),
         }
         preamble = PREAMBLE + b"".join(named_event(kind, json.dumps(data).encode()) for kind, data in once.items())

@@ -197,6 +197,7 @@ class LiveTopics:
         fields = {
             **facts_of(state),
             **serialize_stage(state, whole=small),
+            "has_keys": isinstance(state.value, dict),
             "lost": serialize_conflicts(state, as_strings=True),
             "temporary": serialize_overrides(state, self._context.countdown, as_strings=True),
             "left_off": await self._left_off.serialize(),
@@ -204,8 +205,9 @@ class LiveTopics:
         return {**fields, "text": state.without_stage.text.decode()} if small else fields
 
     async def hosts(self) -> dict[str, object]:
-        """Return the health of the hosts."""
-        return await serialize_hosts(self._context)
+        """Return the health of the hosts, and the generation of the state with which they were compared."""
+        generation = self._context.store.current.generation
+        return {**await serialize_hosts(self._context), "generation": generation}
 
     async def history(self) -> dict[str, object]:
         """Return the newest states and events, the newest first."""

@@ -1,5 +1,6 @@
 // DOM helpers that never turn text into markup, because names, tags and values are untrusted.
 
+import { linkTo } from "./route.js";
 import { escaped } from "./words.js";
 
 /** The element with this id. */
@@ -24,6 +25,20 @@ export function button(text, press, attributes = {}) {
   return node;
 }
 
+/** A link to a key's own view. The whole value, and a subject such as a token, have none. */
+export function keyLink(path) {
+  if (path === "." || !path.startsWith(".")) return element("b", { text: path === "." ? "The value" : path });
+  return element("a", { class: "path", href: linkTo({ key: path }), text: path.slice(1) });
+}
+
+/** Set an attribute, or with "text" the text, unless it has that value already. `undefined` removes an attribute. */
+export function put(node, name, value) {
+  if (name === "text") {
+    if (node.textContent !== escaped(value)) node.textContent = escaped(value);
+  } else if (value === undefined) node.removeAttribute(name);
+  else if (node.getAttribute(name) !== escaped(value)) node.setAttribute(name, escaped(value));
+}
+
 /** Set an element's text, and hide it if empty. Unchanged text is left alone, so it is not announced twice. */
 export function say(id, words) {
   const [node, text] = [byId(id), escaped(words)];
@@ -33,8 +48,7 @@ export function say(id, words) {
 
 /** Enable or disable a button. `disabled` would lose the keyboard focus, so handlers check `enabled` instead. */
 export function enable(node, usable) {
-  if (usable) node.removeAttribute("aria-disabled");
-  else node.setAttribute("aria-disabled", "true");
+  put(node, "aria-disabled", usable ? undefined : "true");
 }
 
 /** Whether a button is enabled. */

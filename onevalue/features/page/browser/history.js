@@ -1,38 +1,30 @@
-// Recent history: each change with its author, reason and replication time, and recent events.
+// The latest changes: each with its author, reason and replication time, and recent events.
 
-import { button, byId, element, enable, say } from "./dom.js";
+import { button, byId, element, enable, keyLink, say } from "./dom.js";
 import { clock, duration } from "./words.js";
 
-const ROWS_FIRST = 5;
+const ROWS_MAX = 5;
 
 export class HistoryView {
   /** `undo(state)` is called when the user wants to undo a change. */
   constructor(undo) {
     this.undo = undo;
-    this.all = false;
     this.rendered = null;
-    byId("history-all").addEventListener("click", () => {
-      this.all = !this.all;
-      this.rendered = null;
-      this.render(this.page);
-    });
   }
 
   render(page) {
-    this.page = page;
     if (page.history === null) return;
     if (page.history !== this.rendered) {
       this.rendered = page.history;
       const { states, events } = this.rendered;
       const now = page.now();
-      const rows = states.filter((state) => state.generation > 0).slice(0, this.all ? Infinity : ROWS_FIRST);
+      const rows = states.filter((state) => state.generation > 0).slice(0, ROWS_MAX);
       byId("history").replaceChildren(...rows.map((state) => this.row(state, now)));
       if (rows.length === 0) byId("history").append(element("li", { class: "muted", text: "No changes yet." }));
-      say("history-all", states.length <= ROWS_FIRST ? "" : this.all ? "Show fewer" : `Show ${states.length}`);
       byId("events").replaceChildren(...events.map((event) => eventRow(event, now)));
       say("events-host", page.hosts?.name ?? "this host");
     }
-    for (const each of byId("history").querySelectorAll("button")) enable(each, page.writable);
+    for (const each of byId("history").querySelectorAll("button")) enable(each, page.writable && page.access.write);
   }
 
   row(state, now) {
@@ -42,21 +34,27 @@ export class HistoryView {
   }
 }
 
-function time(at, now) {
+/** The time of a change. */
+export function time(at, now) {
   return element("time", { text: at > 0 ? clock(at, now) : "–", title: new Date(at * 1000).toLocaleString() });
+}
+
+/** One changed key: its path, then the old and new JSON. */
+export function changeLine({ path, old, new: now, by }, named = path !== ".") {
+  const line = element("p", { class: "change" }, ...(named ? [keyLink(path), ": "] : []));
+  if (old !== undefined) line.append(element("del", { text: old }));
+  if (old !== undefined && now !== undefined && old !== now) line.append(" → ");
+  if (now !== undefined) line.append(element("ins", { text: now }));
+  if (old === now) line.querySelector("del")?.remove();
+  if (path !== "." && (old === undefined) !== (now === undefined))
+    line.append(now === undefined ? " removed" : " added");
+  if (by !== undefined) line.append(element("span", { class: "muted small", text: ` by ${by}` }));
+  return line;
 }
 
 /** One line for the rollout step, and one per changed key: its path, then the old and new JSON. */
 export function changes({ differences, differences_count: count, rollout }) {
-  const lines = differences.map(({ path, old, new: now, by }) => {
-    const line = element("p", { class: "change" });
-    if (path !== ".") line.append(element("span", { class: "path", text: `${path.slice(1)}: ` }));
-    if (old !== undefined) line.append(element("del", { text: old }));
-    if (old !== undefined && now !== undefined) line.append(" → ");
-    if (now !== undefined) line.append(element("ins", { text: now }));
-    if (by !== undefined) line.append(element("span", { class: "muted small", text: ` by ${by}` }));
-    return line;
-  });
+  const lines = differences.map((each) => changeLine(each));
   const more = count - differences.length;
   if (more > 0) lines.push(element("p", { class: "muted small", text: `and ${more} more` }));
   if (rollout !== undefined) lines.unshift(element("p", { text: `rollout: ${rollout}` }));

@@ -1,14 +1,20 @@
 // The page's entry point: one event stream, the latest event of each kind, and views that render once per frame.
 
+import { AuditView } from "./audit.js";
+import { Board } from "./board.js";
+import { Change } from "./change.js";
+import { ConflictsView } from "./conflicts.js";
 import { byId, element, say } from "./dom.js";
 import { HistoryView } from "./history.js";
 import { HostsView } from "./hosts.js";
-import { LeftOffView } from "./left-off.js";
-import { LostView } from "./lost.js";
-import { TemporaryView } from "./temporary.js";
 import { token } from "./requests.js";
 import { RolloutView } from "./rollout.js";
+import { followRoute, route } from "./route.js";
+import { Session } from "./session.js";
+import { StaleView } from "./stale.js";
 import { SILENCE_MAX_MS, Stream } from "./stream.js";
+import { TemporaryView } from "./temporary.js";
+import { Toolbar } from "./toolbar.js";
 import { ValueView } from "./value.js";
 import { counted, duration } from "./words.js";
 import { Writing } from "./writing.js";
@@ -25,7 +31,13 @@ const page = {
   detail: "", // why, if it is lost or denied
   clockOff: 0, // seconds by which the node's clock is ahead of this computer's
   access: { write: true, author: "" }, // what the token allows
+  hasAccess: false, // whether `access` is that of the current connection
 
+  /** "keys", "json" or "history". A value that is not an object has no keys. */
+  get view() {
+    if (route.view === "history" || route.view === "json") return route.view;
+    return this.state?.has_keys === false ? "json" : "keys";
+  },
   get live() {
     return this.connection === "live" && this.hosts !== null;
   },
@@ -41,32 +53,51 @@ const page = {
 
 const stream = new Stream("v1/live", token, {
   opened(response) {
-    page.clockOff = new Date(response.headers.get("Date")) / 1000 - Date.now() / 1000;
+    page.clockOff = new Date(response.headers.get("Date")) / 1000 + 0.5 - Date.now() / 1000; // Date has whole seconds
   },
   event(name, object) {
     page[name] = object;
+    page.hasAccess ||= name === "access";
     draw();
   },
   state(word, detail = "") {
     const stillLost = word === "connecting" && page.connection === "lost";
     page.connection = stillLost ? "lost" : word;
-    if (word !== "connecting") page.detail = detail;
+    if (word === "connecting") page.hasAccess = false;
+    else page.detail = detail;
     draw();
   },
 });
-const writing = new Writing(page, () => stream.retryNow());
-const edit = () => page.writable && writing.edit();
-const undo = (state) => page.writable && writing.undo(state);
+const session = new Session(() => stream.retryNow());
+const writing = new Writing(page);
+
+/** Wrap an action that writes, so that it asks for a token first if the client has none. */
+const ifWritable =
+  (action) =>
+  (...details) => {
+    if (page.access.write) return page.writable && action(...details);
+    return page.access.signed_in || session.open();
+  };
+const edit = ifWritable(() => writing.edit());
+const undo = ifWritable((state) => writing.undo(state));
+const change = new Change(page, (path, written) => board.wrote(path, written));
+const changeKey = ifWritable((request) => change.open(request));
+const board = new Board(page, { change: changeKey, undo, signIn: () => session.open(), redraw: draw });
 const views = [
   { render: frame },
-  new ValueView(edit),
-  new LostView((lost, who) => page.writable && writing.bringBack(lost, who)),
-  new TemporaryView(),
-  new LeftOffView(),
-  new RolloutView(() => page.writable && writing.rollBack()),
+  session,
+  new Toolbar(edit),
+  new TemporaryView(changeKey, () => board.refuse()),
+  new ConflictsView(ifWritable((conflict, who) => writing.bringBack(conflict, who))),
+  new StaleView(),
+  new RolloutView(ifWritable(() => writing.rollBack())),
+  board,
+  new ValueView(),
+  new AuditView(draw),
   new HostsView(),
   new HistoryView(undo),
   writing,
+  change,
 ];
 
 let drawing = null;
@@ -81,7 +112,7 @@ function drawAll() {
   for (const view of views) view.render(page);
 }
 
-// The frame: the cluster's name and health, and whether the page is up to date --- ---------------------------------
+// The frame: the cluster's name and health, and whether the page is up to date -------------------------------------
 
 let loaded = null; // the version that these files came with
 let waitsSince = null; // when the node began to wait for something that is usually transient
@@ -91,7 +122,6 @@ function frame() {
   document.body.dataset.connection = connection;
   byId("all").hidden = state === null || hosts === null;
   say("connection", { live: "live", lost: "disconnected", denied: "no token" }[connection] ?? connection);
-  gate();
   const { level, text, more } = sentence();
   const remedies = connection === "live" ? (hosts?.health?.troubles ?? []).map(({ mend }) => mend) : [];
   byId("remedies").replaceChildren(...[...new Set(remedies)].filter(Boolean).map((text) => element("li", { text })));
@@ -141,6 +171,7 @@ function title(level, problem, text) {
   const name = hosts?.cluster || hosts?.name || "OneValue";
   if (connection === "lost") return `Disconnected · ${name}`;
   if (level === "bad") return `⚠ ${problem} · ${name}`;
+  if (route.key !== "") return `${route.key.slice(1)} · ${name}`;
   if (connection !== "live") return name; // a suspended tab does not know the value
   return text === "" || text.length > TITLE_VALUE_MAX || /^[{[]/.test(text) ? name : `${text} · ${name}`;
 }
@@ -154,35 +185,10 @@ export function hueOf(name) {
   return HUES[hash % HUES.length];
 }
 
-// The token --------------------------------------------------------------------------------------------------------
-
-function gate() {
-  const denied = page.connection === "denied";
-  const opens = denied && byId("gate").hidden;
-  byId("forget-token").hidden = token.text === "";
-  byId("for-programs").hidden = token.text !== "" || denied; // a link sends no token
-  if (page.connection === "connecting") return;
-  const refused = token.text !== "";
-  say("gate-why", refused ? "The node does not recognize this token." : "Enter any token from the node's token file.");
-  byId("gate").hidden = !denied;
-  if (opens) byId("gate-token").focus();
-}
-
-byId("gate").addEventListener("submit", (event) => {
-  event.preventDefault();
-  token.text = byId("gate-token").value.trim();
-  byId("gate-token").value = "";
-  stream.retryNow();
-});
-byId("forget-token").addEventListener("click", () => {
-  token.text = "";
-  location.reload();
-});
-
 // Shortcuts, the clock and screen readers --------------------------------------------------------------------------
 
 document.addEventListener("keydown", (event) => {
-  const typing = event.target.closest("input, textarea, dialog");
+  const typing = event.target.closest("input, select, textarea, dialog");
   if (typing || event.ctrlKey || event.metaKey || event.altKey || event.repeat) return;
   const press = { e: edit, u: () => undo(), "/": () => byId("search").focus() }[event.key];
   if (press === undefined) return;
@@ -196,10 +202,10 @@ const announced = {};
 function announce() {
   const { connection, state } = page;
   if (connection === "connecting") return; // usually transient
-  const value = state?.rollout ? byId("rollout-where").textContent : `The value is now ${state && spoken(state)}.`;
-  const news = { how: byId("headline").textContent, value: state === null ? "" : value };
+  const rollout = state?.rollout && `Rollout in progress: ${byId("rollout-where").textContent}`;
+  const news = { how: byId("headline").textContent, value: state === null ? "" : (rollout ?? spoken(page)) };
   for (const [kind, text] of Object.entries(news)) {
-    if (text === announced[kind]) continue;
+    if (text === announced[kind] || text === "") continue;
     const first = !announced[kind]; // the initial state is not announced
     announced[kind] = text;
     clearTimeout(announced[`${kind} timer`]);
@@ -207,13 +213,27 @@ function announce() {
   }
 }
 
-function spoken({ text = "", author, origin }) {
-  const value = text === "" || text.length > 120 ? "too long to read out" : text;
-  return `${value}, written ${author ? `by ${author}` : `at ${origin || "an unknown host"}`}`;
+function spoken({ history, state }) {
+  const { author, origin, text = "" } = state;
+  const who = author ? `by ${author}` : `at ${origin || "an unknown host"}`;
+  const { tag, differences: [first] = [], differences_count: count } = history?.states[0] ?? {};
+  if (state.has_keys && tag === state.tag && first !== undefined) {
+    const what = count > 1 ? `${count} keys changed` : `${first.path.slice(1)} is now ${first.new ?? "removed"}`;
+    return `${what}, written ${who}.`;
+  }
+  if (state.has_keys) return "";
+  return `The value is now ${text === "" || text.length > 120 ? "too long to read out" : text}, written ${who}.`;
 }
 
 views.push({ render: announce });
 setInterval(draw, 1000);
 document.addEventListener("visibilitychange", draw);
+followRoute((navigated) => {
+  drawAll();
+  if (!navigated) return;
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+  byId("content").focus({ preventScroll: true });
+  scrollTo(0, 0);
+});
 draw();
 stream.start();

@@ -1,6 +1,6 @@
 // Requests to the node: the bearer token, and readable errors.
 
-const KEY = "onevalue.token";
+const KEY = `onevalue.token ${location.pathname}`; // a proxy may serve several clusters from one origin
 const RESPONSE_TIME_MAX_MS = 15_000;
 const WORDS = {
   401: "unauthorized",
@@ -13,14 +13,15 @@ const WORDS = {
   504: "gateway timeout",
 };
 
-/** The token, stored until this tab is closed. */
+/** The token. It lasts until the user signs out, or else until the tab is closed. */
 export const token = {
   get text() {
-    return sessionStorage.getItem(KEY) ?? "";
+    return sessionStorage.getItem(KEY) ?? localStorage.getItem(KEY) ?? "";
   },
-  set text(text) {
-    if (text === "") sessionStorage.removeItem(KEY);
-    else sessionStorage.setItem(KEY, text);
+  /** Store a token, or delete it with "". `staySignedIn` shares it with other tabs, such as a runbook's links. */
+  keep(text, staySignedIn = false) {
+    for (const storage of [sessionStorage, localStorage]) storage.removeItem(KEY);
+    if (text !== "") (staySignedIn ? localStorage : sessionStorage).setItem(KEY, text);
   },
   headers() {
     return this.text === "" ? {} : { Authorization: `Bearer ${this.text}` };

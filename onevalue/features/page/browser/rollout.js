@@ -1,10 +1,12 @@
 // The current rollout: which hosts have the new value, what changes, and the rollback button.
 
-import { byId, element, enable, say } from "./dom.js";
+import { byId, enable, say } from "./dom.js";
 import { changes } from "./history.js";
-import { parsed } from "./json.js";
-import { lines, sayWho } from "./value.js";
+import { inView, route } from "./route.js";
+import { sayWho } from "./value.js";
 import { haveIt } from "./words.js";
+
+const inRoute = ({ path }) => inView(path);
 
 export class RolloutView {
   /** `rollBack()` is called when the user wants to roll back. */
@@ -16,16 +18,15 @@ export class RolloutView {
   render(page) {
     const { state, hosts, writable } = page;
     const rollout = state?.rollout;
-    byId("rollout").hidden = rollout === undefined || hosts === null;
+    const concerns = () => rollout.differences_count > rollout.differences.length || rollout.differences.some(inRoute);
+    byId("rollout").hidden = rollout === undefined || hosts === null || (route.key !== "" && !concerns());
     if (byId("rollout").hidden) return;
-    say("rollout-where", `Rollout in progress: ${haveIt(rollout.on, hosts.expected)}`);
+    say("rollout-where", haveIt(rollout.on, hosts.expected));
     if (rollout.started) sayWho("rollout-by", "Started", rollout.started, page.now());
     else sayWho("rollout-by", "This stage was started", state, page.now());
-    enable(byId("roll-back"), writable);
+    enable(byId("roll-back"), writable && page.access.write);
     if (rollout === this.rendered) return;
     this.rendered = rollout;
     byId("rollout-changes").replaceChildren(...changes(rollout));
-    byId("rollout-all").hidden = rollout.text === undefined;
-    byId("rollout-value").replaceChildren(...(rollout.text === undefined ? [] : lines(parsed(rollout.text), "", 2)));
   }
 }

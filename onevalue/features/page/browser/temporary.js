@@ -1,28 +1,50 @@
-// Temporary overrides, each with the value that it reverts to, and when.
+// Temporary overrides, each with its countdown, the value that it reverts to, and the buttons that change it.
 
-import { byId, element } from "./dom.js";
-import { clock, duration } from "./words.js";
+import { button, byId, element, enable, enabled, keyLink, put } from "./dom.js";
+import { inView } from "./route.js";
+import { whyLocked } from "./session.js";
+import { brief, clock, countdown, duration } from "./words.js";
 
-const VALUE_SHOWN_MAX = 80;
+const ACTIONS = { extend: "Extend", keep: "Make permanent", end: "End" };
 
 export class TemporaryView {
-  rendered = null;
+  /** `change(request)` opens the confirmation, and `refuse()` handles a button that is disabled. */
+  constructor(change, refuse) {
+    this.change = change;
+    this.refuse = refuse;
+    this.signature = "";
+  }
 
   render(page) {
-    const temporary = page.state?.temporary ?? [];
-    const minute = Math.floor(page.now() / 60);
-    if (temporary === this.rendered && minute === this.minute) return;
-    [this.rendered, this.minute] = [temporary, minute];
-    byId("temporary").replaceChildren(...temporary.map((each) => element("li", {}, sentence(each, page.now()))));
-    byId("temporary").hidden = temporary.length === 0;
+    const overrides = (page.state?.temporary ?? []).filter(({ path }) => inView(path));
+    const signature = JSON.stringify(overrides.map(({ path }) => path));
+    if (signature !== this.signature) byId("temporary").replaceChildren(...overrides.map((each) => this.row(each)));
+    this.signature = signature;
+    byId("temporary").hidden = overrides.length === 0;
+    overrides.forEach((each, at) => {
+      const row = byId("temporary").children[at];
+      put(row.querySelector(".badge"), "text", `${countdown(each, page.now())} left`);
+      put(row.querySelector(".what"), "text", sentence(each, page.now()));
+      const usable = page.writable && whyLocked(page.access, each.names) === "";
+      for (const control of row.querySelectorAll("button")) enable(control, usable);
+    });
+  }
+
+  row({ path }) {
+    const buttons = Object.entries(ACTIONS).map(([action, text]) => {
+      const press = () => (enabled(control) ? this.change({ action, path }) : this.refuse());
+      const control = button(text, press, { "aria-label": `${text}: ${path.slice(1)}` });
+      return control;
+    });
+    const words = element("p", {}, keyLink(path), element("span", { class: "what" }));
+    const actions = element("div", { class: "row" }, ...(path === "." ? [] : buttons));
+    return element("li", {}, element("span", { class: "badge override" }), words, actions);
   }
 }
 
-function sentence({ path, back, until, author, origin }, now) {
-  const short = back?.length > VALUE_SHOWN_MAX ? `${back.slice(0, VALUE_SHOWN_MAX)}…` : back;
-  const then = back === undefined ? "will be removed" : `reverts to ${short}`;
-  const when = until > now ? `at ${clock(until, now)}, in ${duration(until - now)}` : "now";
-  return `${path.slice(1) || "The value"} ${then} ${when} (set by ${author || origin || "an unknown client"}).`;
+function sentence({ back, until, author, origin }, now) {
+  const then = back === undefined ? "will be removed" : `reverts to ${brief(back)}`;
+  return ` ${then} ${until > now ? `at ${clock(until, now)}` : "now"} (set by ${author || origin || "someone"}).`;
 }
 
 /** The overrides that end if the document `before` is replaced by `after`, both JSON, as entries of `timers`. */

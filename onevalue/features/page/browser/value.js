@@ -1,35 +1,32 @@
-// The value as the headline: a number or a word large, an object as coloured JSON that folds and can be searched.
+// The whole value: a number or a word large, an object as coloured JSON that folds and can be searched.
 
 import { byId, element, enable, say } from "./dom.js";
 import { indented, member, parsed, plain } from "./json.js";
 import { ask } from "./requests.js";
+import { route } from "./route.js";
 import { ago, escaped, size } from "./words.js";
 
-const LINES_FIRST = 14; // as many as fit above the history; deeper objects are folded
+const LINES_FIRST = 30; // as many as fit on the screen; deeper objects are folded
 const MEMBERS_FIRST = 50; // of an object or list; the others are folded
 const FETCH_PAUSE_MS = 2000; // the maximum jitter, so that many pages do not fetch a large value all at once
 const AGAIN_MS = 2000; // after a fetch that failed
 
 export class ValueView {
-  constructor(edit) {
+  constructor() {
     this.tag = null;
     this.tree = null; // null: it is being fetched
     this.againAt = Infinity; // performance.now() from which on it is fetched again
-    this.search = byId("search");
-    this.search.addEventListener("input", () => this.draw());
-    byId("edit").addEventListener("click", edit);
     byId("copy").addEventListener("click", () => this.copy());
   }
 
   render(page) {
     const { state } = page;
-    if (state === null) return;
+    byId("value-card").hidden = page.view !== "json";
+    if (state === null || page.view !== "json") return;
+    if (route.q !== this.searched) this.draw();
     if (state.tag !== this.tag || (page.live && performance.now() > this.againAt)) this.change(state);
     enable(byId("copy"), this.tree !== null);
     this.by(state, page.now());
-    enable(byId("edit"), page.writable);
-    const reading = page.access.write ? "" : "You have read-only access. Changing the value requires a write token.";
-    say("why-not", page.writable ? reading : "This node is not accepting writes right now.");
   }
 
   async change(state) {
@@ -61,14 +58,13 @@ export class ValueView {
     const scalar = tree.members === undefined || tree.members.length === 0;
     const whole = indented(tree);
     const height = whole.split("\n").length;
-    const long = height > LINES_FIRST;
     byId("value").classList.toggle("few", height < 9);
-    this.search.hidden = !long;
+    this.searched = route.q;
     const scale = whole.length <= 12 ? "large" : whole.length <= 28 ? "middle" : "text";
     byId("value").dataset.size = scalar ? scale : "lines";
     byId("value").removeAttribute("tabindex");
     if (scalar && scale === "text") byId("value").tabIndex = 0; // it may scroll, also by keyboard
-    const wanted = long ? this.search.value.trim().toLowerCase() : "";
+    const wanted = scalar ? "" : route.q.trim().toLowerCase();
     const words = wanted.split(/[\s.]+/).filter(Boolean); // as in a path: limits.web rps
     const shown = wanted === "" ? tree : (matching(tree, [wanted]) ?? matching(tree, words));
     const nothing = element("p", { class: "muted", text: "No matches" });
@@ -140,7 +136,7 @@ function matching(tree, words) {
 }
 
 /** The elements of a tree, followed by `after`, and expanded to `depth`. */
-export function lines(tree, after, depth) {
+function lines(tree, after, depth) {
   const name = tree.name ? [element("span", { class: "name", text: tree.name }), ": "] : [];
   if (tree.members === undefined) {
     const kind = tree.text[0] === '"' ? "string" : "literal";

@@ -13,6 +13,24 @@ export function duration(seconds) {
   return `${Math.round(seconds / 86400)} days`;
 }
 
+/** The time until an override expires, as a clock shows it: 0:42, 59:07, 3:20:00, and then 2 days. */
+export function countdown({ until, for_s: forS }, now) {
+  const left = Math.max(0, Math.floor(Math.min(forS, until - Math.floor(now))));
+  if (left >= 48 * 3600) return duration(left);
+  const two = (number) => String(number).padStart(2, "0");
+  const [hours, minutes] = [Math.floor(left / 3600), Math.floor(left / 60) % 60];
+  return `${hours > 0 ? `${hours}:${two(minutes)}` : minutes}:${two(left % 60)}`;
+}
+
+/** The beginning of a long value. */
+export const brief = (text, length = 80) => (text.length > length ? `${text.slice(0, length)}…` : text);
+
+/** A clause as a sentence; "" stays "". A leading path keeps its spelling. */
+export function sentence(text) {
+  const capitalized = /^\w+[.\w]*\.\w/.test(text) ? text : text.replace(/^./, (first) => first.toUpperCase());
+  return text === "" || text.endsWith(".") ? capitalized : `${capitalized}.`;
+}
+
 const UNITS = [
   ["second", 1, 60],
   ["minute", 60, 3600],

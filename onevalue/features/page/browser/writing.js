@@ -1,10 +1,10 @@
-// The write dialog: edit the value or choose a change to undo, then review the diff and give a reason. The write is
+// The dialog for the whole document: edit it or choose a change to undo, then review the diff and give a reason. The write is
 // conditional on the reviewed state; if another change arrives, the diff is recomputed.
 
 import { button, byId, element, enable, enabled, say } from "./dom.js";
 import { Editor, LINES_MAX } from "./editor.js";
 import { compared, faultOf, indented, member, merged, next, parsed, plain, withKey } from "./json.js";
-import { Refusal, ask, token } from "./requests.js";
+import { Refusal, ask } from "./requests.js";
 import { endedBy, timerChange } from "./temporary.js";
 import { clock, duration } from "./words.js";
 
@@ -14,21 +14,29 @@ const TAGS = { "-": "del", "+": "ins", " ": "span" };
 const AUTHOR = "onevalue.author";
 const ENDS = "A rollout is in progress. This write ends it, and applies to all hosts.";
 const MAY_END = "A rollout is in progress. This write ends it only if it changes one of the rollout's keys.";
+const FORCE_ADVICE = ". To write it anyway, add --force"; // here, the button does that
 const LOST = "The page is disconnected. Wait for it to reconnect.";
 
 /** A state's author, for display. */
 const writerOf = ({ author, origin }) => author || (origin ? `a client of ${origin}` : "an unknown client");
 
+/** Also show the lines that open the objects around each change: "enabled" alone could be any team's. */
+function enclose(lines, changed, shown) {
+  const open = [];
+  lines.forEach(([, line], at) => {
+    open.length = Math.min(open.length, line.search(/\S/) / 2);
+    if (changed[at]) for (const each of open.slice(1)) shown[each] = true;
+    open.push(at);
+  });
+}
+
 export class Writing {
-  /** `wrote()` is called after a write with another token. */
-  constructor(page, wrote) {
+  constructor(page) {
     this.page = page;
-    this.wrote = wrote;
     this.dialog = byId("writing");
     this.text = byId("writing-text");
     this.go = byId("writing-go");
     this.opened = 0; // a counter, to ignore responses that belong to an earlier use of the dialog
-    byId("author").value = localStorage.getItem(AUTHOR) ?? "";
     byId("writing-form").addEventListener("submit", (event) => {
       event.preventDefault();
       if (!enabled(this.go)) return;
@@ -92,7 +100,7 @@ export class Writing {
     this.forS = undefined; // the TTL of a change that is restored
     this.layered = undefined; // the effect of an undo on TTLs, and the request that writes it
     this.text.value = byId("message").value = "";
-    byId("token-field").hidden = this.page.access.write;
+    byId("author").value = localStorage.getItem(AUTHOR) ?? "";
     byId("author-field").hidden = this.page.access.author !== ""; // the token names the author
     byId("diff").replaceChildren();
     byId("candidates").replaceChildren();
@@ -205,6 +213,7 @@ export class Writing {
     const lines = compared(this.base.text, indented(parsed(wanted)));
     const changed = lines.map(([sign]) => sign !== " ");
     const near = lines.map((_, at) => changed.slice(Math.max(0, at - CONTEXT), at + CONTEXT + 1).includes(true));
+    enclose(lines, changed, near);
     const shown = lines.flatMap(([sign, line], at) => {
       if (near[at]) return [element(TAGS[sign], { text: `${sign} ${line}\n` })];
       return near[at - 1] || at === 0 ? [element("span", { class: "muted", text: "⋯\n" })] : [];
@@ -236,7 +245,7 @@ export class Writing {
     const rollout = step === "review" && !this.rollsBack ? page.state.rollout : undefined;
     const ends = rollout !== undefined && rollout.id === undefined;
     say("writing-ends", ends ? ENDS : rollout ? MAY_END : "");
-    const written = ends ? "End the rollout and save" : "Save";
+    const written = ends ? "End the rollout and save" : this.undoes === null ? "Save" : "Undo";
     const deed = this.rollsBack ? "Roll back" : this.forced ? "Save anyway" : written;
     const label = busy ? "Saving" : step === "edit" ? "Review changes" : deed;
     if (this.go.textContent !== label) this.go.textContent = label;
@@ -298,14 +307,10 @@ export class Writing {
 
   async write() {
     const { opened } = this;
-    const given = byId("writing-token").value.trim();
-    if (given !== "") token.text = given;
-    byId("writing-token").value = "";
     say("writing-problem", ""); // so that a repeated error is announced again
     this.working(true);
     try {
       const written = JSON.parse(await this.put());
-      if (given !== "") this.wrote();
       if (opened === this.opened) this.written(written);
     } catch (error) {
       if (opened === this.opened) this.refused(error);
@@ -369,14 +374,11 @@ export class Writing {
     } else if (status === 412) {
       say("writing-problem", "Not saved: the value changed in the meantime."); // the stream delivers that change
     } else {
-      say("writing-problem", status === 504 ? `${error.message}.` : `Not saved: ${error.message}.`);
-      if (status === 422) {
+      say("writing-problem", status === 504 ? `${error.message}.` : `Not saved: ${error.message.replace(FORCE_ADVICE, "")}.`);
+      if (status === 422 && this.page.access.scope === undefined) {
         this.forced = true;
         this.look();
       }
-      if (status !== 401 && status !== 403) return;
-      byId("token-field").hidden = false;
-      byId("writing-token").focus();
     }
   }
 }

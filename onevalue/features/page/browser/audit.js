@@ -1,0 +1,80 @@
+// The cluster's audit trail, a page at a time: for one key, or filtered by key, author and age.
+
+import { byId, element, say } from "./dom.js";
+import { changeLine, time } from "./history.js";
+import { ask } from "./requests.js";
+import { adjust, linkTo, route } from "./route.js";
+import { counted, sentence } from "./words.js";
+
+const PAGE_SIZE = 25;
+const TYPING_PAUSE_MS = 300;
+const REFRESH_PAUSE_MS = 2000; // each request makes the node call other hosts
+const FIELDS = { "audit-key": "key", "audit-author": "author", "audit-days": "days" };
+
+export class AuditView {
+  constructor(redraw) {
+    this.redraw = redraw;
+    this.turn = 0; // a counter, to ignore responses to earlier questions
+    this.loadedAt = -Infinity;
+    byId("audit-filters").addEventListener("submit", (event) => event.preventDefault());
+    byId("audit-filters").addEventListener("input", () => {
+      clearTimeout(this.typing);
+      const fields = Object.entries(FIELDS).map(([id, name]) => [name, byId(id).value.trim()]);
+      this.typing = setTimeout(() => adjust(Object.fromEntries(fields)), TYPING_PAUSE_MS);
+    });
+    byId("audit-more").addEventListener("click", () => this.load(this.next));
+  }
+
+  render(page) {
+    this.page = page;
+    const shown = page.view === "history" || (page.view === "keys" && route.key !== "");
+    byId("audit").hidden = !shown;
+    if (!shown) this.question = undefined;
+    if (!shown || !page.live) return;
+    byId("audit-filters").hidden = page.view !== "history";
+    byId("audit-heading").classList.toggle("unseen", page.view === "history");
+    const question = JSON.stringify([page.view, route.key, route.author, route.days, page.access]);
+    if (question !== this.question) {
+      this.question = question;
+      byId("audit-entries").replaceChildren();
+      for (const [id, name] of Object.entries(FIELDS))
+        if (byId(id) !== document.activeElement) byId(id).value = route[name].replace(/^\./, "");
+    } else {
+      // New changes are shown only on the first page: later ones must not move while someone reads them.
+      const isDue = performance.now() - this.loadedAt > REFRESH_PAUSE_MS;
+      if (page.state.tag === this.tag || this.isPaged || this.isLoading || !isDue) return;
+    }
+    this.load(null);
+  }
+
+  async load(cursor) {
+    const turn = (this.turn += 1);
+    const { page } = this;
+    [this.tag, this.isPaged, this.isLoading] = [page.state.tag, cursor !== null, true];
+    const since = Number(route.days) > 0 ? Math.max(0, Math.floor(page.now() - route.days * 86400)) : "";
+    const all = { path: route.key, author: route.author, since, cursor, limit: PAGE_SIZE };
+    const query = new URLSearchParams(Object.entries(all).filter(([, value]) => value));
+    const found = await ask(`v1/audit?${query}`).then(JSON.parse, (error) => error);
+    if (turn !== this.turn) return;
+    [this.isLoading, this.loadedAt] = [false, performance.now()];
+    if (found instanceof Error) return say("audit-note", sentence(`cannot load the history: ${found.message}`));
+    const rows = found.entries.map((entry) => row(entry, page.now()));
+    if (cursor === null) byId("audit-entries").replaceChildren(...rows);
+    else byId("audit-entries").append(...rows);
+    this.next = found.next;
+    byId("audit-more").hidden = found.next === null;
+    const none = byId("audit-entries").children.length === 0 ? ["No changes."] : [];
+    say("audit-note", [...none, ...found.gaps.map(({ text }) => sentence(text))].join(" "));
+    this.redraw();
+  }
+}
+
+function row(entry, now) {
+  const { key, old_text: old, new_text: next, author, host, message, event, hosts_count: hosts } = entry;
+  const details = [event !== "set" && event, hosts && `on ${counted(hosts, "host")}`];
+  const what = changeLine({ path: key, old, new: next }, key !== (route.key || "."));
+  const who = author === "" ? [] : [element("a", { href: linkTo({ view: "history", author }), text: author }), " "];
+  const rest = [`at ${host}`, details.filter(Boolean).join(" "), message].filter(Boolean).join(" · ");
+  const about = element("p", { class: "muted small" }, ...who, rest);
+  return element("li", {}, time(entry.time, now), element("div", {}, what, about));
+}

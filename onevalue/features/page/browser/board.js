@@ -1,0 +1,220 @@
+// The list of keys: switches first, then the other settings, each grouped by parent. Rows are updated in place.
+
+import { byId, element, enable, enabled, put, say } from "./dom.js";
+import { ask } from "./requests.js";
+import { adjust, inView, linkTo, overlap, route } from "./route.js";
+import { Row } from "./row.js";
+import { inScope, whyLocked } from "./session.js";
+import { counted, sentence } from "./words.js";
+
+const RETRY_MS = 2000;
+const RECEIPT_MS = 10 * 60_000; // how long a row offers to undo its change
+
+export class Board {
+  /** `actions` has `change(request)`, `undo(state)`, `signIn()` and `redraw()`. */
+  constructor(page, actions) {
+    this.page = page;
+    this.actions = actions;
+    this.keys = null; // the node's last response
+    this.rows = new Map(); // by control and path
+    this.groups = new Map(); // by section and path
+    this.receipts = new Map(); // by path
+    for (const chip of byId("filters").querySelectorAll("button")) {
+      const { filter } = chip.dataset;
+      chip.addEventListener("click", () => adjust({ filter: route.filter === filter ? "" : filter }));
+    }
+    const when = (id, press) => byId(id).addEventListener("click", () => this.pressed(byId(id), press));
+    when("add", () => this.change({ action: "add", path: this.prefix(), text: "", edits: true }));
+    when("key-edit", () => this.single.editJson());
+    when("key-remove", () => this.change({ action: "remove", path: route.key }));
+  }
+
+  pressed(control, press) {
+    if (enabled(control)) press();
+    else this.refuse();
+  }
+
+  /** Where a new key probably belongs. */
+  prefix() {
+    const { scope } = this.page.access;
+    const group = route.key.slice(1) || (scope?.write.length === 1 ? scope.write[0].join(".") : "");
+    return group && `${group}.`;
+  }
+
+  change(request) {
+    this.actions.change({ ...request, strict: this.keys.strict });
+  }
+
+  undo(receipt) {
+    this.actions.undo(receipt);
+  }
+
+  /** The user has pressed a control that is locked. */
+  refuse() {
+    const { access } = this.page;
+    if (!access.write && !access.signed_in) this.actions.signIn();
+  }
+
+  /** This page has written a key. */
+  wrote(path, { tag, generation, superseded_by: winner }) {
+    const note = winner === undefined ? "" : "Overwritten by a concurrent write";
+    this.receipts.set(path, { tag, generation, note, have: 1, at: Date.now() });
+    for (const row of this.rows.values()) if (row.data.path === path && row.save !== undefined) row.reset();
+    this.isStale = true;
+    this.actions.redraw();
+  }
+
+  async load(state) {
+    [this.loadedFor, this.isStale, this.isLoading] = [state, false, true];
+    try {
+      this.keys = JSON.parse(await ask("v1/page/keys"));
+      this.problem = "";
+    } catch (error) {
+      this.problem = `Cannot load the keys: ${error.message}. Retrying.`;
+      await new Promise((done) => setTimeout(done, RETRY_MS));
+      this.isStale = true;
+    }
+    this.isLoading = false;
+    this.actions.redraw();
+  }
+
+  render(page) {
+    const shown = page.view === "keys" && page.state !== null;
+    byId("board").hidden = !shown;
+    if (!shown) return;
+    const isOutdated = this.isStale || page.state !== this.loadedFor;
+    if (isOutdated && !this.isLoading && page.connection === "live" && !document.hidden) this.load(page.state);
+    say("board-problem", this.problem ?? "");
+    if (this.keys === null) return;
+    this.count(page);
+    // Each second only the countdowns change, and relative times at most every ten seconds.
+    const now = page.now();
+    const tick = Math.floor(now / (page.state.temporary.length > 0 ? 1 : 10));
+    const inputs = [this.keys, page.state, page.hosts, page.access, page.writable, JSON.stringify(route), tick];
+    if (inputs.every((each, at) => each === this.inputs?.[at])) return;
+    this.inputs = inputs;
+    this.draw(page, now);
+  }
+
+  /** Count the hosts that have each recent change. A report about an earlier state proves nothing. */
+  count({ hosts }) {
+    for (const [path, receipt] of this.receipts) {
+      if (Date.now() - receipt.at > RECEIPT_MS) this.receipts.delete(path);
+      receipt.expected = hosts.asked < hosts.expected && hosts.expected > 100 ? hosts.asked : hosts.expected;
+      if (hosts.generation >= receipt.generation) receipt.have = Math.max(receipt.have, hosts.have);
+    }
+  }
+
+  draw(page, now) {
+    const { access, state } = page;
+    const matches = matcher(page, now);
+    const sections = { switches: [], settings: [] };
+    const rows = new Map();
+    const visible = [];
+    for (const group of this.keys.groups) {
+      const members = { switches: [], settings: [] };
+      for (const data of group.rows) {
+        const id = `${data.control} ${data.path}`;
+        const override = state.temporary.find(({ path }) => overlap(path, data.path));
+        if (!matches(data, override)) {
+          if (this.rows.has(id)) rows.set(id, this.rows.get(id)); // it may hold what the user has typed
+          continue;
+        }
+        const row = this.rows.get(id) ?? new Row(data, this);
+        const on = (list) => list.some(({ path }) => overlap(path, data.path));
+        const badges = { override, conflict: on(state.lost), stale: on(state.left_off) };
+        const locked = whyLocked(access, data.names) || (page.writable ? "" : "This node is not accepting writes");
+        row.render(data, { access, badges, locked, now, owner: data.path === route.key ? undefined : group.owner });
+        row.showReceipt(this.receiptFor(data), page);
+        rows.set(id, row);
+        visible.push(row);
+        members[data.control === "switch" ? "switches" : "settings"].push(row.node);
+      }
+      for (const [section, nodes] of Object.entries(members))
+        if (nodes.length > 0) sections[section].push(this.group(section, group, nodes));
+    }
+    this.rows = rows;
+    for (const [section, groups] of Object.entries(sections)) {
+      arrange(byId(section), groups);
+      byId(`${section}-section`).hidden = groups.length === 0;
+    }
+    for (const [id, node] of this.groups) if (!node.isConnected) this.groups.delete(id);
+    this.drawFrame(page, visible);
+  }
+
+  /** This page's last change of a key, until the key changes again. */
+  receiptFor({ path, text }) {
+    const receipt = this.receipts.get(path);
+    if (receipt === undefined || this.keys.generation < receipt.generation) return undefined;
+    if (!("text" in receipt)) receipt.text = text;
+    if (receipt.text === text) return receipt;
+    this.receipts.delete(path);
+    return undefined;
+  }
+
+  group(section, { path, description, owner }, rows) {
+    const id = `${section} ${path}`;
+    if (!this.groups.has(id)) {
+      const title = path === "." ? "Top level" : element("a", { href: linkTo({ key: path }), text: path.slice(1) });
+      const heading = element("div", { class: "group-head" }, element("h3", {}, title), element("p"));
+      this.groups.set(id, element("div", { class: "group" }, heading, element("ul")));
+    }
+    const node = this.groups.get(id);
+    const about = [section === "settings" && description, owner && `owner: ${owner}`].filter(Boolean).join(" · ");
+    put(node.firstChild.lastChild, "text", about);
+    arrange(node.lastChild, rows);
+    return node;
+  }
+
+  /** Everything around the rows: filters, counts, and the actions on the key that the URL names. */
+  drawFrame(page, visible) {
+    const { access, writable } = page;
+    this.single = visible.length === 1 && visible[0].data.path === route.key ? visible[0] : undefined;
+    byId("board").classList.toggle("single", this.single !== undefined);
+    byId("filters").hidden = route.key !== "";
+    for (const chip of byId("filters").querySelectorAll("button"))
+      put(chip, "aria-pressed", String(chip.dataset.filter === route.filter));
+    const off = visible.filter(({ data }) => data.on === false).length;
+    const switches = visible.filter(({ data }) => data.control === "switch").length;
+    say("switches-count", `${switches - off} on, ${off} off`);
+    say("settings-count", counted(visible.length - switches, "key"));
+    const missing = route.key === "" ? "No key matches." : `There is no key ${route.key.slice(1)}.`;
+    const isEmpty = this.keys.groups.length === 0 && route.key === "";
+    say("board-empty", visible.length > 0 ? "" : isEmpty ? "There are no keys yet." : missing);
+    byId("add").hidden = this.single !== undefined;
+    enable(byId("add"), writable && access.write);
+    byId("key-actions").hidden = this.single?.data.text === undefined;
+    for (const id of ["key-edit", "key-remove"]) enable(byId(id), this.single?.locked === "");
+    say("key-locked", sentence(this.single?.locked ?? ""));
+  }
+}
+
+/** Return a function that says whether a row belongs in the view that the URL describes. */
+function matcher({ access }, now) {
+  const words = route.q.toLowerCase().split(/\s+/).filter(Boolean);
+  const midnight = new Date(now * 1000).setHours(0, 0, 0, 0) / 1000;
+  const me = access.author || localStorage.getItem("onevalue.author");
+  const filters = {
+    overridden: (_, override) => override !== undefined,
+    today: ({ by }) => by?.time >= midnight,
+    mine: ({ names, owner, by }) => inScope(access, names) || (me && [owner, by?.author].includes(me)),
+  };
+  const filter = Object.hasOwn(filters, route.filter) ? filters[route.filter] : () => true;
+  return (data, override) => {
+    if (!inView(data.path) || !filter(data, override)) return false;
+    if (words.length === 0) return true;
+    const text = [data.path, data.text, data.description, data.owner].join(" ").toLowerCase();
+    return words.every((word) => text.includes(word));
+  };
+}
+
+/** Give a parent exactly these children, moving as few as possible: a moved element loses the focus. */
+function arrange(parent, children) {
+  const wanted = new Set(children);
+  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
+  let next = parent.firstElementChild;
+  for (const child of children) {
+    if (child === next) next = next.nextElementSibling;
+    else parent.insertBefore(child, next);
+  }
+}

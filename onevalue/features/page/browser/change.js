@@ -1,0 +1,181 @@
+// The confirmation for a change of one key: before and after, a reason and a duration. The node turns the change into
+// a merge patch of that key, so the write never touches another, and other writers cannot make it fail.
+
+import { byId, element, enable, enabled, say } from "./dom.js";
+import { changes } from "./history.js";
+import { indented, parsed } from "./json.js";
+import { Refusal, ask } from "./requests.js";
+import { overlap } from "./route.js";
+import { sentence } from "./words.js";
+
+const LOOK_TIME_MS = 350; // so that a double tap on a switch cannot confirm it
+const TYPING_PAUSE_MS = 250;
+const AUTHOR = "onevalue.author";
+const JSON_BODY = { "Content-Type": "application/json" };
+
+/** The heading and the button for each kind of change. */
+const WORDS = {
+  on: ["Turn on KEY?", "Turn on"],
+  off: ["Turn off KEY?", "Turn off"],
+  set: ["Change KEY", "Save"],
+  add: ["Add a key", "Add"],
+  remove: ["Remove KEY?", "Remove"],
+  extend: ["Extend the override of KEY?", "Extend"],
+  keep: ["Make the override of KEY permanent?", "Make permanent"],
+  end: ["End the override of KEY?", "End override"],
+};
+
+/** Ask the node what a change would do. Throws like `ask`. */
+export async function previewOf({ path, action, text }) {
+  const body = JSON.stringify({ path, action: action === "extend" ? "keep" : action, text });
+  return JSON.parse(await ask("v1/page/preview", { method: "POST", headers: JSON_BODY, body }));
+}
+
+export class Change {
+  /** `wrote(path, state)` is called after each write. */
+  constructor(page, wrote) {
+    this.page = page;
+    this.wrote = wrote;
+    this.dialog = byId("change");
+    this.turn = 0; // a counter, to ignore responses to earlier questions
+    byId("change-form").addEventListener("submit", (event) => {
+      event.preventDefault();
+      if (enabled(byId("change-go"))) this.write();
+    });
+    byId("change-cancel").addEventListener("click", () => this.dialog.close());
+    for (const id of ["change-path", "change-text"]) byId(id).addEventListener("input", () => this.typed());
+    byId("change-for").addEventListener("input", () => this.ready());
+  }
+
+  /** `request` has `path`, `action` and perhaps `text`. With `edits`, the user can edit the text. */
+  open(request) {
+    const { action, edits, path, strict, text } = request;
+    this.request = request;
+    this.preview = null;
+    this.busy = false;
+    this.state = this.page.state;
+    this.turn += 1;
+    say("change-heading", WORDS[action][0].replace("KEY", () => path.slice(1)));
+    byId("change-path-field").hidden = action !== "add";
+    byId("change-path").value = action === "add" ? path : "";
+    byId("change-text-field").hidden = !edits;
+    byId("change-text").value = edits && text ? indented(parsed(text)) : "";
+    byId("change-text").setSelectionRange(0, 0);
+    this.dialog.classList.toggle("narrow", byId("change-text").value.split("\n").length < 8);
+    byId("change-text").rows = Math.max(3, Math.min(16, byId("change-text").value.split("\n").length + 1));
+    byId("change-for-field").hidden = Boolean(strict) || action === "keep" || action === "end";
+    byId("change-forever").hidden = byId("change-forever").disabled = action === "extend";
+    byId("change-for").value = action === "extend" ? "3600" : "";
+    byId("change-author-field").hidden = this.page.access.author !== ""; // the token names the author
+    byId("change-author").value = localStorage.getItem(AUTHOR) ?? "";
+    byId("change-reason").value = "";
+    byId("change-diff").replaceChildren();
+    for (const id of ["change-problem", "change-place", "change-news"]) say(id, "");
+    this.ready();
+    this.dialog.showModal();
+    // On a phone, the keyboard would cover the button.
+    const first = matchMedia("(pointer: coarse)").matches ? "change-heading" : "change-reason";
+    byId(action === "add" ? "change-path" : edits ? "change-text" : first).focus();
+    if (action !== "add") this.check();
+  }
+
+  typed() {
+    this.preview = null;
+    this.turn += 1;
+    this.ready();
+    clearTimeout(this.typing);
+    this.typing = setTimeout(() => this.check(), TYPING_PAUSE_MS);
+  }
+
+  /** The change as it stands in the dialog. */
+  get current() {
+    const { action, edits, path, text } = this.request;
+    return {
+      action,
+      path: action === "add" ? byId("change-path").value : path,
+      text: edits ? byId("change-text").value : text,
+    };
+  }
+
+  /** Get the preview, and show it. The button waits until the user has had a moment to see anything new. */
+  async check() {
+    const turn = (this.turn += 1);
+    const { current } = this;
+    if (current.path.trim() === "" || current.text?.trim() === "") return;
+    const preview = await previewOf(current).catch((error) => error);
+    if (turn !== this.turn) return;
+    const failed = preview instanceof Error;
+    say("change-problem", sentence(failed ? preview.message : (preview.refusal ?? "").replace(/^\./, "")));
+    say("change-place", preview.response?.excerpt ?? "");
+    const isNew = JSON.stringify(preview) !== JSON.stringify(this.preview);
+    if (isNew && this.preview !== null) say("change-news", "Someone has changed this key in the meantime.");
+    this.preview = failed ? null : preview;
+    if (isNew) {
+      byId("change-diff").replaceChildren(...(failed ? [] : this.lines(preview)));
+      this.shownAt = performance.now();
+      setTimeout(() => this.ready(), LOOK_TIME_MS + 10);
+    }
+    this.ready();
+  }
+
+  lines(preview) {
+    const unchanged = element("p", { class: "muted", text: "The value stays as it is." });
+    const notes = preview.warnings.map(sentence);
+    if (preview.ends_rollout) notes.push("This ends the rollout that is in progress.");
+    if (preview.differences.some((each) => each.new === '"DISABLED"'))
+      notes.push("While a flag is disabled, programs use the default in their code.");
+    const lines = preview.differences_count === 0 ? [unchanged] : changes(preview);
+    return [...lines, ...notes.map((text) => element("p", { class: "news", text }))];
+  }
+
+  /** The button works only when it does what it says. */
+  ready() {
+    const { busy, page, preview, request } = this;
+    const forces = Boolean(preview?.refusal);
+    const looked = performance.now() - this.shownAt >= LOOK_TIME_MS;
+    const allowed = !forces || page.access.scope === undefined;
+    enable(byId("change-go"), preview !== null && preview.patch !== "{}" && looked && allowed && !busy && page.live);
+    say("change-go", busy ? "Saving" : WORDS[request.action][1] + (forces && allowed ? " anyway" : ""));
+    const override = page.state.temporary.some(({ path }) => overlap(path, request.path));
+    const ends = override && byId("change-for").value === "" && !["keep", "end", "add"].includes(request.action);
+    say("change-override", ends ? "This key has an override. Without a duration, your change is permanent." : "");
+  }
+
+  /** Keep the preview up to date while the dialog is open. */
+  render(page) {
+    if (!this.dialog.open) return;
+    if (page.state !== this.state && page.live && !this.busy) {
+      this.state = page.state;
+      this.check();
+    }
+    this.ready();
+  }
+
+  async write() {
+    const { preview, request } = this;
+    const author = byId("change-author-field").hidden ? "" : byId("change-author").value.trim();
+    if (author !== "") localStorage.setItem(AUTHOR, author);
+    const all = {
+      author,
+      message: byId("change-reason").value.trim(),
+      for: byId("change-for-field").hidden ? "" : byId("change-for").value,
+      force: preview.refusal ? "true" : "",
+    };
+    const query = new URLSearchParams(Object.entries(all).filter(([, text]) => text !== ""));
+    this.busy = true;
+    say("change-problem", ""); // so that a repeated error is announced again
+    this.ready();
+    try {
+      const written = await ask(`v1/value?${query}`, { method: "PATCH", headers: JSON_BODY, body: preview.patch });
+      if (request === this.request) this.dialog.close();
+      this.wrote(preview.path, JSON.parse(written));
+    } catch (error) {
+      const isCertain = error instanceof Refusal && error.status !== 504;
+      const why = isCertain ? `Not saved: ${error.message}` : `The outcome is unknown: ${error.message}`;
+      if (request === this.request) say("change-problem", sentence(why));
+    }
+    if (request !== this.request) return;
+    this.busy = false;
+    this.ready();
+  }
+}

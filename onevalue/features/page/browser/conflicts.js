@@ -1,0 +1,51 @@
+// Conflicts: changes that a concurrent write to the same key overwrote. Each can be restored or dismissed.
+
+import { button, byId, element, enable, enabled, keyLink, say } from "./dom.js";
+import { ask } from "./requests.js";
+import { inView } from "./route.js";
+import { whyLocked } from "./session.js";
+import { ago, brief, sentence } from "./words.js";
+
+const whoOf = ({ author, origin }) => author || `a client of ${origin || "an unknown host"}`;
+
+export class ConflictsView {
+  /** `restore(conflict, who)` is called when the user wants to restore a change. */
+  constructor(restore) {
+    this.restore = restore;
+    this.signature = "";
+  }
+
+  render(page) {
+    const conflicts = (page.state?.lost ?? []).filter(({ path }) => inView(path));
+    const signature = JSON.stringify(conflicts);
+    if (signature !== this.signature) {
+      this.signature = signature;
+      byId("conflicts").replaceChildren(...conflicts.map((each) => this.row(each, page.now())));
+      say("conflicts-problem", "");
+    }
+    byId("conflicts").hidden = conflicts.length === 0;
+    conflicts.forEach(({ names }, at) => {
+      const usable = page.writable && whyLocked(page.access, names) === "";
+      for (const each of byId("conflicts").children[at].querySelectorAll("button")) enable(each, usable);
+    });
+  }
+
+  row(conflict, now) {
+    const { path, value, removed, stands, by, time } = conflict;
+    const what = value === undefined ? (removed ? "removed" : "set to a long value") : `set to ${brief(value)}`;
+    const then = stands === undefined ? "removed it" : `changed it to ${brief(stands)}`;
+    const who = whoOf(conflict);
+    const text = ` was ${what} by ${who}, ${ago(Math.max(0, now - time))}. Concurrently, ${whoOf(by)} ${then}.`;
+    const action = (label, press) => button(label, ({ target }) => enabled(target) && press());
+    const restore = conflict.restore.length > 0 ? [action("Restore", () => this.restore(conflict, who))] : [];
+    const actions = element("div", { class: "row" }, ...restore, action("Dismiss", () => dismiss(conflict)));
+    const badge = element("span", { class: "badge conflict", text: "conflict" });
+    return element("li", {}, badge, element("p", {}, keyLink(path), text), actions);
+  }
+}
+
+async function dismiss({ names }) {
+  const query = new URLSearchParams({ author: localStorage.getItem("onevalue.author") ?? "" });
+  const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify({ names }) };
+  await ask(`v1/dismiss?${query}`, request).catch((error) => say("conflicts-problem", sentence(error.message)));
+}

@@ -1,0 +1,52 @@
+// What the page shows, kept in its URL so that every view can be linked: ?key=.shop.checkout, ?q=eu&filter=mine.
+
+const FIELDS = ["view", "key", "q", "filter", "author", "days"];
+
+let changed = () => {};
+
+/** The fields of the URL; each is "" if it is missing. */
+export const route = {};
+
+function read() {
+  const query = new URLSearchParams(location.search);
+  for (const name of FIELDS) route[name] = query.get(name) ?? "";
+  if (route.key !== "" && !route.key.startsWith(".")) route.key = `.${route.key}`;
+  if (route.key === ".") route.key = "";
+}
+
+/** The relative URL with these fields. */
+export const linkTo = (fields) => `?${new URLSearchParams(Object.entries(fields).filter(([, text]) => text))}`;
+
+/** Change some fields without a new entry in the browser's history, as while typing. */
+export function adjust(fields) {
+  history.replaceState(null, "", linkTo({ ...route, ...fields }));
+  read();
+  changed(false);
+}
+
+/** Follow links within the page without reloading it. `onChange(navigated)` is called after each change. */
+export function followRoute(onChange) {
+  changed = onChange;
+  read();
+  const navigated = () => {
+    read();
+    changed(true);
+  };
+  window.addEventListener("popstate", navigated);
+  document.addEventListener("click", (event) => {
+    const link = event.target.closest("a[href^='?']");
+    if (link === null || event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return;
+    event.preventDefault();
+    history.pushState(null, "", link.getAttribute("href"));
+    navigated();
+  });
+}
+
+/** Whether the path `inner` is `outer` or below it. Both are dotted paths; "" and "." contain every key. */
+const isWithin = (inner, outer) => outer === "." || inner === outer || inner.startsWith(`${outer}.`);
+
+/** Whether one of two paths contains the other. */
+export const overlap = (one, other) => isWithin(one, other) || isWithin(other, one);
+
+/** Whether a key concerns the key that the URL names, if any. */
+export const inView = (path) => overlap(path, route.key);

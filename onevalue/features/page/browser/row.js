@@ -1,0 +1,199 @@
+// One key: its name, description and last change, and the switch, field or button that changes it.
+
+import { previewOf } from "./change.js";
+import { button, element, enable, enabled, put } from "./dom.js";
+import { linkTo } from "./route.js";
+import { ago, brief, countdown, counted, sentence } from "./words.js";
+
+const TYPING_PAUSE_MS = 250; // then the node validates what was typed
+
+let ids = 0;
+
+export class Row {
+  /** `board` carries out changes. A row keeps its elements for as long as its key keeps its kind of control. */
+  constructor(data, board) {
+    this.board = board;
+    this.data = data;
+    this.id = `key-${(ids += 1)}`;
+    const name = element("a", { class: "name", href: linkTo({ key: data.path }), text: data.names.at(-1) });
+    this.badges = element("span", { class: "badges" });
+    this.description = element("p", { class: "description", id: this.id });
+    this.last = element("p", { class: "last" });
+    this.control = this.makeControl();
+    this.rules = button("", () => this.editJson(), { class: "rules" });
+    this.title = element("p", {}, name, this.badges);
+    const about = element("div", { class: "about" }, this.title, this.description);
+    this.form = element("form", { class: "control", novalidate: true }, this.control);
+    this.node = element("li", { class: "key", "data-path": data.path }, about, this.form, this.last);
+    this.form.addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.submit();
+    });
+  }
+
+  makeControl() {
+    const { control, path } = this.data;
+    const named = { "aria-label": path.slice(1), "aria-describedby": this.id };
+    if (control === "switch") {
+      const flip = () => this.act({ action: this.data.on ? "off" : "on" });
+      return button("", flip, { role: "switch", ...named });
+    }
+    if (control === "json") return button("", () => this.editJson(), { class: "json", "aria-describedby": this.id });
+    const options = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+    const field = control === "select" ? element("select", named) : element("input", { ...named, ...options });
+    field.addEventListener("input", () => this.typed());
+    field.addEventListener("keydown", (event) => event.key === "Escape" && this.reset());
+    return field;
+  }
+
+  /** Show a key's data. Nothing in the document changes unless something differs from the last call. */
+  render(data, { access, badges, locked, now, owner }) {
+    const isDirty = this.shown !== undefined && this.control.value !== this.shown;
+    const isNew = data.text !== this.data.text || data.options?.join() !== this.data.options?.join();
+    this.data = data;
+    if (data.control === "switch") {
+      put(this.control, "aria-checked", String(data.on));
+      put(this.node, "data-on", String(data.on));
+    } else if (data.control === "json") {
+      put(this.control, "text", data.text === undefined ? "not set" : brief(data.text));
+      put(this.control, "aria-label", `${this.control.textContent}: edit ${data.path.slice(1)}`);
+    } else if (this.shown === undefined || isNew) this.showValue(isDirty);
+    this.lock(locked, access);
+    const about = [data.description, data.owner !== owner && `owner: ${data.owner}`].filter(Boolean).join(" · ");
+    put(this.description, "text", about);
+    put(this.description, "title", about || undefined);
+    const { by } = data;
+    const last = by && [by.author, ago(Math.max(0, now - by.time)), by.message].filter(Boolean).join(" · ");
+    put(this.last, "text", last ?? "");
+    put(this.last, "title", last);
+    this.showBadges(badgesOf(data, badges, now));
+    if (data.flag === undefined) return this.rules.remove();
+    if (this.rules.parentNode === null) this.title.insertBefore(this.rules, this.badges);
+    put(this.rules, "text", brief(data.flag, 16));
+    put(this.rules, "aria-label", `${this.rules.textContent}: edit ${data.path.slice(1)}`);
+    enable(this.rules, locked === "");
+  }
+
+  lock(why, access) {
+    this.locked = why;
+    const { control } = this;
+    // A control that asks for a sign-in must still get the tap.
+    if (control.tagName === "BUTTON") enable(control, why === "");
+    else put(control, control.tagName === "INPUT" ? "readonly" : "disabled", why === "" ? undefined : "");
+    put(this.form, "title", why || undefined);
+    put(this.node, "data-locked", why !== "" && access.signed_in ? "" : undefined);
+  }
+
+  showBadges(badges) {
+    const signature = JSON.stringify(badges);
+    if (signature === this.badgesShown) return;
+    this.badgesShown = signature;
+    this.badges.replaceChildren(...badges.map(([kind, text]) => element("span", { class: `badge ${kind}`, text })));
+  }
+
+  // Editing in place ---------------------------------------------------------------------------------------------
+
+  /** Put the stored value into the field, unless the user is editing it. */
+  showValue(isDirty) {
+    const { control, options = [], text } = this.data;
+    const typed = this.control.value;
+    if (control === "select") {
+      const label = (each) => (each.startsWith('"') ? JSON.parse(each) : each);
+      const all = [...new Set([...options, text])];
+      this.control.replaceChildren(...all.map((each) => element("option", { value: each, text: label(each) })));
+    }
+    this.shown = control === "string" ? JSON.parse(text) : text;
+    this.control.value = isDirty ? typed : this.shown;
+    if (this.control.value === this.shown) this.reset();
+  }
+
+  /** The JSON of what is in the field. */
+  get text() {
+    const { value } = this.control;
+    return this.data.control === "string" ? JSON.stringify(value) : value.trim();
+  }
+
+  reset() {
+    clearTimeout(this.validating);
+    this.control.value = this.shown;
+    if (this.save === document.activeElement) this.control.focus();
+    this.save?.remove();
+    this.save = undefined;
+    this.showFault("");
+  }
+
+  typed() {
+    if (this.control.value === this.shown) return this.reset();
+    this.save ??= this.form.appendChild(element("button", { type: "submit", class: "primary", text: "Save" }));
+    clearTimeout(this.validating);
+    this.validating = setTimeout(() => this.validate(), TYPING_PAUSE_MS);
+  }
+
+  /** Show what is wrong with the field's content, and return whether it is valid. */
+  async validate() {
+    const { text } = this;
+    let fault = "";
+    if (this.data.control === "number" && !/^-?\d+(\.\d+)?(e[+-]?\d+)?$/i.test(text)) fault = "Enter a number.";
+    else {
+      const request = { path: this.data.path, action: "set", text };
+      const { refusal, error } = await previewOf(request).catch((error) => ({ error }));
+      // A refusal about another key is no fault of this field. The confirmation shows it.
+      if (error?.status === 400 || refusal?.startsWith(`${this.data.path} `)) fault = error?.message ?? refusal;
+    }
+    if (text === this.text && this.save !== undefined) this.showFault(sentence(fault.replace(/^\.\S+ /, "")));
+    return fault === "";
+  }
+
+  showFault(text) {
+    if (text !== "") this.fault ??= this.node.appendChild(element("p", { class: "fault", role: "alert" }));
+    if (this.fault !== undefined) put(this.fault, "text", text);
+    put(this.control, "aria-invalid", text === "" ? undefined : "true");
+  }
+
+  async submit() {
+    clearTimeout(this.validating);
+    if (this.save !== undefined && (await this.validate())) this.act({ action: "set", text: this.text });
+  }
+
+  editJson() {
+    this.act({ action: "set", text: this.data.text ?? "", edits: true });
+  }
+
+  act(change) {
+    if (this.locked !== "") return this.board.refuse(this.locked);
+    this.board.change({ path: this.data.path, ...change });
+  }
+
+  // After a change -----------------------------------------------------------------------------------------------
+
+  /** Show how far this page's last change of the key has spread, or nothing for `undefined`. */
+  showReceipt(receipt, page) {
+    if (receipt === undefined) {
+      this.receipt?.remove();
+      this.receipt = undefined;
+      return;
+    }
+    if (this.receipt === undefined) {
+      const undo = button("Undo", () => enabled(undo) && this.board.undo(this.written), { class: "link" });
+      const parts = [element("i", { class: "mark" }), element("span", { role: "status" }), undo];
+      this.receipt = this.node.appendChild(element("p", { class: "receipt" }, ...parts));
+    }
+    this.written = receipt;
+    const [mark, words, undo] = this.receipt.children;
+    const { have, expected } = receipt;
+    const spread = expected === 1 ? "Saved" : `On ${have} of ${counted(expected, "host")}`;
+    put(mark, "class", have >= expected ? "mark has-it" : "mark suspect");
+    put(words, "text", receipt.note || spread);
+    enable(undo, page.writable);
+  }
+}
+
+function badgesOf({ pending }, { override, conflict, stale }, now) {
+  const rollout = pending === null ? "rollout removes it" : `rollout to ${brief(pending ?? "", 16)}`;
+  return [
+    override && ["override", `${countdown(override, now)} left`],
+    conflict && ["conflict", "conflict"],
+    pending !== undefined && ["rollout", pending?.startsWith("{") ? "rollout" : rollout],
+    stale && ["stale", "still off"],
+  ].filter(Boolean);
+}

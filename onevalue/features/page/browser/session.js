@@ -1,0 +1,72 @@
+// Signing in and out, and what the token allows. The node enforces scopes; the page only avoids offering a refusal.
+
+import { byId, say } from "./dom.js";
+import { token } from "./requests.js";
+
+const startsWith = (names, prefix) => prefix.every((name, at) => names[at] === name);
+
+/** Whether a key is in one of the scopes of a scoped token. */
+export const inScope = ({ scope }, names) =>
+  scope !== undefined && [...scope.write, ...scope.rollout].some((each) => startsWith(names, each));
+
+/** Why the client may not change a key at once; "" if it may. */
+export function whyLocked(access, names) {
+  if (!access.write) return access.signed_in ? "Your token is read-only" : "Sign in to change this";
+  if (access.scope === undefined) return "";
+  if (!inScope(access, names)) return "Outside your token's scope";
+  const staged = access.scope.rollout.some((each) => startsWith(names, each) || startsWith(each, names));
+  return staged ? "Your token changes this only in a rollout" : "";
+}
+
+export class Session {
+  /** `reconnect()` is called when the token has changed. */
+  constructor(reconnect) {
+    this.wanted = false; // whether the user has opened the form, although the node allows reading
+    byId("gate").addEventListener("submit", (event) => {
+      event.preventDefault();
+      token.keep(byId("gate-token").value.trim(), byId("gate-stay").checked);
+      byId("gate-token").value = "";
+      this.submitted = true;
+      reconnect();
+    });
+    byId("gate-cancel").addEventListener("click", () => {
+      this.wanted = false;
+      if (!this.page.access.signed_in) token.keep("");
+      this.render(this.page);
+      byId("sign-in").focus();
+    });
+    byId("sign-in").addEventListener("click", () => this.open());
+    byId("sign-out").addEventListener("click", () => {
+      token.keep("");
+      location.reload();
+    });
+  }
+
+  /** Show the form. */
+  open() {
+    this.wanted = true;
+    this.render(this.page);
+    byId("gate-token").focus();
+  }
+
+  render(page) {
+    this.page = page;
+    const { access, connection } = page;
+    const denied = connection === "denied";
+    byId("for-programs").hidden = token.text !== "" || denied; // a link sends no token
+    if (!denied && !page.hasAccess) return;
+    const refused = token.text !== "" && (denied || (!access.write && !access.signed_in));
+    if (this.submitted && !refused) this.wanted = false;
+    this.submitted = false;
+    const shown = denied || refused || this.wanted;
+    const opens = shown && byId("gate").hidden;
+    byId("gate").hidden = !shown;
+    byId("gate-cancel").hidden = denied;
+    say("gate-why", refused ? "This token is unknown, has expired or was revoked." : "Paste your token.");
+    if (opens) byId("gate-token").focus();
+    const known = access.signed_in && !denied;
+    say("user", known ? (access.author || "Signed in") + (access.write ? "" : " (read-only)") : "");
+    byId("sign-in").hidden = shown || known || access.write;
+    byId("sign-out").hidden = !known || token.text === ""; // a login proxy may have added the token
+  }
+}

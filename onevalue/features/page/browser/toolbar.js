@@ -1,0 +1,39 @@
+// The tabs, the search field, the path to the key that the URL names, and the button for the whole document.
+
+import { byId, element, enable, put, say } from "./dom.js";
+import { adjust, linkTo, route } from "./route.js";
+
+const NAME = /\.(?:"(?:[^"\\]|\\.)*"|[^.]+)/g;
+
+export class Toolbar {
+  /** `edit()` opens the editor for the whole document. */
+  constructor(edit) {
+    byId("edit").addEventListener("click", edit);
+    byId("search").addEventListener("input", ({ target }) => adjust({ q: target.value, key: "" }));
+  }
+
+  render({ access, state, view, writable }) {
+    const hasKeys = state?.has_keys ?? false;
+    const key = view === "keys" ? route.key : "";
+    for (const tab of byId("tabs").children) put(tab, "aria-current", tab.dataset.view === view ? "page" : undefined);
+    byId("tabs").firstElementChild.hidden = !hasKeys;
+    byId("toolbar").hidden = key !== "";
+    byId("search").hidden = view === "history" || (!hasKeys && (state?.size ?? 0) < 100);
+    if (byId("search") !== document.activeElement) byId("search").value = route.q;
+    if (view !== "keys") byId("filters").hidden = byId("add").hidden = true;
+    enable(byId("edit"), writable && (access.write || !access.signed_in));
+    say("why-not", writable || state === null ? "" : "This node is not accepting writes right now.");
+    byId("crumbs").hidden = key === "";
+    if (key !== this.key) byId("crumbs").replaceChildren(...crumbs((this.key = key)));
+  }
+}
+
+/** A link to all keys, and one to each parent of a key. */
+function crumbs(path) {
+  const names = path.match(NAME) ?? [];
+  const links = names.map((name, at) => {
+    const href = linkTo({ key: names.slice(0, at + 1).join("") });
+    return element("a", { href, text: name.slice(1), "aria-current": at === names.length - 1 && "page" });
+  });
+  return [element("a", { href: "?", text: "All keys" }), ...links.flatMap((link) => [" / ", link])];
+}

@@ -1,0 +1,82 @@
+"""Turn what a user does to one row into a merge patch of that key alone."""
+
+from typing import Any
+
+from onevalue.common.errors import RemoteProtocolError
+from onevalue.document.flag_switch import switch
+from onevalue.document.paths import ABSENT, Path, patch_at, patched, path_text
+from onevalue.document.values import Value, is_same
+from onevalue.features.page.rows import is_on, is_on_off, permanent_value
+from onevalue.store.crdt.registers import is_flag, is_within, value_at
+from onevalue.store.crdt.upgrade import deepened
+from onevalue.store.state import State, context_of
+
+
+def setting(document: Value, path: Path, new: Any) -> Value:
+    """Return the patch that gives a key a new value, or removes it for ABSENT.
+
+    Inside a flag it names only the fields that change, so that an override covers nothing else.
+
+    Raises:
+        RemoteProtocolError: the key is inside a single value, or the new value needs a null.
+    """
+    for parent in (path[:end] for end in range(len(path))):
+        if (found := value_at(document, parent)) is not ABSENT and not isinstance(found, dict):
+            raise RemoteProtocolError(f"{path_text(parent)} is a single value, so it cannot contain a key")
+    if isinstance(new, dict) and is_same(value_at(document, path), new):
+        return {}
+    patch = patch_at(path, _difference(value_at(document, path), new))
+    if not is_same(value_at(patched(document, patch), path), new):
+        raise RemoteProtocolError("null can only be stored in the editor for the whole document")
+    return patch
+
+
+def _difference(old: Any, new: Any) -> Any:
+    if not (isinstance(old, dict) and isinstance(new, dict)):
+        return None if new is ABSENT else new
+    pairs = {name: (old.get(name, ABSENT), new.get(name, ABSENT)) for name in old | new}
+    return {name: _difference(*pair) for name, pair in pairs.items() if not is_same(*pair)}
+
+
+def switching(document: Value, path: Path, *, on: bool) -> Value:
+    """Return the patch that turns a boolean or a flag on or off. A flag keeps its rules.
+
+    Raises:
+        RemoteProtocolError: the key is not a switch any more.
+    """
+    found = value_at(document, path)
+    if isinstance(found, bool):
+        return patch_at(path, on)
+    if not is_flag(found, path):
+        raise RemoteProtocolError(f"{path_text(path)} is not a switch any more")
+    if is_on_off(found) and (on or is_on(found)):
+        return patch_at(path, switch(found, on))
+    return patch_at(path, {"state": "ENABLED" if on else "DISABLED"})
+
+
+def rewriting_override(state: State, path: Path, *, keeps: bool) -> Value:
+    """Return the patch that writes the overridden keys at or below `path` again.
+
+    With `keeps` it has their current values, which extends the override or makes it permanent. Otherwise it has their
+    permanent values, which ends it.
+
+    Raises:
+        RemoteProtocolError: there is no such override.
+    """
+    paths = sorted(each.path for each in context_of(deepened(state)).overrides if is_within(each.path, [path]))
+    if not paths:
+        raise RemoteProtocolError(f"the override of {path_text(path)} has ended")
+    source = state.value if keeps else permanent_value(state)
+    patch: dict[str, Any] = {}
+    for leaf in paths:
+        # If the override has created an object, ending it removes that object.
+        key = next((leaf[:end] for end in range(len(path), len(leaf)) if not _is_object(source, leaf[:end])), leaf)
+        parent = patch
+        for name in key[:-1]:
+            parent = parent.setdefault(name, {})
+        parent[key[-1]] = None if (found := value_at(source, key)) is ABSENT else found
+    return patch
+
+
+def _is_object(document: Value, path: Path) -> bool:
+    return isinstance(value_at(document, path), dict)

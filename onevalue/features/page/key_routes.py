@@ -1,0 +1,120 @@
+"""The routes behind the page's list of keys. They are internal, and write nothing: the page sends the PATCH itself."""
+
+import json
+from functools import partial
+
+from klein import Klein
+from twisted.internet.defer import DeferredLock
+from twisted.web.iweb import IRequest
+
+from onevalue.common.errors import NoJsonError, RemoteProtocolError
+from onevalue.document.flag_documents import flag_warnings
+from onevalue.document.paths import ABSENT, Path, PathError, differences, patched, path_of, path_text
+from onevalue.document.values import VALUE_DEPTH_MAX, VALUE_SIZE_MAX, Value, canonical, parse_value
+from onevalue.features.page.annotations import Annotations
+from onevalue.features.page.key_changes import rewriting_override, setting, switching
+from onevalue.features.page.last_writes import LastWrites
+from onevalue.features.page.rows import serialize_groups
+from onevalue.store.crdt.rebasing import ends_rollout
+from onevalue.store.crdt.registers import leaves, value_at
+from onevalue.store.schema import FORCE_ADVICE, Schema
+from onevalue.store.stage import refuse_reserved
+from onevalue.store.state import State
+from onevalue.web.context import Context
+from onevalue.web.requests import Body
+from onevalue.web.responses import ProblemError, respond_json, respond_json_bytes
+from onevalue.web.server.request import BODY_SIZE_MAX
+
+ACTIONS = ("set", "add", "remove", "on", "off", "keep", "end")
+"""What a user can do to a key. `keep` and `end` refer to its override."""
+
+DIFFERENCES_SHOWN_MAX = 20
+
+
+class KeyRoutes:
+    """GET /v1/page/keys and POST /v1/page/preview."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._last_writes = LastWrites(context.clock, context.journal)
+        self._lock = DeferredLock()
+        self._cached: tuple[State, Schema | None, bytes] | None = None
+
+    def add_to(self, app: Klein) -> None:
+        """Register the routes on `app`."""
+        app.route("/v1/page/keys", methods=["GET"])(self.list_rows)
+        app.route("/v1/page/preview", methods=["POST"])(self.preview)
+
+    async def list_rows(self, request: IRequest) -> bytes:
+        """Respond with a row for each key. All pages share the result for one state."""
+        async with self._lock:
+            writer, state = self._context.writer, self._context.store.current
+            if self._cached is None or self._cached[0] is not state or self._cached[1] is not writer.schema:
+                await self._last_writes.update(state)
+                schema = writer.schema
+                annotations = Annotations({} if schema is None else schema.documents)
+                document = {
+                    "generation": state.generation,
+                    "strict": writer.voters is not None or state.is_strict,
+                    "groups": serialize_groups(state, annotations, partial(self._last_writes.of, state)),
+                }
+                self._cached = state, schema, json.dumps(document, separators=(",", ":")).encode()
+            return respond_json_bytes(request, self._cached[2])
+
+    def preview(self, request: IRequest) -> bytes:
+        """Respond with the merge patch for a change of one key, its effect, and what speaks against it."""
+        body, state = Body(request, ("path", "action", "text"), BODY_SIZE_MAX), self._context.store.current
+        path = _path_in(body)
+        if not isinstance(state.value, dict):
+            raise ProblemError(409, "the value is not an object, so it has no keys")
+        try:
+            patch = _patch_for(state, path, body.text("action"), body.optional("text", (str,), ""))
+        except NoJsonError as error:
+            raise ProblemError(400, error.what, extras={"excerpt": error.excerpt}) from None
+        new = patched(state.value, patch)
+        refuse_reserved(new)
+        schema, stage = self._context.writer.schema, state.stage
+        refusal = None if schema is None else schema.refusal(new)
+        found = list(differences(value_at(state.value, path), value_at(new, path), path))
+        known = set(flag_warnings(state.value))
+        preview = {
+            "path": path_text(path),
+            "patch": canonical(patch).decode(),
+            "differences": [_serialize(key, sides) for key, sides in found[:DIFFERENCES_SHOWN_MAX]],
+            "differences_count": len(found),
+            "refusal": refusal and refusal.removesuffix(FORCE_ADVICE),
+            "warnings": [each for each in flag_warnings(new) if each not in known],
+            "ends_rollout": stage is not None and ends_rollout(stage, state.value, new, [p for p, _ in leaves(patch)]),
+        }
+        return respond_json(request, preview)
+
+
+def _path_in(body: Body) -> Path:
+    text = body.text("path").strip()
+    try:
+        path = path_of(text if text.startswith(".") else f".{text}")
+    except PathError as error:
+        raise ProblemError(400, str(error)) from None
+    if not 0 < len(path) <= VALUE_DEPTH_MAX:
+        raise ProblemError(400, f"a key has 1 to {VALUE_DEPTH_MAX} names, such as shop.checkout")
+    return path
+
+
+def _patch_for(state: State, path: Path, action: str, text: str) -> Value:
+    match action:
+        case "add" if value_at(state.value, path) is not ABSENT:
+            raise RemoteProtocolError(f"{path_text(path)} exists already")
+        case "set" | "add":
+            return setting(state.value, path, parse_value(text.encode(), VALUE_SIZE_MAX))
+        case "remove":
+            return setting(state.value, path, ABSENT) if value_at(state.value, path) is not ABSENT else {}
+        case "on" | "off":
+            return switching(state.value, path, on=action == "on")
+        case "keep" | "end":
+            return rewriting_override(state, path, keeps=action == "keep")
+    raise RemoteProtocolError(f"action must be one of {', '.join(ACTIONS)}")
+
+
+def _serialize(path: Path, sides: dict[str, Value]) -> dict[str, str]:
+    texts = {side: canonical(value).decode() for side, value in sides.items() if value is not ABSENT}
+    return {"path": path_text(path), **texts}

@@ -1,0 +1,100 @@
+"""Who last changed each key, when and why, according to this node's history.
+
+The history is local, so the reason for a kill switch stays visible while the host that accepted it is down.
+"""
+
+import sqlite3
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from itertools import pairwise
+from typing import NamedTuple
+
+from twisted.internet.defer import TimeoutError as LateError
+from twisted.internet.interfaces import IReactorTime
+
+from onevalue.common.errors import JournalError
+from onevalue.document.paths import Path
+from onevalue.document.values import Value, is_same
+from onevalue.store.crdt.registers import changed_registers, value_at
+from onevalue.store.journal.journal import Journal
+from onevalue.store.journal.records import HistoryEntry
+from onevalue.store.journal.sqlite_file import read_history
+from onevalue.store.state import State, context_of
+from onevalue.store.store import Source
+
+READ_TIME_MAX_S = 1.0
+"""How long to wait for the journal. While the disk hangs, the page shows authors without their reasons."""
+
+OVERLAP = 3
+"""States that are read again, because a write's author and message may arrive after its value."""
+
+
+class LastWrite(NamedTuple):
+    """A write of one key."""
+
+    author: str
+    time: float
+    message: str = ""
+
+
+_Writes = dict[Path, tuple[Value, LastWrite]]
+"""The value that a write gave each key, and that write."""
+
+
+class LastWrites:
+    """Reads the history when a page needs it, and afterwards only the states that are new."""
+
+    def __init__(self, clock: IReactorTime, journal: Journal) -> None:
+        self._clock = clock
+        self._journal = journal
+        self._writes: _Writes = {}
+        self._generation: int | None = None
+
+    async def update(self, state: State) -> None:
+        """Catch up with the history up to this state."""
+        journal = self._journal
+        unread = journal.history_max if self._generation is None else abs(state.generation - self._generation)
+        with suppress(JournalError, LateError):  # the next request tries again
+            if state.generation and journal.problem is None:
+                await journal.when_durable(state).addTimeout(READ_TIME_MAX_S, self._clock)
+            reading = journal.read(partial(_read_writes, limit=min(unread + OVERLAP, journal.history_max)))
+            self._writes |= await reading.addTimeout(READ_TIME_MAX_S, self._clock)
+            self._generation = state.generation
+        self._writes = {path: each for path, each in self._writes.items() if _holds(state, path, each[0])}
+
+    def of(self, state: State, path: Path) -> LastWrite | None:
+        """Return the last write of a key. If the history does not reach that far, its stamp has no message."""
+        if path in self._writes:
+            return self._writes[path][1]
+        stamp = context_of(state).recorded(path)
+        return stamp and LastWrite(stamp.author or stamp.host, stamp.time)
+
+
+def _holds(state: State, path: Path, value: Value) -> bool:
+    return is_same(value_at(state.value, path), value)
+
+
+def _read_writes(connection: sqlite3.Connection, limit: int) -> _Writes:
+    """Return the last change of each key in the newest states. This runs in the journal's thread."""
+    entries = [each for each in reversed(read_history(connection, limit)) if each.source is not Source.COPY]
+    messages = {(each.state.origin, each.state.generation): each.state.message for each in entries}
+    values: list[Value] = [each.state.value for each in entries]
+    if entries and entries[0].state.count == 1:  # the first write
+        values.insert(0, None)
+    else:
+        entries = entries[1:]
+    writes: _Writes = {}
+    for entry, (old, new) in zip(entries, pairwise(values), strict=True):
+        for path in changed_registers(old, new):
+            writes[path] = value_at(new, path), _write_of(entry, path, messages)
+    return writes
+
+
+def _write_of(entry: HistoryEntry, path: Path, messages: Mapping[tuple[str, int], str]) -> LastWrite:
+    """Return the write that changed a key in a history entry, which may be a merge or follow a missed write."""
+    for end in range(len(path), -1, -1):
+        if (stamp := entry.changes.get(path[:end])) is not None:
+            return LastWrite(stamp.author or stamp.host, stamp.time, messages.get((stamp.host, stamp.generation), ""))
+    state = entry.state
+    return LastWrite(state.author or state.origin, state.time, state.message)
