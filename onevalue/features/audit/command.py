@@ -176,7 +176,8 @@ def _print(entries: Iterable[Document], out: TextIO, *, as_json: bool) -> int:
 
 
 def _row(entry: Document) -> list[str]:
-    old, new = _abbreviated(entry.get("old_text", "-"), entry.get("new_text", "-"))
+    texts = entry.get("old_text", "-"), entry.get("new_text", "-")
+    old, new = map(shortened, texts) if entry["event"] == Event.ACTION else _abbreviated(*texts)
     hosts = entry.get("hosts", [])[:HOSTS_SHOWN_MAX]
     others = entry.get("hosts_count", 0) - len(hosts)
     named = ", ".join(hosts) + (f" and {others} more" if others else "")
