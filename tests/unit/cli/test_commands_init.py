@@ -69,6 +69,7 @@ class InitTests(CommandTestCase):
             f"scp -p {files} '[2001:db8::7]:{folder}/'",
             f"{run} --cluster-name 'eu shop' --join '127.0.0.1:7947,192.0.2.77,[2001:db8::7]:1'",
             f"onevalue set 43 --token-file '{folder}/onevalue.tokens'",
+            f"onevalue token create ann --write .shop --token-file '{folder}/onevalue.tokens'",
         ]
 
     def test_the_service_needs_no_options_for_files_in_etc(self) -> None:

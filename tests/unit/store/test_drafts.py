@@ -76,6 +76,7 @@ class SerializationTests(SynchronousTestCase):
 
     def test_the_canonical_json_of_a_new_value_is_made_once(self) -> None:
         node, value = WebNode(), {"a": "é"}
+        node.put(b'{"a": "e"}')  # the audit log serializes the keys that change, and a change from 42 is one key
         encoder = json_values._ENCODER
         written: list[Value] = []
 
